@@ -1,4 +1,7 @@
-"""Deleting: from either side once, without ever hanging, and data only where the deletion is recorded (rule 12)."""
+"""Deleting: from either side once, without ever hanging, and data only where the deletion is recorded (rule 12). What people
+delete through Kubernetes can be brought back."""
+import json
+
 import pytest
 from harness import operators
 from harness.client import ask, write_and_read
@@ -14,17 +17,50 @@ def recorded(space, topic_id):
     return topic_id in deleted and not any(key.startswith(topic_id) for key in partitions)
 
 
+def away(space, topic_id):
+    """Whether the topic was deleted and can be brought back."""
+    return any(f"{topic_id}/deleted" in one["spec"]["partitions"] for one in space.list("kafkapartitions"))
+
+
+def milena(space, *words):
+    return space.run("exec", "demo-0", "--", "milena", *words)
+
+
 def made(space, name, **options):
     space.apply(topic(name, **options))
     space.wait_ready("kafkatopic", name)
     return space.get("kafkatopic", name)["status"]["topicId"]
 
 
-def test_deletion_is_recorded(demo):
+def test_what_a_client_deletes_is_recorded(demo):
     topic_id = made(demo, "goes", partitions=3)
     assert not demo.get("kafkatopic", "goes")["metadata"].get("finalizers"), "deleting waits for nothing"
-    demo.delete("kafkatopic", "goes")
+    ask("delete", "goes")
     until("it is recorded", lambda: recorded(demo, topic_id))
+
+
+def test_what_kubectl_deletes_comes_back(demo):
+    topic_id = made(demo, "precious", partitions=3, replicas=3, config={"retention.ms": "86400000"})
+    ask("produce", "precious", "still here")
+    demo.delete("kafkatopic", "precious")
+    until("it is put away", lambda: away(demo, topic_id))
+    # A sync applies it anew: that one is empty, and says what can be done.
+    assert made(demo, "precious", partitions=3) != topic_id
+    assert "milena topics restore precious" in demo.ready("kafkatopic", "precious")["message"]
+    deleted = json.loads(milena(demo, "topics", "deleted", "-o", "json"))
+    assert [(one["name"], one["partitions"]) for one in deleted if one["id"] == topic_id] == [("precious", 3)]
+    milena(demo, "topics", "restore", topic_id, "--as", "found")
+    assert ask("consume", "found", 1, "finder") == ["still here"]
+    found = next(one for one in demo.list("kafkatopics") if one["status"].get("topicName") == "found")
+    assert found["status"]["topicId"] == topic_id
+    assert found["spec"]["config"] == {"retention.ms": "86400000"}
+    # Deleted again, it takes the place of the empty one.
+    demo.delete("kafkatopic", found["metadata"]["name"])
+    until("it is put away again", lambda: away(demo, topic_id))
+    milena(demo, "topics", "restore", topic_id, "--as", "precious")
+    assert ask("consume", "precious", 1, "owner") == ["still here"]
+    ask("delete", "precious")
+    until("it is gone for good", lambda: recorded(demo, topic_id))
 
 
 def test_deleting_twice_succeeds(demo):
@@ -58,7 +94,7 @@ def test_with_the_operator_gone(demo, operator):
     until("nothing is missing", lambda: not missing())
     demo.run("annotate", "kafkacluster", "demo", "milena.dev/drop-topics-")
     demo.delete("kafkatopic", "kept")
-    until("the adopted one is recorded as well", lambda: recorded(demo, kept))
+    until("the adopted one can be brought back again", lambda: away(demo, kept))
 
 
 @pytest.mark.long
@@ -69,7 +105,7 @@ def test_with_the_brokers_gone(space):
     space.patch("kafkacluster", "empty", {"spec": {"image": "milena.test/pause:1"}})
     until("no broker serves", lambda: space.get("kc", "empty")["status"]["readyBrokers"] == 0)
     space.delete("kafkatopic", "lonely")
-    until("it is recorded", lambda: recorded(space, topic_id))
+    until("it is put away", lambda: away(space, topic_id))
 
 
 def test_with_the_cluster_gone(space):

@@ -21,9 +21,9 @@ pub use introduction::{Introduction, Member, Reception};
 pub use keys::{KeyPair, PublicKey};
 pub use tls::Tls;
 
-/// Which questions a broker of this release understands, as its Lease says: [`disk_topics`] from 2 on. Brokers of the first
-/// release say nothing, and understand the others.
-pub const VERSION: u32 = 2;
+/// What a broker of this release can do, as its Lease says: from 2 on it answers [`disk_topics`], from 3 on it keeps the logs
+/// of deleted topics. Brokers of the first release say nothing, and understand the other questions.
+pub const VERSION: u32 = 3;
 
 /// A question of an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,8 +19,14 @@ impl Early {
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         let sent = (batch.producer_epoch, batch.base_sequence);
         let mut early = self.0.lock();
-        if early.remove(&batch.producer_id) == Some(sent) {
-            return false;
+        match early.get(&batch.producer_id) {
+            Some(first) if *first == sent => {
+                early.remove(&batch.producer_id);
+                return false;
+            }
+            // The earliest of several requests on their way is the one that the producer begins with again.
+            Some(first) if first.0 == sent.0 && first.1 < sent.1 => return true,
+            _ => {}
         }
         if early.len() >= MOST {
             early.clear();
@@ -57,6 +63,7 @@ mod tests {
     fn a_producer_that_is_forgotten_goes_on() {
         let partition = leads(4);
         assert_eq!(append(&partition, 7, 5), Err(ResponseError::NotEnoughReplicas));
+        assert_eq!(append(&partition, 7, 6), Err(ResponseError::NotEnoughReplicas));
         assert_eq!(append(&partition, 7, 5), Ok(1));
         assert_eq!(append(&partition, 7, 6), Ok(2));
     }

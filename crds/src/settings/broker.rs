@@ -665,10 +665,11 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting(
         "security.inter.broker.protocol",
         Kind::Enum(BETWEEN_BROKERS),
-        "PLAINTEXT",
-        "What records are sent by from broker to broker: in plain text, or encrypted. Brokers prove to each other who they are \
-         with either.",
+        "",
+        "How records go from broker to broker: in plain text, or encrypted. Left out: encrypted where a listener for clients \
+         is. Brokers prove their identity to each other with either.",
     )
+    .unset()
     .restart(),
     setting(
         "socket.listen.backlog.size",

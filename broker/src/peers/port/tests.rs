@@ -216,6 +216,22 @@ async fn brokers_that_are_to_encrypt_do() {
     assert!(reach(&other, 0).await.unwrap().is_encrypted());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_encrypt_where_clients_do_unless_a_setting_says_otherwise() {
+    let scene = Scene::new().await;
+    let folder = scene.folder.path().join("other");
+    let other = testing::broker_of(&scene.cluster, 1, &folder, &scene.keys[1]);
+    assert!(!reach(&other, 0).await.unwrap().is_encrypted());
+    let served = r#"{"listeners": [{"name": "tls", "port": 9093, "tls": {"certificate": "", "key": ""}}]}"#;
+    let served = Some(Arc::new(serde_json::from_str(served).unwrap()));
+    scene.cluster.set_listeners(0, crate::control::listeners::WantedListeners { served, refused: None });
+    assert!(reach(&other, 0).await.unwrap().is_encrypted());
+    let config = [("security.inter.broker.protocol".to_owned(), "PLAINTEXT".into())].into();
+    let config = crate::config::BrokerConfig::new(crate::config::Values::new(config).unwrap());
+    scene.broker.set_config(Arc::new(config));
+    assert!(!reach(&other, 0).await.unwrap().is_encrypted());
+}
+
 /// A follower on the port of clients, from that address of this machine.
 async fn calls_from(scene: &Scene, address: [u8; 4]) -> (TcpStream, tokio::task::JoinHandle<io::Result<()>>) {
     let listener = Listener::bind((LOOPBACK, 0).into(), "").await.unwrap();

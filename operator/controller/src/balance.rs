@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::partition::{PartitionKey, PartitionState};
 
-use crate::broker::Liveness;
+use crate::broker::{Liveness, Site};
 use crate::chunks::{Chunks, Found};
 use crate::cluster::Cluster;
 use crate::controller::Controller;
@@ -17,8 +17,8 @@ use crate::writes::Writes;
 /// Most partitions that move at a time for the sake of balance.
 const AT_ONCE: usize = 8;
 
-/// Brokers that partitions may go to, with their racks.
-pub(crate) type Hosts = BTreeMap<i32, Option<String>>;
+/// Brokers that partitions may go to, with their sites.
+pub(crate) type Hosts<'a> = BTreeMap<i32, Site<'a>>;
 
 /// What keeps partitions on brokers that are to have none, by topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,13 +79,13 @@ impl Controller {
     }
 
     /// Brokers that are to have partitions; those that are up now, or all of them.
-    pub(crate) fn hosts(&self, cluster: &Cluster, only_up: bool) -> Hosts {
+    pub(crate) fn hosts(&self, cluster: &Cluster, only_up: bool) -> Hosts<'_> {
         let is_up = |id: &i32| {
             let broker = self.brokers.get(id);
             broker.is_some_and(|broker| broker.liveness == Liveness::Alive && !broker.draining)
         };
-        let rack = |id: i32| (id, self.brokers.get(&id).and_then(|broker| broker.rack.clone()));
-        cluster.staying().filter(|id| !only_up || is_up(id)).map(rack).collect()
+        let site = |id: i32| (id, Site::of(&self.brokers, id));
+        cluster.staying().filter(|id| !only_up || is_up(id)).map(site).collect()
     }
 
     /// Moves partitions off brokers that are to leave.
@@ -170,21 +170,21 @@ pub(crate) fn all(chunks: &Chunks) -> impl Iterator<Item = (PartitionKey, Found,
 }
 
 /// The target with others in the place of brokers that leave; none where there are too few.
-fn replace(target: &[i32], leaving: impl Fn(i32) -> bool, hosts: &Hosts, load: &Load) -> Option<Vec<i32>> {
+fn replace(
+    target: &[i32],
+    leaving: impl Fn(i32) -> bool,
+    hosts: &Hosts<'_>,
+    load: &Load,
+) -> Option<Vec<i32>> {
     let mut next = target.to_vec();
     for at in 0..next.len() {
         if next.get(at).is_none_or(|id| !leaving(*id)) {
             continue;
         }
-        let racks: BTreeSet<Option<&String>> = next
-            .iter()
-            .filter(|id| !leaving(**id))
-            .filter_map(|id| hosts.get(id))
-            .map(Option::as_ref)
-            .collect();
-        let rank = |(id, rack): &(&i32, &Option<String>)| {
+        let staying = || next.iter().filter(|id| !leaving(**id)).filter_map(|id| hosts.get(id).copied());
+        let rank = |(id, site): &(&i32, &Site<'_>)| {
             let share = load.share(**id);
-            (racks.contains(&rack.as_ref()), if at == 0 { share.leaders } else { 0 }, share.replicas, **id)
+            (site.shared_with(staying()), if at == 0 { share.leaders } else { 0 }, share.replicas, **id)
         };
         let (id, _) = hosts.iter().filter(|(id, _)| !next.contains(id)).min_by_key(rank)?;
         *next.get_mut(at)? = *id;

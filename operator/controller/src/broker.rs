@@ -27,6 +27,8 @@ pub struct Broker {
     pub generation: Generation,
     /// Its rack; brokers without one share the rack without a name.
     pub rack: Option<String>,
+    /// The node of its pod, where that is known.
+    pub node: Option<String>,
     /// It wants to be rid of its leadership.
     pub draining: bool,
     /// Partitions whose log it cannot use.
@@ -39,6 +41,40 @@ pub struct Broker {
     pub keeps_deleted: bool,
     /// Deleted topics that are not to be kept, as it says.
     pub deleted_for_good: ForGood,
+}
+
+/// Where a broker runs: replicas in one rack, and more so on one node, are lost together.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Site<'a> {
+    rack: Option<&'a str>,
+    node: Option<&'a str>,
+}
+
+impl<'a> Site<'a> {
+    /// The site of a broker; of one that is not known, the rack without a name.
+    pub(crate) fn of(brokers: &'a Brokers, id: i32) -> Self {
+        let site = |broker: &'a Broker| Site { rack: broker.rack.as_deref(), node: broker.node.as_deref() };
+        brokers.get(&id).map(site).unwrap_or_default()
+    }
+
+    /// The most that it has in common with one of the others.
+    pub(crate) fn shared_with(self, others: impl IntoIterator<Item = Self>) -> SharedSite {
+        let shared =
+            |other: Self| match (self.node.is_some() && self.node == other.node, self.rack == other.rack) {
+                (true, _) => SharedSite::Node,
+                (false, true) => SharedSite::Rack,
+                (false, false) => SharedSite::Nothing,
+            };
+        others.into_iter().map(shared).max().unwrap_or(SharedSite::Nothing)
+    }
+}
+
+/// What two replicas have in common, the safest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SharedSite {
+    Nothing,
+    Rack,
+    Node,
 }
 
 /// Brokers by id. One that is missing is dead.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_crds::partition::{PartitionKey, PartitionState};
 
 use crate::balance::{Hosts, all};
+use crate::broker::SharedSite;
 use crate::chunks::Chunks;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
@@ -16,7 +17,7 @@ use crate::writes::Writes;
 /// What a move is judged by.
 struct View<'a> {
     /// The brokers that may give.
-    hosts: &'a Hosts,
+    hosts: &'a Hosts<'a>,
     /// The most that a broker that joins is to have.
     share: Share,
     load: &'a Load,
@@ -138,7 +139,7 @@ impl View<'_> {
             let mut next = target.clone();
             let Some(place) = next.get_mut(at) else { continue };
             *place = to;
-            if self.racks(&next) < self.racks(&target) {
+            if self.shared_site(to, &next) > self.shared_site(*from, &target) {
                 continue;
             }
             let leader = next.iter().filter_map(|id| Some((self.leads_after(first, *id, &next, to)?, *id)));
@@ -169,9 +170,11 @@ impl View<'_> {
         }
     }
 
-    /// How many racks replicas lie in.
-    fn racks(&self, ids: &[i32]) -> usize {
-        ids.iter().filter_map(|id| self.hosts.get(id)).collect::<BTreeSet<_>>().len()
+    /// What one of the replicas has in common with the others.
+    fn shared_site(&self, id: i32, replicas: &[i32]) -> Option<SharedSite> {
+        let others =
+            replicas.iter().filter(|other| **other != id).filter_map(|id| self.hosts.get(id).copied());
+        Some(self.hosts.get(&id)?.shared_with(others))
     }
 }
 

@@ -1,13 +1,13 @@
-//! Where the replicas of new partitions go: even in leaders and in replicas, each partition over as many racks as it
-//! has replicas. The same input gives the same placement.
+//! Where the replicas of new partitions go: even in leaders and in replicas, each partition over as many racks and nodes
+//! as it has replicas. The same input gives the same placement.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use milena_crds::partition::PartitionState;
 
-use crate::broker::{Broker, Brokers, Liveness};
+use crate::broker::{Broker, Brokers, Liveness, Site};
 
 /// How much each broker has, by id. Brokers without an entry have nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -84,7 +84,7 @@ pub fn place(
     let mut candidates = candidates(brokers, size, replicas);
     if !candidates.is_empty() && candidates.len() < replicas {
         let down = |(id, broker): &(&i32, &Broker)| **id < size && broker.liveness != Liveness::Alive;
-        let down = brokers.iter().filter(down).map(|(id, broker)| (*id, broker.rack.as_deref()));
+        let down = brokers.iter().filter(down).map(|(id, _)| (*id, Site::of(brokers, *id)));
         candidates.extend(down.take(replicas.saturating_sub(candidates.len())));
     }
     if candidates.len() < replicas || replicas == 0 {
@@ -115,23 +115,22 @@ pub fn add_replicas(
         return Err(TooFew { wanted, there: replicas.len() + candidates.len() });
     }
     let mut chosen = replicas.to_vec();
-    let rack = |id: &i32| brokers.get(id).and_then(|broker| broker.rack.as_deref());
-    let racks = replicas.iter().map(rack).collect();
-    choose_more(&mut chosen, racks, wanted, &candidates, load);
+    let sites = replicas.iter().map(|id| Site::of(brokers, *id)).collect();
+    choose_more(&mut chosen, sites, wanted, &candidates, load);
     Ok(chosen)
 }
 
 /// The replicas of a partition without some of them, `wanted` in all. Those that cannot be used go first, then those on
-/// a rack that has another, then those of the fullest brokers; the preferred leader goes last.
+/// a node or rack that has another, then those of the fullest brokers; the preferred leader goes last.
 pub fn drop_replicas(state: &PartitionState, wanted: usize, brokers: &Brokers, load: &Load) -> Vec<i32> {
     let mut stay = state.target();
     let alive = |id: i32| brokers.get(&id).is_some_and(|broker| broker.liveness == Liveness::Alive);
-    let rack = |id: i32| brokers.get(&id).and_then(|broker| broker.rack.as_deref());
+    let site = |id: &i32| Site::of(brokers, *id);
     while stay.len() > wanted.max(1) {
         let rank = |(at, id): &(usize, &i32)| {
             let unusable = !alive(**id) || state.in_isr(**id).is_none();
-            let same_rack = stay.iter().filter(|other| rack(**other) == rack(**id)).count() > 1;
-            (unusable, *at > 0, same_rack, load.share(**id).replicas, **id)
+            let shared = site(id).shared_with(stay.iter().filter(|other| other != id).map(site));
+            (unusable, *at > 0, shared, load.share(**id).replicas, **id)
         };
         let Some((at, _)) = stay.iter().enumerate().max_by_key(rank) else { break };
         stay.remove(at);
@@ -139,11 +138,11 @@ pub fn drop_replicas(state: &PartitionState, wanted: usize, brokers: &Brokers, l
     stay
 }
 
-/// Ids and racks of those that can take replicas.
-fn candidates(brokers: &Brokers, size: i32, replicas: usize) -> Vec<(i32, Option<&str>)> {
+/// Ids and sites of those that can take replicas.
+fn candidates(brokers: &Brokers, size: i32, replicas: usize) -> Vec<(i32, Site<'_>)> {
     let alive = brokers.iter().filter(|(id, broker)| **id < size && broker.liveness == Liveness::Alive);
     let (draining, willing): (Vec<_>, Vec<_>) = alive
-        .map(|(id, broker)| (broker.draining, (*id, broker.rack.as_deref())))
+        .map(|(id, broker)| (broker.draining, (*id, Site::of(brokers, *id))))
         .partition(|(draining, _)| *draining);
     let mut all: Vec<_> = willing.into_iter().map(|(_, candidate)| candidate).collect();
     if all.len() < replicas {
@@ -152,32 +151,32 @@ fn candidates(brokers: &Brokers, size: i32, replicas: usize) -> Vec<(i32, Option
     all
 }
 
-/// The leader is the broker that leads least, the followers are those that have least, first on racks that the
+/// The leader is the broker that leads least, the followers are those that have least, first in racks and on nodes that the
 /// partition is not on yet.
-fn choose(replicas: usize, candidates: &[(i32, Option<&str>)], load: &Load) -> Vec<i32> {
+fn choose(replicas: usize, candidates: &[(i32, Site<'_>)], load: &Load) -> Vec<i32> {
     let mut chosen: Vec<i32> = Vec::with_capacity(replicas);
-    choose_more(&mut chosen, BTreeSet::new(), replicas, candidates, load);
+    choose_more(&mut chosen, Vec::new(), replicas, candidates, load);
     chosen
 }
 
-/// Chooses until there are `replicas`; `racks` are those of the brokers that were chosen before.
+/// Chooses until there are `replicas`; `sites` are those of the brokers that were chosen before.
 fn choose_more<'a>(
     chosen: &mut Vec<i32>,
-    mut racks: BTreeSet<Option<&'a str>>,
+    mut sites: Vec<Site<'a>>,
     replicas: usize,
-    candidates: &[(i32, Option<&'a str>)],
+    candidates: &[(i32, Site<'a>)],
     load: &Load,
 ) {
     while chosen.len() < replicas {
-        let rank = |(id, rack): &&(i32, Option<&str>)| {
+        let rank = |(id, site): &&(i32, Site<'_>)| {
             let share = load.share(*id);
             let first = if chosen.is_empty() { share.leaders } else { 0 };
             // Among equals, one that leads more of what it has makes room for leadership elsewhere.
-            (racks.contains(rack), first, share.replicas, Reverse(share.leaders), *id)
+            (site.shared_with(sites.iter().copied()), first, share.replicas, Reverse(share.leaders), *id)
         };
         let free = candidates.iter().filter(|(id, _)| !chosen.contains(id));
-        let Some((id, rack)) = free.min_by_key(rank) else { break };
+        let Some((id, site)) = free.min_by_key(rank) else { break };
         chosen.push(*id);
-        racks.insert(*rack);
+        sites.push(*site);
     }
 }

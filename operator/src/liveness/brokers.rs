@@ -175,10 +175,9 @@ impl Brokers {
             known.into_iter().flatten().next().cloned()
         };
         let broker = |(id, said): (i32, &Said)| {
-            (
-                id,
-                Broker { liveness: liveness(&id), rack: rack(&id, &said.facts), ..said.facts.broker.clone() },
-            )
+            let (rack, node) =
+                (rack(&id, &said.facts), self.records.get(&id).and_then(|record| record.node.clone()));
+            (id, Broker { liveness: liveness(&id), rack, node, ..said.facts.broker.clone() })
         };
         let mut all: broker::Brokers = self.said().map(broker).collect();
         for (id, _, broker) in self.contradicted(now) {

@@ -72,6 +72,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         offline: note(names::OFFLINE_PARTITIONS).and_then(|text| text.parse().ok()).unwrap_or_default(),
         older: note(names::OLDER_STATES).and_then(|text| text.parse().ok()).unwrap_or_default(),
         lists_topics: understands >= LISTS_TOPICS,
+        node: None,
         keeps_deleted: understands >= KEEPS_DELETED,
         deleted_for_good: note(names::DELETED_FOR_GOOD)
             .and_then(|text| text.parse().ok())

@@ -125,6 +125,7 @@ impl Embedded {
             offline: Default::default(),
             older: Default::default(),
             lists_topics: false,
+            node: None,
             keeps_deleted: false,
             deleted_for_good: Default::default(),
         };

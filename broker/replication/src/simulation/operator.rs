@@ -104,6 +104,7 @@ impl Operator {
                     offline: Default::default(),
                     older,
                     lists_topics: false,
+                    node: None,
                     keeps_deleted: false,
                     deleted_for_good: Default::default(),
                 },

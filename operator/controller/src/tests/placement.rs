@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use crate::broker::{Broker, Brokers, Liveness};
-use crate::placement::{Load, TooFew, place};
+use crate::placement::{Load, TooFew, add_replicas, place};
 
 fn brokers(count: i32, racks: Option<i32>) -> Brokers {
     let broker = |id: i32| Broker {
@@ -13,6 +13,7 @@ fn brokers(count: i32, racks: Option<i32>) -> Brokers {
         offline: Default::default(),
         older: Default::default(),
         lists_topics: false,
+        node: None,
         keeps_deleted: false,
         deleted_for_good: Default::default(),
     };
@@ -34,6 +35,28 @@ fn a_new_broker_takes_what_is_new() {
     place(10, 1, &brokers(2, None), 2, &mut load).unwrap();
     let new = place(5, 1, &brokers(3, None), 3, &mut load).unwrap();
     assert_eq!(new, vec![vec![2]; 5]);
+}
+
+#[test]
+fn replicas_lie_on_different_nodes_where_there_are_enough() {
+    // Brokers 0 and 1 share a node, and so do 2 and 3; the zones say nothing about that.
+    for racks in [None, Some(1), Some(2)] {
+        let mut brokers = brokers(5, racks);
+        brokers.iter_mut().for_each(|(id, broker)| broker.node = Some(format!("node-{}", id / 2)));
+        let nodes = |replicas: &[i32]| {
+            replicas.iter().map(|id| id / 2).collect::<std::collections::BTreeSet<_>>().len()
+        };
+        let mut load = Load::default();
+        for replicas in place(30, 2, &brokers, 5, &mut load).unwrap() {
+            assert_eq!(nodes(&replicas), 2, "{replicas:?}");
+            assert_eq!(nodes(&add_replicas(&replicas, 3, &brokers, 0..5, &load).unwrap()), 3);
+        }
+        assert_eq!(
+            nodes(&place(1, 4, &brokers, 5, &mut load).unwrap()[0]),
+            3,
+            "too few nodes refuse nothing"
+        );
+    }
 }
 
 proptest! {

@@ -211,6 +211,7 @@ fn controller(brokers: i32, down: &[i32], states: &[PartitionState], least: usiz
             offline: Default::default(),
             older: Default::default(),
             lists_topics: false,
+            node: None,
             keeps_deleted: false,
             deleted_for_good: Default::default(),
         };

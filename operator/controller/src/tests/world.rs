@@ -83,6 +83,7 @@ impl World {
             offline: Default::default(),
             older: Default::default(),
             lists_topics: false,
+            node: None,
             keeps_deleted: true,
             deleted_for_good: Default::default(),
         };

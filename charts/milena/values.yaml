@@ -56,6 +56,7 @@ rbac:
   # check tokens of ServiceAccounts by the API server's keys, and notice later that one was taken back.
   tokenReviews: true
   # Kubernetes' roles view, edit and admin include Milena's objects, and what may be done in clusters whose rights are RBAC.
+  # Admission policies keep brokers to the objects of their own cluster.
   aggregate: true
 
 crds:

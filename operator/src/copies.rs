@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kube::ResourceExt as _;
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::context::Context;
 use crate::error::Error;
@@ -35,9 +35,10 @@ const REFUSED: Duration = Duration::from_secs(300);
 /// Keeps the copies of one cluster's objects for as long as the operator runs.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     loop {
-        if !context.working().await || handle.is_closed() {
+        if !context.working().await {
             return;
         }
+        let is_closed = handle.is_closed();
         let is_gone = handle.state().cluster.is_none();
         if is_gone {
             handle.state().copies.close();
@@ -48,11 +49,12 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
             false => keep::write(&context, &handle).await,
         };
         match done {
+            _ if is_closed => return,
             Ok(()) => {}
             Err(Error::Refused(reason)) => {
                 let (namespace, name) = &handle.name;
                 tracing::warn!(namespace, name, reason, "the cluster would not outlive its definition");
-                sleep(REFUSED).await;
+                let _ = timeout(REFUSED, handle.wake_copies.notified()).await;
                 continue;
             }
             Err(error) => {

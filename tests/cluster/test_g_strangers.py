@@ -3,7 +3,7 @@ import json
 
 import pytest
 from harness import replicas
-from harness.kube import Refused, cluster, kubectl, topic
+from harness.kube import Refused, cluster, kubectl, namespace, topic
 from harness.operators import SYSTEM
 from harness.wait import until
 
@@ -48,7 +48,6 @@ def test_whoever_may_edit_cannot_say_who_is_a_broker(demo):
 
 @pytest.fixture(scope="module")
 def neighbours(operator):
-    from harness.kube import namespace
     with namespace("neighbours") as space:
         space.apply(cluster("one", 1), cluster("two", 1), topic("ones", "one"), topic("twos", "two"))
         for name in ("one", "two"):
@@ -87,3 +86,16 @@ def test_the_operator_deletes_no_binding_of_others(operator):
     group = "rbac.authorization.k8s.io"
     assert may(account, "patch", f"{group}/clusterrolebindings", space="")
     assert not may(account, "delete", f"{group}/clusterrolebindings", space="")
+
+
+def test_the_operator_reads_secrets_only_where_a_cluster_is(neighbours):
+    def reads_secrets(space):
+        return may(f"{ACCOUNTS}{SYSTEM}:milena", "get", "secrets", space=space)
+
+    assert not reads_secrets("kube-system") and not reads_secrets("")
+    for name in ("one", "two"):
+        assert reads_secrets(neighbours.name)
+        neighbours.delete("kafkacluster", name)
+        until("its binding goes", lambda name=name: not neighbours.get("rolebinding", f"{name}-operator-secrets"))
+        until("its brokers go", lambda name=name: not neighbours.get("statefulset", name))
+    until("the right goes with the last cluster", lambda: not reads_secrets(neighbours.name))

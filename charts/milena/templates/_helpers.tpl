@@ -40,6 +40,13 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
   verbs: [get, list, watch, create, update, patch, delete]
 {{- end -}}
 
+{{/* What it takes to make objects again that went with their definitions, beyond what brokers may do. */}}
+{{- define "milena.restoreRules" -}}
+- apiGroups: [milena.dev]
+  resources: [kafkaclusters]
+  verbs: [create]
+{{- end -}}
+
 {{/* What else it may do in a namespace that it watches. */}}
 {{- define "milena.rules" -}}
 # What users write. The operator's are the status, and the end of requests in annotations.

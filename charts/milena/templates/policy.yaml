@@ -1,5 +1,5 @@
 {{- $api := .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy" }}
-{{- if and .Values.rbac.create .Values.rbac.aggregate (dig "policies" true .Values.rbac) $api }}
+{{- if and .Values.rbac.create .Values.rbac.aggregate $api }}
 {{- $name := printf "%s-%s" .Release.Namespace (include "milena.name" .) }}
 # What RBAC cannot say of brokers. It grants by kind and name, and which cluster a topic belongs to stands in its spec.
 apiVersion: admissionregistration.k8s.io/v1

@@ -35,24 +35,6 @@ metadata:
     {{- include "milena.labels" . | nindent 4 }}
 rules:
 {{ include "milena.secretRules" . }}
-{{- /* An operator of an earlier release, which runs until the upgrade is done, does not bind itself. */}}
-{{- $spaces := list }}
-{{- range (lookup "milena.dev/v1alpha1" "KafkaCluster" "" "").items }}
-{{- $spaces = append $spaces .metadata.namespace }}
-{{- end }}
-{{- range uniq $spaces }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: {{ $secrets }}
-  namespace: {{ . }}
-  labels:
-    {{- include "milena.labels" $ | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $secrets }}}
-subjects:
-{{ $subject }}
-{{- end }}
 {{- end }}
 {{- if .Values.rbac.nodes }}
 ---
@@ -66,6 +48,10 @@ metadata:
 rules:
 - apiGroups: [""]
   resources: [nodes]
+  verbs: [get, list]
+# A broker that shares its node leaves for a free one, unless its volumes are bound to where it is.
+- apiGroups: [""]
+  resources: [persistentvolumes]
   verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -78,6 +64,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Rele
 subjects:
 {{ $subject }}
 {{- end }}
+{{- if or (not .Values.watchNamespaces) .Values.rbac.nodes .Values.rbac.tokenReviews .Values.rbac.aggregate }}
 ---
 # Objects that went with their definitions are nobody's wish to delete them: the operator makes them again once those are back.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -91,9 +78,9 @@ rules:
   resources: [customresourcedefinitions]
   resourceNames: [kafkaclusters.milena.dev, kafkapartitions.milena.dev, kafkatopics.milena.dev, kafkausers.milena.dev]
   verbs: [get]
-- apiGroups: [milena.dev]
-  resources: [kafkaclusters]
-  verbs: [create]
+{{- if not .Values.watchNamespaces }}
+{{ include "milena.restoreRules" . }}
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -104,6 +91,7 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Release.Namespace }}-{{ $name }}-definitions}
 subjects:
 {{ $subject }}
+{{- end }}
 {{- if .Values.rbac.tokenReviews }}
 ---
 # Brokers whose clients are ServiceAccounts have the API server check their tokens. That right is for all namespaces or none: the
@@ -150,6 +138,7 @@ metadata:
 rules:
 {{ include "milena.rules" $ }}
 {{ include "milena.secretRules" $ }}
+{{ include "milena.restoreRules" $ }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -21,7 +21,7 @@ use crate::cluster;
 use crate::context::Context;
 use crate::definitions::Uids;
 use crate::error::Error;
-use crate::secrets::text;
+use crate::secrets::{Owner, rights, text};
 use crate::world::Handle;
 
 /// What the Secrets are for: their label.
@@ -60,13 +60,20 @@ pub fn selector(cluster: &str) -> ListParams {
 /// Writes what has changed.
 pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &handle.name.0);
+    let owned_by =
+        |reference| Owner { namespace: handle.name.0.clone(), cluster: handle.name.1.clone(), reference };
+    let is_open = handle.state().copies.is_open();
+    let uid = handle.state().cluster.as_ref().and_then(|cluster| cluster.uid());
+    if let Some(uid) = uid.filter(|_| !is_open) {
+        rights::obtain(context, &owned_by(owner(&handle.name.1, &uid))).await?;
+    }
     let (first, noted) = first_secret(context, handle, &api).await?;
-    if !handle.state().copies.is_open() {
+    if !is_open {
+        rights::extend_to(context, &owned_by(first.clone())).await?;
         let opened = open(context, handle, &api).await;
         opened.inspect_err(|_| handle.state().copies.close())?;
     }
-    let writes = handle.state().copies.take();
-    if !writes.is_empty() {
+    if handle.state().copies.has_due() {
         let now = Uids::read(&context.client).await?;
         // What was found missing may have gone with its definition: no copy follows it.
         if noted.ended_by(&now).next().is_some() {
@@ -77,11 +84,13 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
             within(api.patch_metadata(&first.name, &patching(), &patch)).await?;
         }
     }
-    for (number, changes) in writes {
+    let mut writes = handle.state().copies.take().into_iter();
+    while let Some((number, changes)) = writes.next() {
         match write_one(context, handle, &api, number, &changes).await {
             Ok(()) => handle.state().copies.wrote(number, changes),
             Err(error) => {
-                handle.state().copies.failed(changes);
+                let unwritten = changes.into_iter().chain(writes.flat_map(|(_, changes)| changes));
+                handle.state().copies.failed(unwritten.collect());
                 return Err(error);
             }
         }
@@ -93,7 +102,12 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
 pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
     let (namespace, cluster) = &handle.name;
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    let found = within(api.list_metadata(&selector(cluster))).await?.items;
+    let found = match within(api.list_metadata(&selector(cluster))).await {
+        Ok(found) => found.items,
+        // The right to Secrets lasts as long as there are copies.
+        Err(Error::Refused(_)) => Vec::new(),
+        Err(error) => return Err(error),
+    };
     if found.is_empty() {
         return Ok(());
     }
@@ -109,7 +123,8 @@ pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
     }
     context.may_write()?;
     tracing::info!(namespace, cluster, "the KafkaCluster was deleted: everything that it was made of goes");
-    for secret in found {
+    // The first goes last, and takes the right to Secrets along.
+    for secret in found.into_iter().rev() {
         let same = Preconditions { uid: secret.uid(), resource_version: None };
         match within(api.delete(&secret.name_any(), &DeleteParams::default().preconditions(same))).await {
             Ok(_) | Err(Error::NotFound | Error::Conflict) => {}
@@ -270,7 +285,7 @@ async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> Resu
     Ok(())
 }
 
-/// What a user logged in with who is gone.
+/// Deletes the Secret of a KafkaUser that is gone.
 async fn drop_secret(context: &Context, handle: &Handle, name: &str) -> Result<(), Error> {
     let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &handle.name.0);
     if within(users.get_opt(name)).await?.is_some() {
@@ -300,7 +315,7 @@ fn untied(context: &Context, handle: &Handle, first: &OwnerReference) -> Vec<(Na
         };
         let has = |one: &OwnerReference| owned.owners.contains(&one.uid);
         let is_tied = has(first) && main.as_ref().is_some_and(has);
-        // Who is gone and whose Secret has no second owner is Kubernetes' business.
+        // Kubernetes deletes the Secret of a deleted user by itself where it has no second owner.
         let is_ours = main.is_some() || has(first);
         (!is_tied && is_ours).then(|| (name.clone(), main))
     };

@@ -84,6 +84,11 @@ impl Ledger {
         self.kept.keys().filter(|key| !there.contains(*key)).cloned().collect()
     }
 
+    /// Whether something is to be written.
+    pub fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
     /// What is to be written now, by Secret. A copy stays where it is, and a new one goes where there is room.
     pub fn take(&mut self) -> BTreeMap<u32, Changes> {
         let mut bytes: BTreeMap<u32, usize> = BTreeMap::new();

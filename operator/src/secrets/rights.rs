@@ -1,5 +1,5 @@
 //! The right to Secrets. An operator for all namespaces is installed without it: in a namespace with a KafkaCluster it gives itself the
-//! ClusterRole that the chart made for that, by a RoleBinding that goes with the KafkaCluster.
+//! ClusterRole that the chart made for that, by a RoleBinding that goes with the last of the cluster's objects.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use kube::{Api, Client};
 use tokio::time::sleep;
 
 use super::Owner;
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, Scope, within};
 use crate::context::Context;
 use crate::error::Error;
 
@@ -48,6 +48,24 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
         sleep(PAUSE).await;
     }
     Ok(())
+}
+
+/// Has the right last as long as a second owner, the copies of the cluster's objects: the operator reads and deletes those after
+/// the KafkaCluster is gone. Each cluster has its own binding, so none loses the right with a neighbour.
+pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
+    if matches!(context.scope, Scope::Only(_)) {
+        return Ok(());
+    }
+    context.may_write()?;
+    let Some(binding) = binding(&context.client, copies).await? else { return Ok(()) };
+    let api = Api::<RoleBinding>::namespaced(context.client.clone(), &copies.namespace);
+    // Under the name of another manager this owner stands beside the first.
+    let parameters = PatchParams::apply(&format!("{MANAGER}-copies")).force();
+    match within(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
+        // Roles that were made by other means grant the right themselves.
+        Ok(_) | Err(Error::Refused(_) | Error::NotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Waits until the right is there, whoever has obtained it.

@@ -17,6 +17,7 @@ use crate::{
     ConfigValue,
     listeners::Listener,
     names,
+    topic::requests::CarriedOut,
     user::{Authorization, SharedQuotas},
 };
 
@@ -312,6 +313,10 @@ pub struct KafkaClusterStatus {
     /// a day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_topics: Vec<MissingTopic>,
+    /// Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
+    /// nothing new; with `#` and anything behind it, it does.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub carried_out: CarriedOut,
 }
 
 /// A broker that begins anew on empty disks, as the annotation `milena.dev/replace-brokers` asks for.

@@ -18,6 +18,8 @@ use crate::metrics::Metrics;
 
 /// Field manager of everything that the operator writes.
 pub const MANAGER: &str = "milena-operator";
+/// The field of a status that `requests` alone writes: a copy from before its last write would have a request carried out again.
+pub const CARRIED_OUT: &str = "carriedOut";
 
 /// The name of this program, to the API server.
 const AGENT: &str = concat!("milena-operator/", env!("CARGO_PKG_VERSION"));
@@ -136,6 +138,9 @@ pub fn status_patch<S: Serialize>(old: Option<&S>, new: &S) -> Result<Value, ser
             fields.entry(name).or_insert(Value::Null);
         }
     }
+    if let Some(fields) = fields.as_object_mut() {
+        fields.remove(CARRIED_OUT);
+    }
     Ok(json!({ "status": fields }))
 }
 
@@ -145,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_status_takes_away_what_is_no_longer_there() {
-        let (old, new) = (json!({ "a": 1, "b": 2 }), json!({ "b": 3 }));
+        let (old, new) = (json!({ "a": 1, "b": 2 }), json!({ "b": 3, "carriedOut": {} }));
         assert_eq!(status_patch(Some(&old), &new).unwrap(), json!({ "status": { "a": null, "b": 3 } }));
         assert_eq!(status_patch(None, &new).unwrap(), json!({ "status": { "b": 3 } }));
     }

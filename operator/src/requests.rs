@@ -3,11 +3,10 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::NamespaceResourceScope;
 use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt as _};
-use milena_crds::topic::requests::{CarriedOut, keep_open, remember};
-use milena_crds::{KafkaCluster, KafkaTopic, names};
+use milena_crds::names;
+use milena_crds::topic::requests::{Remembers, remember};
 use milena_kubeclient::Annotation;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -36,32 +35,6 @@ pub struct Done<'a> {
     pub carried_out: &'a str,
     /// What of it is still to be done.
     pub left: Option<&'a str>,
-}
-
-/// An object whose status remembers requests.
-pub trait Remembers: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Sized {
-    /// What was carried out.
-    fn carried_out(&self) -> Option<&CarriedOut>;
-
-    /// The object without the requests that were carried out: how the operator looks at it.
-    fn with_open_requests(mut self) -> Self {
-        if let Some(carried_out) = self.carried_out().filter(|all| !all.is_empty()).cloned() {
-            keep_open(self.annotations_mut(), &carried_out);
-        }
-        self
-    }
-}
-
-impl Remembers for KafkaTopic {
-    fn carried_out(&self) -> Option<&CarriedOut> {
-        self.status.as_ref().map(|status| &status.carried_out)
-    }
-}
-
-impl Remembers for KafkaCluster {
-    fn carried_out(&self) -> Option<&CarriedOut> {
-        None
-    }
 }
 
 /// Whether a program was the last to set an annotation.

@@ -11,6 +11,7 @@ use kube::core::{DynamicObject, PartialObjectMeta};
 use kube::{Resource, ResourceExt as _};
 use milena_controller::{Controller, Removal};
 use milena_crds::listeners::ListenerType;
+use milena_crds::topic::requests::Remembers as _;
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser};
 use milena_internal::introduction::members;
 use tokio::sync::Notify;
@@ -189,7 +190,9 @@ impl World {
     /// A change of a KafkaCluster.
     pub fn cluster(&self, change: Change<KafkaCluster>) {
         let (name, object) = match change {
-            Change::Applied(object) | Change::Found(object) => (name_of(&object), Some(Arc::new(object))),
+            Change::Applied(object) | Change::Found(object) => {
+                (name_of(&object), Some(Arc::new(object.with_open_requests())))
+            }
             Change::Deleted(object) => (name_of(&object), None),
             Change::Missing { name, .. } => (name, None),
             Change::Listed | Change::Broken => return,
@@ -264,7 +267,7 @@ impl World {
         self.change(&cluster, |state| {
             state.copy_topic(&name, topic.as_ref());
             match topic {
-                Some(topic) => state.controller.apply_topic(Arc::new(topic)),
+                Some(topic) => state.controller.apply_topic(Arc::new(topic.with_open_requests())),
                 None => state.controller.remove_topic(&name, removal),
             }
             Wake::Partitions

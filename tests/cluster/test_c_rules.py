@@ -1,6 +1,9 @@
 """What `kubectl apply` refuses: what is never valid. What an object that is there cannot follow it takes, and says so."""
+import time
+
 import pytest
-from harness.client import ask
+from harness import operators
+from harness.client import ask, write_and_read
 from harness.kube import Namespace, Refused, cluster, topic
 from harness.wait import until
 
@@ -65,3 +68,39 @@ def test_clusters(space):
     space.patch("kafkacluster", "good", {"spec": {"storage": {"size": "1Gi"}}})
     until("it says that volumes stay", lambda: differs(space, "kafkacluster", "good") == "VolumesStay")
     assert space.ready("kafkacluster", "good")["status"] == "True"
+
+
+def test_a_forced_apply_deletes_nothing(demo):
+    demo.apply(topic("forced", partitions=3))
+    demo.wait_ready("kafkatopic", "forced")
+    ask("produce", "forced", "precious")
+    demo.apply(topic("forced", partitions=2), options=["--force"])
+    until("it says that partitions stay", lambda: differs(demo, "kafkatopic", "forced") == "PartitionsStay")
+    assert ask("consume", "forced", 1, "forced") == ["precious"]
+    demo.delete("kafkatopic", "forced")
+
+
+@pytest.mark.parametrize("kind, name, annotation, value", [
+    ("kafkatopic", "once", "milena.dev/elect-leaders", "unclean:0"),
+    ("kafkacluster", "demo", "milena.dev/restored", "once"),
+])
+def test_a_request_that_git_puts_back_is_carried_out_once(demo, kind, name, annotation, value):
+    def asked():
+        return demo.get(kind, name)["metadata"].get("annotations", {}).get(annotation)
+
+    def carry_out(request):
+        demo.run("annotate", "--overwrite", kind, name, f"{annotation}={request}")
+        until("the request is taken away", lambda: asked() is None)
+        assert request in demo.get(kind, name)["status"]["carriedOut"][annotation]
+
+    demo.apply(topic("once"))
+    demo.wait_ready("kafkatopic", "once")
+    value = f"{value}#{time.time_ns()}"
+    carry_out(value)
+    demo.run("annotate", kind, name, f"{annotation}={value}")
+    operators.await_decisions(demo, "demo")
+    write_and_read("once", ["served"])
+    assert asked() == value, "the operator takes away what it carries out"
+    carry_out(f"{value}-again")
+    demo.delete("kafkatopic", "once")
+    demo.wait_ready("kafkacluster", "demo")

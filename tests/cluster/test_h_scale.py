@@ -143,6 +143,24 @@ def test_the_disks_of_a_broker_are_replaced(space):
     assert condition(space, "fresh", "BrokersReplaced")["status"] is None
     assert "BrokerReplaced" in space.run("get", "events", "-o", "jsonpath={.items[*].reason}")
     assert sorted(ask("consume", "safe", 50, "later", bootstrap=bootstrap)) == sorted(values)
+    # Git still has the annotation, and a sync puts it back.
+    new = claim(space, "data-fresh-1")
+    space.run("annotate", "kafkacluster/fresh", "milena.dev/replace-brokers=1")
+    operators.await_decisions(space, "fresh")
+    assert condition(space, "fresh", "BrokersReplaced")["status"] is None
+    assert claim(space, "data-fresh-1") == new
+
+
+def test_brokers_that_share_a_node_are_named_and_share_no_partition(space):
+    space.apply(cluster("crowded", 4))
+    space.wait_ready("kafkacluster", "crowded")
+    until("the status says so", lambda: condition(space, "crowded", "BrokersApart")["reason"] == "SharedNode")
+    assert "may not" not in condition(space, "crowded", "BrokersApart")["message"]
+    nodes = [space.get("pod", f"crowded-{broker}")["spec"]["nodeName"] for broker in range(4)]
+    space.apply(topic("spread", "crowded", 12, replicas=len(set(nodes))))
+    space.wait_ready("kafkatopic", "spread")
+    for state in replicas.of_topic(space, "spread").values():
+        assert {nodes[broker] for broker in state.replicas} == set(nodes)
 
 
 def test_partitions_stay_where_people_put_them(space):

@@ -1,9 +1,12 @@
 //! What an annotation asks for once is carried out once, although Git keeps it there and a tool puts it back: the object's status
-//! remembers it. Who asks for the same again adds `#` and anything to it, as in `unclean:2#2`.
+//! remembers it. To ask for the same again, a person adds `#` and anything to it, as in `unclean:2#2`.
 
 use std::collections::BTreeMap;
 
-use crate::names;
+use k8s_openapi::NamespaceResourceScope;
+use kube::{Resource, ResourceExt as _};
+
+use crate::{KafkaCluster, KafkaTopic, names};
 
 /// Requests that were carried out, by annotation.
 pub type CarriedOut = BTreeMap<String, Vec<String>>;
@@ -32,6 +35,32 @@ const ANNOTATIONS: [(&str, Form); 5] = [
     (names::ASSIGN, Form::One),
     (names::RESTORED, Form::Restore),
 ];
+
+/// An object whose status remembers requests.
+pub trait Remembers: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Sized {
+    /// What was carried out.
+    fn carried_out(&self) -> Option<&CarriedOut>;
+
+    /// The object without the requests that were carried out: how the operator and brokers look at it.
+    fn with_open_requests(mut self) -> Self {
+        if let Some(carried_out) = self.carried_out().filter(|all| !all.is_empty()).cloned() {
+            keep_open(self.annotations_mut(), &carried_out);
+        }
+        self
+    }
+}
+
+impl Remembers for KafkaTopic {
+    fn carried_out(&self) -> Option<&CarriedOut> {
+        self.status.as_ref().map(|status| &status.carried_out)
+    }
+}
+
+impl Remembers for KafkaCluster {
+    fn carried_out(&self) -> Option<&CarriedOut> {
+        self.status.as_ref().map(|status| &status.carried_out)
+    }
+}
 
 /// The request without what tells it from an earlier one.
 #[must_use]

@@ -8,6 +8,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_controller::Evictable;
 use milena_crds::cluster::{KafkaClusterStatus, ListenerStatus, MissingTopic};
+use milena_crds::topic::requests::Remembers as _;
 use milena_crds::{KafkaCluster, names};
 use milena_internal::introduction::members;
 use std::collections::{BTreeMap, BTreeSet};
@@ -163,7 +164,7 @@ fn remember(handle: &Handle, got: KafkaCluster) {
         && known.uid() == got.uid()
         && known.metadata.generation == got.metadata.generation
     {
-        state.cluster = Some(Arc::new(got));
+        state.cluster = Some(Arc::new(got.with_open_requests()));
     }
 }
 
@@ -297,6 +298,7 @@ fn status(
         settled_brokers: Some(summary.settled.into_iter().collect()),
         replacing: steps.replacement.replacing.clone(),
         missing_topics: summary.missing,
+        carried_out: cluster.carried_out().cloned().unwrap_or_default(),
     }
 }
 

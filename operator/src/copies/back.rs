@@ -136,17 +136,23 @@ async fn make(client: &Client, namespace: &str, copy: String) -> Result<(), Erro
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
     let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
     match within(api.create(&parameters, &object)).await {
-        Ok(_) => Ok(()),
         Err(Error::Conflict) if kind == "KafkaTopic" => {
-            give_id(client, namespace, &name, object.annotations().get(names::TOPIC_ID)).await
+            give_id(client, namespace, &name, object.annotations().get(names::TOPIC_ID)).await?;
         }
-        Err(Error::Conflict | Error::Terminating) => Ok(()),
+        Ok(_) | Err(Error::Conflict) => {}
+        Err(Error::Terminating) => return Ok(()),
         Err(Error::Refused(reason)) => {
             tracing::warn!(namespace, kind, name, reason, "an object is not made again");
-            Ok(())
+            return Ok(());
         }
-        Err(error) => Err(error),
+        Err(error) => return Err(error),
     }
+    // Git may still hold requests that were carried out for the former object.
+    if let Some(status) = object.data.get("status").filter(|status| !status.is_null()) {
+        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        within(api.patch_status(&name, &parameters, &Patch::Merge(json!({ "status": status })))).await?;
+    }
+    Ok(())
 }
 
 /// A KafkaTopic that its user has made again is the same topic, unless it names another id.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use kube::{Resource, ResourceExt as _};
+use milena_crds::topic::requests::{CarriedOut, Remembers as _};
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -23,7 +24,7 @@ pub fn key(plural: &str, name: &str) -> String {
 
 /// A KafkaCluster.
 pub fn of_cluster(cluster: &KafkaCluster) -> String {
-    text(cluster, &cluster.spec, &BTreeMap::new())
+    text(cluster, &cluster.spec, &BTreeMap::new(), cluster.carried_out())
 }
 
 /// A KafkaTopic with the id of its records. What the topic could not follow of a change is left out: it is what it was.
@@ -39,7 +40,7 @@ pub fn of_topic(topic: &KafkaTopic) -> String {
     }
     let id = topic.topic_id().filter(|_| partitions > 0);
     let id = id.map(|id| (names::TOPIC_ID.to_owned(), id.as_hyphenated().to_string()));
-    text(topic, &spec, &id.into_iter().collect())
+    text(topic, &spec, &id.into_iter().collect(), topic.carried_out())
 }
 
 /// A KafkaUser.
@@ -49,10 +50,15 @@ pub fn of_user(user: &KafkaUser) -> String {
         user.cluster_name().clone_into(&mut spec.cluster);
         spec.user_name = Some(user.user_name());
     }
-    text(user, &spec, &BTreeMap::new())
+    text(user, &spec, &BTreeMap::new(), None)
 }
 
-fn text<K>(object: &K, spec: &impl Serialize, more: &BTreeMap<String, String>) -> String
+fn text<K>(
+    object: &K,
+    spec: &impl Serialize,
+    more: &BTreeMap<String, String>,
+    carried_out: Option<&CarriedOut>,
+) -> String
 where
     K: Resource<DynamicType = ()>,
 {
@@ -69,6 +75,7 @@ where
             "annotations": annotations,
         },
         "spec": spec,
+        "status": carried_out.filter(|all| !all.is_empty()).map(|all| json!({ "carriedOut": all })),
     });
     whole.to_string()
 }

@@ -11,10 +11,11 @@ use kube::api::{Patch, PatchParams};
 use milena_controller::StatusWrite;
 use milena_crds::names;
 use milena_crds::topic::KafkaTopic;
+use milena_crds::topic::requests::Remembers as _;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use crate::api::{MANAGER, within};
+use crate::api::{CARRIED_OUT, MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::watch::trim;
@@ -147,7 +148,7 @@ fn judge_anew(handle: &Handle, names: &[String]) {
 fn hand_in(handle: &Handle, name: &str, answer: Option<KafkaTopic>) {
     let mut state = handle.state();
     if let Some(topic) = answer {
-        state.controller.apply_topic(Arc::new(trim(topic)));
+        state.controller.apply_topic(Arc::new(trim(topic).with_open_requests()));
     }
     state.controller.status_done(name);
     drop(state);
@@ -179,6 +180,7 @@ async fn patch(context: &Context, api: &Api<KafkaTopic>, write: &StatusWrite) ->
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let mut status = serde_json::to_value(&write.status)?;
     if let Some(fields) = status.as_object_mut() {
+        fields.remove(CARRIED_OUT);
         for name in OPTIONAL {
             fields.entry(name).or_insert(Value::Null);
         }

@@ -10,6 +10,7 @@ use milena_controller::{
 };
 use milena_crds::{
     KafkaCluster, KafkaTopic, KafkaUser, credentials::UserCredentials, names, restore::Declared,
+    topic::requests::Remembers as _,
 };
 use milena_internal::{Endpoint, read_operator};
 use parking_lot::RwLock;
@@ -209,7 +210,7 @@ impl Picture {
         }
         self.assembler.set_settings(Settings::of(&cluster.spec));
         self.assembler.change_users(|users| users.apply_cluster(&cluster.spec));
-        let declared = Declared::of(cluster.metadata.annotations.as_ref());
+        let declared = Declared::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
         self.assembler.set_declared(declared.map(|declared| declared.id));
         self.wanted = Some(cluster.spec.brokers);
         self.unjudged = true;

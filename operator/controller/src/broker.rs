@@ -58,9 +58,10 @@ impl<'a> Site<'a> {
     }
 
     /// The most that it has in common with one of the others.
-    pub(crate) fn shared_with(self, others: impl IntoIterator<Item = Self>) -> SharedSite {
+    pub(crate) fn shared_with<'b>(self, others: impl IntoIterator<Item = Site<'b>>) -> SharedSite {
         let shared =
-            |other: Self| match (self.node.is_some() && self.node == other.node, self.rack == other.rack) {
+            |other: Site<'_>| match (self.node.is_some() && self.node == other.node, self.rack == other.rack)
+            {
                 (true, _) => SharedSite::Node,
                 (false, true) => SharedSite::Rack,
                 (false, false) => SharedSite::Nothing,

@@ -115,7 +115,7 @@ async fn a_deleted_topic_keeps_its_log_whatever_takes_its_name() {
     // Deleted, and made anew under its name: that one is empty.
     topics.delete("orders", &DeleteParams::default()).await.unwrap();
     let away = partitions.away(&old);
-    partitions.write(&[away.clone()], &[]).await;
+    partitions.write(std::slice::from_ref(&away), &[]).await;
     ends(&process, "orders", (3, -1)).await;
     scene.make("orders", "demo", None).await;
     let new = topics.get("orders").await.unwrap().topic_id().unwrap();

@@ -1000,7 +1000,7 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
                   security.inter.broker.protocol:
-                    description: 'What records are sent by from broker to broker: in plain text, or encrypted. Brokers prove to each other who they are with either. Default: PLAINTEXT.'
+                    description: 'How records go from broker to broker: in plain text, or encrypted. Left out: encrypted where a listener for clients is. Brokers prove their identity to each other with either.'
                     enum:
                     - PLAINTEXT
                     - SSL
@@ -2615,6 +2615,15 @@ spec:
                 description: Bytes that replicas which are being added still lack, as leaders tell it; written every few seconds.
                 format: int64
                 type: integer
+              carriedOut:
+                additionalProperties:
+                  items:
+                    type: string
+                  type: array
+                description: |-
+                  Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
+                  nothing new; with `#` and anything behind it, it does.
+                type: object
               clusterId:
                 description: The cluster id as Kafka clients see it.
                 type: string

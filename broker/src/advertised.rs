@@ -1,9 +1,7 @@
 //! The address that a client is told for a broker.
 
-use crate::{
-    cluster::BrokerInfo,
-    net::{Peer, host_for},
-};
+use milena_control::cluster::BrokerInfo;
+use milena_net::{Peer, host_for};
 
 /// How brokers are named to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

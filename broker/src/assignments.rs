@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
-use milena_crds::{moves::Moves, partition::MAX_REPLICAS};
-
-use crate::{
+use milena_control::{
+    Refusal,
     cluster::{ClusterImage, Topic},
-    control::Refusal,
 };
+use milena_crds::{moves::Moves, partition::MAX_REPLICAS};
 
 /// Whether a partition can have these replicas.
 ///

@@ -3,16 +3,14 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use milena_control::{
+    embedded::kafka::quorum,
+    kubernetes::memory::{Home, Memory},
+};
 use milena_crds::partition::{Generation, Member};
 use milena_protocol::{FramePiece, Records};
 
-use crate::{
-    control::{
-        embedded::kafka::quorum,
-        kubernetes::memory::{Home, Memory},
-    },
-    peers::wire::{self, PartitionAnswer},
-};
+use crate::peers::{wire, wire::PartitionAnswer};
 
 /// What another broker says: the first byte tells what it is taken for. What is understood is written as it came.
 ///

@@ -11,16 +11,12 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_net::{Listener, Places};
 use milena_page::Page;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use crate::{
-    net::{Listener, Places},
-    node::Broker,
-    page::Served,
-    traffic::Recorder,
-};
+use crate::{page::Served, process::Probed, traffic::Recorder};
 
 /// Connections at a time: kubelet, a scraper or two, and browsers, which keep six each. One more takes the place of another: a
 /// probe is answered at once, however many others are open.
@@ -29,18 +25,6 @@ const MAX_CONNECTIONS: usize = 256;
 const MAX_PAGE_REQUESTS: usize = 16;
 /// The same for what brings a body. Whoever sends one slowly holds up nobody who only looks.
 const MAX_PAGE_CHANGES: usize = 4;
-
-/// What is asked over HTTP.
-pub trait Probed: Send + Sync + 'static {
-    /// Why this process does not serve yet, or no longer; none where it does.
-    fn not_ready(&self) -> Option<String>;
-    /// All metrics in the Prometheus text format.
-    fn metrics(&self) -> String;
-    /// The brokers that run in this process.
-    fn brokers(&self) -> Vec<Arc<Broker>>;
-    /// Names under which this process is reached, besides localhost.
-    fn names(&self) -> Vec<String>;
-}
 
 /// Everything that is served.
 struct Site {

@@ -5,17 +5,17 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
+use milena_replicas::Hosted;
+use milena_replication::{Change, Outcome};
+use milena_storage::CleanStats;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,
 };
-
-use milena_replication::{Change, Outcome};
-use milena_storage::CleanStats;
 use tracing::info;
 
-use crate::{api::TABLE, lag::Lags, partitions::Hosted, trail::Trail};
+use crate::trail::Trail;
 
 /// Counters and gauges of one broker. Each is an atomic: counting costs a record's path nanoseconds.
 pub struct Metrics {
@@ -86,8 +86,6 @@ pub struct Metrics {
     pub trail: Arc<Trail>,
     /// 1 while the control plane can be reached.
     pub coordination_reachable: Gauge,
-    /// What groups have not read yet.
-    pub lags: Lags,
     coordinators: Family<CoordinatorLabels, Gauge>,
 }
 
@@ -167,16 +165,13 @@ impl RequestCounters {
     }
 }
 
-impl Default for Metrics {
-    /// All at zero.
-    fn default() -> Metrics {
+impl Metrics {
+    /// All at zero, for the APIs of these keys and names.
+    pub fn new(apis: impl Iterator<Item = (i16, &'static str)>) -> Metrics {
         let mut registry = Registry::with_prefix("milena");
         let family = Family::<Api, Counter>::default();
         registry.register("requests", "Requests, by API", family.clone());
-        let by_key = TABLE
-            .iter()
-            .map(|row| (row.key as i16, family.get_or_create_owned(&Api { api: row.name })))
-            .collect();
+        let by_key = apis.map(|(key, api)| (key, family.get_or_create_owned(&Api { api }))).collect();
         let mut counter = |name: &str, help: &str| {
             let counter = Counter::default();
             registry.register(name, help, counter.clone());
@@ -259,8 +254,6 @@ impl Default for Metrics {
         let throttled_seconds = Counter::default();
         let help = "Seconds that clients had to wait because of their quotas";
         registry.register("throttled_seconds", help, throttled_seconds.clone());
-        let lags = Lags::default();
-        lags.register(&mut registry);
         let coordinators = Family::default();
         let help =
             "Coordinators, one for each partition led here of a topic that keeps groups or transactions";
@@ -300,13 +293,15 @@ impl Default for Metrics {
             expired_connections,
             trail,
             coordination_reachable,
-            lags,
             coordinators,
         }
     }
-}
 
-impl Metrics {
+    /// Where rooms register figures that they keep themselves.
+    pub fn registry(&mut self) -> &mut Registry {
+        &mut self.registry
+    }
+
     /// Shows how many replicas there are, and says so where that has changed.
     pub fn show_replicas(&self, broker: i32, hosted: &Hosted) {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);

@@ -1,36 +1,34 @@
-//! One broker: what its connections, its partitions and its coordination share.
+//! What every room of a broker may use: its id, its settings, its view of the cluster, its budgets and counters. The rooms
+//! themselves are not known here.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicI64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::Duration,
 };
 
 use arc_swap::ArcSwap;
+use milena_config::BrokerConfig;
+use milena_control::ControlPlane;
 use milena_crds::partition::PartitionState;
+use milena_net::{ConnectedClients, Limits};
+use milena_replicas::{Partition, View};
 use milena_storage::LogDirs;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 use uuid::Uuid;
 
 use crate::{
     advertised::Advertised,
-    auth::{login::Logins, quotas::Rates, rights::Authorizer},
-    cluster::ClusterImage,
-    config::BrokerConfig,
-    control::ControlPlane,
-    coordinators::{Groups, Transactions},
-    disks::Moves,
-    fetch::{CacheLimits, SessionCache},
-    lag,
+    auth::{quotas::Rates, rights::Authorizer},
     metrics::Metrics,
-    net::{ConnectedClients, Limits},
-    partitions::{Hosted, Partition},
-    peers::{Callers, Identity, Replication},
     throttle::Throttles,
     trail::Trail,
 };
 
-/// A broker, shared by all its tasks.
-pub struct Broker {
+/// This broker as a node of its cluster, shared by all its tasks.
+pub struct Node {
     /// Broker id (`node.id`).
     pub id: i32,
     /// Addresses that clients are told.
@@ -39,32 +37,16 @@ pub struct Broker {
     pub limits: Limits,
     /// The clients that are connected.
     pub connected: Arc<ConnectedClients>,
-    /// Who is at the other ends of connections.
-    pub logins: Logins,
-    /// Who may do what.
+    /// Decides what each user may do.
     pub authorizer: Authorizer,
-    /// What clients fetch again and again.
-    pub fetch_sessions: SessionCache,
     /// What is counted.
     pub metrics: Metrics,
-    /// What is told of who did what.
+    /// The audit log.
     pub trail: Arc<Trail>,
     /// Keeps the cluster's state, and decides on it.
     pub control: Arc<dyn ControlPlane>,
-    /// Groups whose coordinator this broker is.
-    pub groups: Groups,
-    /// Transactions whose coordinator this broker is.
-    pub transactions: Transactions,
-    /// By what the other brokers and the operator know this one.
-    pub identity: Identity,
-    /// Connections to other brokers, to ask them what clients ask.
-    pub callers: Callers,
-    /// Replicas here and elsewhere, kept alike.
-    pub replication: Replication,
     /// Where the logs are.
     pub dirs: Arc<LogDirs>,
-    /// Replicas on their way from one of them to another.
-    pub moves: Arc<Moves>,
     /// How fast replicas that move are copied.
     pub throttles: Throttles,
     /// What clients may use in a second.
@@ -79,16 +61,7 @@ pub struct Broker {
     changes: watch::Sender<u64>,
 }
 
-/// The cluster as far as this broker has acted on it: what the image gives this broker to host is open here.
-#[derive(Clone, Default)]
-pub struct View {
-    /// The picture of the cluster.
-    pub image: Arc<ClusterImage>,
-    /// This broker's replicas.
-    pub hosted: Hosted,
-}
-
-impl Broker {
+impl Node {
     /// A broker that hosts nothing yet.
     pub fn new(
         id: i32,
@@ -96,38 +69,23 @@ impl Broker {
         config: Arc<BrokerConfig>,
         control: Arc<dyn ControlPlane>,
         dirs: Arc<LogDirs>,
-        identity: Identity,
-    ) -> Broker {
-        let metrics = Metrics::default();
+        metrics: Metrics,
+    ) -> Node {
         let trail = metrics.trail.clone();
         let throttles = Throttles::default();
         throttles.follow(&config);
-        Broker {
+        Node {
             id,
             advertised,
             limits: Limits::new(config.queued_request_bytes, config.queued_response_bytes),
             connected: Arc::default(),
-            logins: Logins::default(),
             authorizer: Authorizer::new(trail.clone()),
-            fetch_sessions: SessionCache::new(
-                CacheLimits {
-                    sessions: config.fetch_session_slots,
-                    partitions: config.fetch_session_partitions,
-                },
-                metrics.fetch_session_evictions.clone(),
-            ),
+            rates: Rates::new(metrics.throttled_seconds.clone()),
             metrics,
             trail,
             control,
-            groups: Groups::default(),
-            transactions: Transactions::default(),
-            identity,
-            callers: Callers::default(),
             dirs,
-            moves: Arc::new(Moves::new(throttles.directories.clone())),
             throttles,
-            rates: Rates::default(),
-            replication: Replication::default(),
             epoch: AtomicI64::new(0),
             started: watch::Sender::new(false),
             fatal: watch::Sender::new(None),
@@ -155,11 +113,6 @@ impl Broker {
         self.view.load_full()
     }
 
-    /// The picture of the cluster as clients are told of it.
-    pub fn shown_image(&self) -> Arc<ClusterImage> {
-        self.replication.shown(&self.view.load().image)
-    }
-
     /// The leader of a partition of that state, and its epoch, as clients are told. Of what this broker led,
     /// followers that left may have told it more than the picture shows.
     pub fn leader_of(&self, topic: Uuid, index: i32, state: &PartitionState) -> (Option<i32>, i32) {
@@ -176,10 +129,8 @@ impl Broker {
         self.changes.subscribe()
     }
 
-    /// Shows a new view to every request from now on.
+    /// Shows a new view to every request from now on. `Peers::set_view` calls this, after it has noted the brokers in it.
     pub fn set_view(&self, view: View) {
-        // Before it is shown: no client is to miss a broker in between.
-        self.replication.note_picture(&view.image);
         self.authorizer.follow(&view.image.users, self.config.load().allow_everyone);
         self.view.store(Arc::new(view));
         self.changes.send_modify(|version| *version += 1);
@@ -228,19 +179,18 @@ impl Broker {
         self.epoch.store(epoch, Ordering::Relaxed);
     }
 
-    /// All metrics in the Prometheus text format.
-    pub fn metrics_text(self: &Arc<Self>) -> String {
-        lag::refresh(self);
-        let open = i64::try_from(self.limits.connections.open()).unwrap_or(i64::MAX);
-        self.metrics.connections.set(open);
-        let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
-        let (sessions, partitions) = self.fetch_sessions.size();
-        self.metrics.fetch_sessions.set(count(sessions));
-        self.metrics.fetch_session_partitions.set(count(partitions));
-        // Reads every partition: when the metrics are read, and not as time passes.
-        self.metrics.show_replicas(self.id, &self.view().hosted);
-        self.metrics.show_replication(&self.view().hosted);
-        self.metrics.text().unwrap_or_default()
+    /// The first answer of `look` that is not none, at once or after a change of the view, within `wait`.
+    pub async fn wait_for<T>(&self, wait: Duration, look: impl Fn(&View) -> Option<T>) -> Option<T> {
+        let mut changes = self.view_changes();
+        let seen = async {
+            loop {
+                if let Some(found) = look(&self.view()) {
+                    return Some(found);
+                }
+                changes.changed().await.ok()?;
+            }
+        };
+        timeout(wait, seen).await.ok().flatten()
     }
 
     /// This broker's replica of a partition of the topic of that name.

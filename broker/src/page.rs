@@ -16,7 +16,7 @@ use milena_crds::names;
 use milena_page::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::{http::Probed, node::Broker, traffic::Recorder};
+use crate::{node::Node, process::Probed, traffic::Recorder};
 use reach::{SameCluster, choose, login_ways, sasl_for};
 
 /// What another broker counted is waited for so long.
@@ -116,7 +116,7 @@ impl Served {
 
 /// Where this broker takes clients. In a pod it is the pod's own address: a client that comes over loopback there is taken for
 /// a port-forward, and sent to ports of its own machine.
-fn own_address(broker: &Broker, port: Option<u16>) -> Option<String> {
+fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
     let view = broker.view();
     let info = view.image.brokers.get(&broker.id)?;
     let port = port.unwrap_or(info.port);

@@ -7,14 +7,14 @@ use std::{
 };
 
 use kafka_protocol::ResponseError;
-use milena_crds::{moves::Moves, partition::MAX_REPLICAS};
-
-use crate::{
-    assignments,
+use milena_control::{
+    Refusal,
     cluster::{ClusterImage, Topic},
-    control::Refusal,
-    node::{Broker, View},
 };
+use milena_crds::{moves::Moves, partition::MAX_REPLICAS};
+use milena_replicas::View;
+
+use crate::{assignments, node::Node};
 
 /// Has partitions of a topic moved: to the replicas that are named, or, where none are, back to where they were before
 /// they began to move. `may_change`: the number of replicas may change. Answers the partitions that do not move, and
@@ -23,13 +23,13 @@ use crate::{
 /// # Errors
 /// Why none moves: the control plane's refusal, or REQUEST_TIMED_OUT.
 pub async fn reassign(
-    broker: &Broker,
+    node: &Node,
     name: &str,
     asked: BTreeMap<i32, Option<Vec<i32>>>,
     may_change: bool,
     wait: Duration,
 ) -> Result<BTreeMap<i32, Refusal>, Refusal> {
-    let view = broker.view();
+    let view = node.view();
     let Some(topic) = view.image.topic(name) else {
         let message = format!("There is no topic '{name}'.");
         return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message));
@@ -53,7 +53,7 @@ pub async fn reassign(
     if moves.is_empty() {
         return Ok(refused);
     }
-    broker.control.reassign(name, Moves(moves.clone()), replicas).await?;
+    node.control.reassign(name, Moves(moves.clone()), replicas).await?;
     let id = topic.id;
     let begun = |view: &View| {
         let topic = view.image.topic_by_id(id)?;
@@ -62,7 +62,7 @@ pub async fn reassign(
         };
         moves.iter().all(has).then_some(())
     };
-    broker.wait_for(wait, begun).await.ok_or_else(|| {
+    node.wait_for(wait, begun).await.ok_or_else(|| {
         let message = format!(
             "The move of partitions of '{name}' is asked for and has not begun after {wait:?}: look at the events of \
              its KafkaTopic and at the operator's log."

@@ -6,120 +6,115 @@ use std::collections::BTreeMap;
 
 use milena_crds::partition::{PartitionKey, Recollection, Report};
 use milena_internal::{
-    Question,
-    disk_topics::{self, DiskTopic},
-    known_states::{self, Asked},
-    log_ends,
+    Question, disk_topics, disk_topics::DiskTopic, known_states, known_states::Asked, log_ends,
 };
+use milena_replicas::View;
 use tokio::task::block_in_place;
 use tracing::{info, warn};
 use uuid::Uuid;
 
 use crate::{
     disks::{generation, unserved},
-    node::{Broker, View},
+    node::Node,
 };
 
 /// The frame of the answer to a question.
-pub fn answer(broker: &Broker, question: &Question) -> Vec<u8> {
-    let id = broker.id;
+pub fn answer(node: &Node, question: &Question) -> Vec<u8> {
+    let id = node.id;
     match question {
         Question::LogEnds(question) => {
-            log_ends::Answer { broker: id, reports: broker.log_ends(&question.partitions) }.encode()
+            log_ends::Answer { broker: id, reports: log_ends(node, &question.partitions) }.encode()
         }
         Question::KnownStates(question) => {
-            let (partitions, generation) =
-                (broker.known_states(&question.partitions), generation(&broker.dirs));
+            let (partitions, generation) = (known_states(node, &question.partitions), generation(&node.dirs));
             known_states::Answer { broker: id, generation, partitions }.encode()
         }
         Question::DiskTopics(question) => {
-            let (epoch, generation) = (broker.epoch(), generation(&broker.dirs));
-            let topics = block_in_place(|| broker.disk_topics(question.after));
+            let (epoch, generation) = (node.epoch(), generation(&node.dirs));
+            let topics = block_in_place(|| disk_topics(node, question.after));
             disk_topics::Answer { broker: id, epoch, generation, topics, more: false }.encode()
         }
     }
 }
 
-impl Broker {
-    /// What is known of these partitions: those whose log is open here, and that by the newest state, of that leader
-    /// epoch at least, nobody leads. From then on everything up to that epoch is refused there.
-    pub fn log_ends(&self, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
-        let view = self.view();
-        if view.image.unkept {
-            // What is refused has to be on disk before the answer leaves.
-            return BTreeMap::new();
-        }
-        let report = |(key, epoch): (&PartitionKey, &i32)| {
-            let partition = view.hosted.partition(key.topic_id, key.partition)?;
-            let report = partition.report(*epoch)?;
-            info!(
-                broker = self.id, partition = %partition.name(), last_epoch = report.last_epoch, end = report.log_end,
-                "told how far the log goes, for a recovery election"
-            );
-            Some((*key, report))
-        };
-        asked.iter().filter_map(report).collect()
+/// What is known of these partitions: those whose log is open here, and that by the newest state, of that leader
+/// epoch at least, nobody leads. From then on everything up to that epoch is refused there.
+pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
+    let view = node.view();
+    if view.image.unkept {
+        // What is refused has to be on disk before the answer leaves.
+        return BTreeMap::new();
     }
+    let report = |(key, epoch): (&PartitionKey, &i32)| {
+        let partition = view.hosted.partition(key.topic_id, key.partition)?;
+        let report = partition.report(*epoch)?;
+        info!(
+            broker = node.id, partition = %partition.name(), last_epoch = report.last_epoch, end = report.log_end,
+            "told how far the log goes, for a recovery election"
+        );
+        Some((*key, report))
+    };
+    asked.iter().filter_map(report).collect()
+}
 
-    /// Topics with higher ids than `after` that lie in the log directories, or are remembered, and are not served. None while
-    /// the cluster is not known yet, or a directory cannot be read.
-    fn disk_topics(&self, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTopic>> {
-        let view = self.view();
-        if !self.is_ready() || view.image.from_memory {
-            return None;
-        }
-        let is_wanted = |id: Uuid| after.is_none_or(|after| id > after) && !view.image.deleted.contains(&id);
-        let mut topics: BTreeMap<Uuid, DiskTopic> = BTreeMap::new();
-        for topic in self.control.missing_topics().iter().filter(|topic| is_wanted(topic.id)) {
-            let members = topic.partitions.iter().flatten().flat_map(|state| &state.isr);
-            let found = topics.entry(topic.id).or_default();
-            topic.name.as_ref().clone_into(&mut found.name);
-            found.partitions = topic.partition_count();
-            found.in_sync = members.map(|member| (member.broker, member.generation.disk)).collect();
-        }
-        for dir in self.dirs.in_service() {
-            let logs = unserved(dir, &view.image, &view.hosted);
-            let logs = logs.inspect_err(|error| warn!(%error, "cannot say which topics lie here")).ok()?;
-            for log in logs {
-                let Some(id) = log.topic_id.filter(|id| is_wanted(*id)) else { continue };
-                let tp = &log.topic_partition;
-                let epoch = dir.stored_leader_epoch(tp).ok().flatten().unwrap_or(0);
-                let found = topics.entry(id).or_default();
-                tp.topic().clone_into(&mut found.name);
-                found.partitions = found.partitions.max(tp.partition().saturating_add(1));
-                found.logs.insert(tp.partition());
-                found.leader_epoch = found.leader_epoch.max(epoch);
-            }
-        }
-        Some(topics)
+/// Topics with higher ids than `after` that lie in the log directories, or are remembered, and are not served. None while
+/// the cluster is not known yet, or a directory cannot be read.
+fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTopic>> {
+    let view = node.view();
+    if !node.is_ready() || view.image.from_memory {
+        return None;
     }
+    let is_wanted = |id: Uuid| after.is_none_or(|after| id > after) && !view.image.deleted.contains(&id);
+    let mut topics: BTreeMap<Uuid, DiskTopic> = BTreeMap::new();
+    for topic in node.control.missing_topics().iter().filter(|topic| is_wanted(topic.id)) {
+        let members = topic.partitions.iter().flatten().flat_map(|state| &state.isr);
+        let found = topics.entry(topic.id).or_default();
+        topic.name.as_ref().clone_into(&mut found.name);
+        found.partitions = topic.partition_count();
+        found.in_sync = members.map(|member| (member.broker, member.generation.disk)).collect();
+    }
+    for dir in node.dirs.in_service() {
+        let logs = unserved(dir, &view.image, &view.hosted);
+        let logs = logs.inspect_err(|error| warn!(%error, "cannot say which topics lie here")).ok()?;
+        for log in logs {
+            let Some(id) = log.topic_id.filter(|id| is_wanted(*id)) else { continue };
+            let tp = &log.topic_partition;
+            let epoch = dir.stored_leader_epoch(tp).ok().flatten().unwrap_or(0);
+            let found = topics.entry(id).or_default();
+            tp.topic().clone_into(&mut found.name);
+            found.partitions = found.partitions.max(tp.partition().saturating_add(1));
+            found.logs.insert(tp.partition());
+            found.leader_epoch = found.leader_epoch.max(epoch);
+        }
+    }
+    Some(topics)
+}
 
-    /// The newest states that this broker remembers of these partitions. Where it is to refuse all of that from then on
-    /// it answers only once it sees that the partition is held: a question that is late must not stop a leader that has gone on.
-    fn known_states(&self, asked: &BTreeMap<PartitionKey, Asked>) -> BTreeMap<PartitionKey, Recollection> {
-        let view = self.view();
-        let recall = |(key, asked): (&PartitionKey, &Asked)| Some((*key, self.recall(&view, key, *asked)?));
-        asked.iter().filter_map(recall).collect()
-    }
+/// The newest states that this broker remembers of these partitions. Where it is to refuse all of that from then on
+/// it answers only once it sees that the partition is held: a question that is late must not stop a leader that has gone on.
+fn known_states(node: &Node, asked: &BTreeMap<PartitionKey, Asked>) -> BTreeMap<PartitionKey, Recollection> {
+    let view = node.view();
+    let recall = |(key, asked): (&PartitionKey, &Asked)| Some((*key, recall(node, &view, key, *asked)?));
+    asked.iter().filter_map(recall).collect()
+}
 
-    fn recall(&self, view: &View, key: &PartitionKey, asked: Asked) -> Option<Recollection> {
-        if asked.refuse && !view.image.held.contains(key) {
-            return None;
-        }
-        let remembered = self.control.remembered(key);
-        let partition = view.hosted.partition(key.topic_id, key.partition);
-        let acted_on = partition.map(|partition| partition.state().as_ref().clone());
-        let states = remembered.into_iter().chain(acted_on);
-        let state = states.max_by_key(milena_crds::partition::PartitionState::epochs);
-        let known = state.as_ref().map_or(-1, |state| state.leader_epoch).max(asked.leader_epoch);
-        let refuses = match partition.filter(|_| asked.refuse) {
-            Some(partition) => partition.freeze(known),
-            None => known,
-        };
-        if asked.refuse {
-            let state = state.as_ref().map(ToString::to_string).unwrap_or_default();
-            info!(broker = self.id, partition = %key, state, "told which state is the newest that is remembered");
-        }
-        Some(Recollection { state, refuses })
+fn recall(node: &Node, view: &View, key: &PartitionKey, asked: Asked) -> Option<Recollection> {
+    if asked.refuse && !view.image.held.contains(key) {
+        return None;
     }
+    let remembered = node.control.remembered(key);
+    let partition = view.hosted.partition(key.topic_id, key.partition);
+    let acted_on = partition.map(|partition| partition.state().as_ref().clone());
+    let states = remembered.into_iter().chain(acted_on);
+    let state = states.max_by_key(milena_crds::partition::PartitionState::epochs);
+    let known = state.as_ref().map_or(-1, |state| state.leader_epoch).max(asked.leader_epoch);
+    let refuses = match partition.filter(|_| asked.refuse) {
+        Some(partition) => partition.freeze(known),
+        None => known,
+    };
+    if asked.refuse {
+        let state = state.as_ref().map(ToString::to_string).unwrap_or_default();
+        info!(broker = node.id, partition = %key, state, "told which state is the newest that is remembered");
+    }
+    Some(Recollection { state, refuses })
 }

@@ -8,6 +8,8 @@ use std::{
 };
 
 use futures::future::OptionFuture;
+use milena_net::Listener;
+use milena_replicas::stalls;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     join,
@@ -19,14 +21,13 @@ use tokio::{
 use tracing::{info, warn};
 
 use crate::{
+    broker::Broker,
     cli::Cli,
+    connections::{serve_clients, serve_internal_port},
     coordinators,
     disks::Manager,
     http,
-    net::{self, Listener},
-    node::Broker,
-    peers::serve_port,
-    stalls,
+    process::Probed,
 };
 
 mod control;
@@ -94,20 +95,21 @@ impl Running {
     pub async fn start(
         broker: Arc<Broker>,
         started: Started,
-        manager: Manager,
         listeners: Vec<Listener>,
         internal: Option<Listener>,
     ) -> Running {
         let stop = watch::Sender::new(false);
-        tokio::spawn(started.apply_changes(broker.clone(), stop.subscribe()));
-        let manager = tokio::spawn(manager.run(broker.clone(), stop.subscribe()));
-        broker.wait_until_ready().await;
-        broker.replication.start(&broker, stop.subscribe());
+        tokio::spawn(started.apply_changes(broker.node.clone(), stop.subscribe()));
+        let manager = Manager::new(broker.peers.clone(), broker.coordinators.clone(), broker.moves.clone());
+        let manager = tokio::spawn(manager.run(stop.subscribe()));
+        broker.node.wait_until_ready().await;
+        broker.peers.start(stop.subscribe());
         for kind in &coordinators::KINDS {
-            tokio::spawn((kind.follow)(broker.clone(), stop.subscribe()));
+            tokio::spawn((kind.follow)(broker.coordinators.clone(), stop.subscribe()));
         }
-        let members = internal.map(|listener| serve_port(listener, broker.clone(), stop.subscribe()));
-        let clients = net::serve(listeners, broker.clone(), stop.subscribe());
+        let members =
+            internal.map(|listener| serve_internal_port(listener, broker.clone(), stop.subscribe()));
+        let clients = serve_clients(listeners, broker.clone(), stop.subscribe());
         let server = tokio::spawn(async {
             join!(clients, OptionFuture::from(members));
         });
@@ -125,7 +127,7 @@ impl Running {
     /// of in the same answer.
     pub async fn hand_over(&self, ask: impl FnOnce()) {
         let can_move = || {
-            let view = self.broker.view();
+            let view = self.broker.node.view();
             view.hosted.replicas().any(|replica| replica.is_leader() && replica.state().isr.len() > 1)
         };
         // Before they are asked: it may have moved at once.
@@ -134,11 +136,11 @@ impl Running {
         if !leads {
             return;
         }
-        let mut changes = self.broker.view_changes();
+        let mut changes = self.broker.node.view_changes();
         let moved = async { while can_move() && changes.changed().await.is_ok() {} };
         if timeout(HAND_OVER, moved).await.is_err() {
             warn!(
-                broker = self.broker.id,
+                broker = self.broker.node.id,
                 "some leadership has not moved: those partitions are away for a moment"
             );
         }
@@ -151,14 +153,17 @@ impl Running {
         self.stop.send_replace(true);
         let abort = self.server.abort_handle();
         if timeout(LAST_ANSWERS, self.server).await.is_err() {
-            warn!(broker = self.broker.id, "some clients still waited for answers after {LAST_ANSWERS:?}");
+            warn!(
+                broker = self.broker.node.id,
+                "some clients still waited for answers after {LAST_ANSWERS:?}"
+            );
             abort.abort();
         }
-        self.broker.replication.stop();
+        self.broker.peers.replication.stop();
         if let Err(error) = self.manager.await {
-            warn!(broker = self.broker.id, %error, "the logs were not closed in order; the next start looks them over");
+            warn!(broker = self.broker.node.id, %error, "the logs were not closed in order; the next start looks them over");
         }
-        info!(broker = self.broker.id, took = ?begun.elapsed(), "stopped");
+        info!(broker = self.broker.node.id, took = ?begun.elapsed(), "stopped");
     }
 }
 
@@ -181,7 +186,7 @@ async fn listen_zookeeper(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
-fn serve_http(listener: Option<Listener>, probed: Arc<dyn http::Probed>) {
+fn serve_http(listener: Option<Listener>, probed: Arc<dyn Probed>) {
     if let Some(listener) = listener {
         tokio::spawn(http::serve(listener, probed));
     }
@@ -216,10 +221,11 @@ mod tests {
     use std::{cell::Cell, pin::pin};
 
     use futures::poll;
+    use milena_replicas::testing::leads;
     use milena_replication::Source;
 
     use super::*;
-    use crate::{partitions::leads, testing};
+    use crate::testing;
 
     #[tokio::test(start_paused = true)]
     async fn clients_are_told_the_new_leaders_for_a_moment() {
@@ -234,7 +240,7 @@ mod tests {
             partition.act_on(&state.parse().unwrap(), Source::Store);
         };
         led_by(0);
-        testing::host(&broker, &partition);
+        testing::host(&broker.peers, &partition);
         let task = || tokio::spawn(async {});
         let running = Running {
             broker: broker.clone(),
@@ -246,7 +252,7 @@ mod tests {
         let mut handing_over = pin!(running.hand_over(|| asked.set(true)));
         assert!(poll!(&mut handing_over).is_pending() && asked.get());
         led_by(1);
-        broker.announce_change();
+        broker.node.announce_change();
         let moved = tokio::time::Instant::now();
         handing_over.await;
         assert!((FAREWELL..HAND_OVER).contains(&moved.elapsed()), "{:?}", moved.elapsed());

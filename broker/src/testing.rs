@@ -1,41 +1,38 @@
 //! What tests of several modules have in common.
 
-use std::{
-    path::Path,
-    sync::Arc,
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{path::Path, sync::Arc};
 
+use milena_config::{BrokerConfig, Values};
+use milena_control::{
+    cluster::BrokerInfo,
+    embedded::{Embedded, files::ObjectFiles},
+};
 use milena_internal::KeyPair;
+use milena_replicas::{Hosted, HostedTopic, Partition, View};
 use milena_storage::{LogDirs, Owner};
 use uuid::Uuid;
 
 use crate::{
     advertised::Advertised,
-    cluster::BrokerInfo,
-    config::{BrokerConfig, Values},
-    control::embedded::{Embedded, files::ObjectFiles},
-    node::{Broker, View},
-    partitions::{Hosted, HostedTopic, Partition},
-    peers::Identity,
+    api,
+    broker::Broker,
+    coordinators::Coordinators,
+    peers::{Identity, Peers},
 };
-
-/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
-pub const PATIENCE: Duration = Duration::from_secs(240);
-
-/// Waits until something holds.
-pub fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        sleep(Duration::from_millis(5));
-    }
-}
 
 /// Broker 0, on disks that go with the folder.
 pub fn broker(folder: &Path) -> Arc<Broker> {
     broker_of(&cluster(folder), 0, folder, &KeyPair::generate().unwrap())
+}
+
+/// The peers of broker 0.
+pub fn peers(folder: &Path) -> Arc<Peers> {
+    broker(folder).peers.clone()
+}
+
+/// The coordinators of broker 0.
+pub fn coordinators(folder: &Path) -> Arc<Coordinators> {
+    broker(folder).coordinators.clone()
 }
 
 /// A cluster whose state goes with the folder.
@@ -50,7 +47,7 @@ pub fn broker_of(cluster: &Arc<Embedded>, id: i32, folder: &Path, key: &KeyPair)
     let dirs = Arc::new(LogDirs::open(&[folder.join(format!("logs-{id}"))], owner).unwrap());
     let config = Arc::new(BrokerConfig::new(Values::default()));
     let identity = Identity::new(key).unwrap();
-    Arc::new(Broker::new(id, Advertised::AsRegistered, config, cluster.clone(), dirs, identity))
+    Arc::new(Broker::new(id, Advertised::AsRegistered, config, cluster.clone(), dirs, identity, api::names()))
 }
 
 /// A broker as the picture of the cluster has it.
@@ -69,9 +66,9 @@ pub fn broker_info(alive: bool) -> BrokerInfo {
 }
 
 /// Has it host that partition alone.
-pub fn host(broker: &Broker, partition: &Arc<Partition>) {
+pub fn host(peers: &Peers, partition: &Arc<Partition>) {
     let topic = HostedTopic { open: [(0, partition.clone())].into(), ..HostedTopic::default() };
     let mut hosted = Hosted::default();
     hosted.put(partition.topic_id, Arc::new(topic));
-    broker.set_view(View { hosted, ..View::default() });
+    peers.set_view(View { hosted, ..View::default() });
 }

@@ -2,7 +2,6 @@
 //! (KIP-73, KIP-113).
 
 use std::{
-    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicI64, Ordering},
@@ -10,10 +9,9 @@ use std::{
     time::Duration,
 };
 
+use milena_config::BrokerConfig;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::config::BrokerConfig;
 
 /// As fast as it goes; Kafka's default.
 pub const UNLIMITED: i64 = i64::MAX;
@@ -125,43 +123,6 @@ impl Throttles {
     }
 }
 
-/// Which replicas of a topic are throttled: the value of `leader.replication.throttled.replicas` and
-/// `follower.replication.throttled.replicas`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Throttled {
-    /// None.
-    #[default]
-    Nobody,
-    /// All (`*`).
-    All,
-    /// These, by partition and broker.
-    Some(BTreeSet<(i32, i32)>),
-}
-
-impl Throttled {
-    /// Reads a checked value.
-    pub fn read(text: &str) -> Throttled {
-        if text.trim() == "*" {
-            return Throttled::All;
-        }
-        let pair = |item: &str| {
-            let (partition, broker) = item.trim().split_once(':')?;
-            Some((partition.trim().parse().ok()?, broker.trim().parse().ok()?))
-        };
-        let pairs: BTreeSet<(i32, i32)> = text.split(',').filter_map(pair).collect();
-        if pairs.is_empty() { Throttled::Nobody } else { Throttled::Some(pairs) }
-    }
-
-    /// Whether the replica of a partition on a broker is.
-    pub fn has(&self, partition: i32, broker: i32) -> bool {
-        match self {
-            Throttled::Nobody => false,
-            Throttled::All => true,
-            Throttled::Some(pairs) => pairs.contains(&(partition, broker)),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,13 +145,5 @@ mod tests {
         assert_eq!(throttle.pause_at(at(600)), LONGEST_PAUSE);
         throttle.set_rate(UNLIMITED);
         assert_eq!(throttle.pause_at(at(600)), Duration::ZERO);
-    }
-
-    #[test]
-    fn throttled_replicas() {
-        assert_eq!(Throttled::read(""), Throttled::Nobody);
-        assert!(Throttled::read("*").has(3, 4));
-        let some = Throttled::read("0:1, 2:3");
-        assert!(some.has(0, 1) && some.has(2, 3) && !some.has(0, 3));
     }
 }

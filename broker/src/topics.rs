@@ -6,22 +6,14 @@ pub mod earlier;
 use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
+use milena_control::{NewTopic, Refusal, cluster::Topic};
 use milena_crds::{
-    moves::Moves,
-    names,
-    partition::MAX_REPLICAS,
-    settings::{self, Config},
-    topic::MAX_PARTITIONS,
+    moves::Moves, names, partition::MAX_REPLICAS, settings, settings::Config, topic::MAX_PARTITIONS,
 };
-use tokio::time::timeout;
+use milena_replicas::View;
 use uuid::Uuid;
 
-use crate::{
-    assignments,
-    cluster::Topic,
-    control::{NewTopic, Refusal},
-    node::{Broker, View},
-};
+use crate::{assignments, node::Node};
 
 /// How long a client waits at most for a topic to be made by the way (Metadata, FindCoordinator).
 const BY_THE_WAY: Duration = Duration::from_secs(5);
@@ -45,9 +37,9 @@ pub struct TopicRequest {
 ///
 /// # Errors
 /// Kafka's error and a message with the wrong value.
-pub fn check_new(broker: &Broker, asked: TopicRequest) -> Result<NewTopic, Refusal> {
-    let config = broker.config();
-    let view = broker.view();
+pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> {
+    let config = node.config();
+    let view = node.view();
     names::check_topic_name(&asked.name)
         .map_err(|error| Refusal::new(ResponseError::InvalidTopicException, error.to_string()))?;
     check_free(&view, &asked.name)?;
@@ -136,8 +128,8 @@ fn check_replicas(view: &View, replicas: i16) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// The control plane's refusal, or REQUEST_TIMED_OUT where the object is made and nobody acts on it.
-pub async fn create(broker: &Broker, topic: NewTopic, wait: Duration) -> Result<Arc<Topic>, Refusal> {
-    broker.control.create_topic(topic.clone()).await?;
+pub async fn create(node: &Node, topic: NewTopic, wait: Duration) -> Result<Arc<Topic>, Refusal> {
+    node.control.create_topic(topic.clone()).await?;
     let ready = |view: &View| {
         // By name: it has another id than its object where its records were on disks.
         let is_it = |found: &&Arc<Topic>| topic.earlier.as_ref().is_none_or(|earlier| earlier.id == found.id);
@@ -145,7 +137,7 @@ pub async fn create(broker: &Broker, topic: NewTopic, wait: Duration) -> Result<
         let has_leader = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
         (0..topic.partition_count()).all(has_leader).then(|| topic.clone())
     };
-    broker.wait_for(wait, ready).await.ok_or_else(|| {
+    node.wait_for(wait, ready).await.ok_or_else(|| {
         let message = format!(
             "KafkaTopic for '{}' is made, but has no leaders after {wait:?}. Look at its conditions (kubectl \
              describe kafkatopics) and at the operator's log.",
@@ -160,21 +152,21 @@ pub async fn create(broker: &Broker, topic: NewTopic, wait: Duration) -> Result<
 ///
 /// # Errors
 /// Why it could not be made.
-pub async fn ensure(broker: &Broker, name: &str) -> Result<Arc<Topic>, Refusal> {
-    if let Some(topic) = broker.view().image.topic(name) {
+pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
+    if let Some(topic) = node.view().image.topic(name) {
         return Ok(topic.clone());
     }
-    let config = broker.config();
+    let config = node.config();
     let request = match name {
         "__consumer_offsets" => TopicRequest {
             name: name.to_owned(),
             partitions: Some(config.offsets_topic_partitions),
-            replicas: Some(affordable(&broker.view(), config.offsets_topic_replicas)),
+            replicas: Some(affordable(&node.view(), config.offsets_topic_replicas)),
             assignment: Vec::new(),
             config: compacted(config.offsets_topic_segment_bytes),
         },
         "__transaction_state" => {
-            let replicas = affordable(&broker.view(), config.transactions_topic_replicas);
+            let replicas = affordable(&node.view(), config.transactions_topic_replicas);
             let mut settings = compacted(config.transactions_topic_segment_bytes);
             let least = config.transactions_topic_min_isr.min(replicas.into());
             settings.insert("min.insync.replicas".to_owned(), least.to_string().into());
@@ -188,9 +180,9 @@ pub async fn ensure(broker: &Broker, name: &str) -> Result<Arc<Topic>, Refusal> 
         }
         _ => TopicRequest { name: name.to_owned(), ..TopicRequest::default() },
     };
-    match create(broker, check_new(broker, request)?, BY_THE_WAY).await {
+    match create(node, check_new(node, request)?, BY_THE_WAY).await {
         // Another client, or another broker, was faster.
-        Err(refusal) if refusal.code == ResponseError::TopicAlreadyExists => wait_visible(broker, name).await,
+        Err(refusal) if refusal.code == ResponseError::TopicAlreadyExists => wait_visible(node, name).await,
         created => created,
     }
 }
@@ -205,8 +197,8 @@ fn affordable(view: &View, replicas: i16) -> i16 {
     replicas.min(i16::try_from(brokers).unwrap_or(i16::MAX)).max(1)
 }
 
-async fn wait_visible(broker: &Broker, name: &str) -> Result<Arc<Topic>, Refusal> {
-    let found = broker.wait_for(BY_THE_WAY, |view| view.image.topic(name).cloned()).await;
+async fn wait_visible(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
+    let found = node.wait_for(BY_THE_WAY, |view| view.image.topic(name).cloned()).await;
     found.ok_or_else(|| {
         let message = format!("Topic '{name}' exists, but has no partitions yet.");
         Refusal::new(ResponseError::LeaderNotAvailable, message)
@@ -225,10 +217,10 @@ fn compacted(segment_bytes: i64) -> Config {
 ///
 /// # Errors
 /// The control plane's refusal, or REQUEST_TIMED_OUT.
-pub async fn delete(broker: &Broker, id: Uuid, wait: Duration) -> Result<(), Refusal> {
-    broker.control.delete_topic(id).await?;
+pub async fn delete(node: &Node, id: Uuid, wait: Duration) -> Result<(), Refusal> {
+    node.control.delete_topic(id).await?;
     let gone = |view: &View| view.image.topic_by_id(id).is_none().then_some(());
-    broker.wait_for(wait, gone).await.ok_or_else(|| {
+    node.wait_for(wait, gone).await.ok_or_else(|| {
         Refusal::new(ResponseError::RequestTimedOut, format!("the topic is still there after {wait:?}"))
     })
 }
@@ -239,19 +231,19 @@ pub async fn delete(broker: &Broker, id: Uuid, wait: Duration) -> Result<(), Ref
 /// # Errors
 /// INVALID_PARTITIONS, the control plane's refusal, or REQUEST_TIMED_OUT.
 pub async fn grow(
-    broker: &Broker,
+    node: &Node,
     topic: &Topic,
     count: i32,
     assignment: Moves,
     wait: Duration,
 ) -> Result<(), Refusal> {
-    broker.control.grow_topic(&topic.name, count, assignment).await?;
+    node.control.grow_topic(&topic.name, count, assignment).await?;
     let (id, wanted) = (topic.id, usize::try_from(count).unwrap_or(usize::MAX));
     let grown = |view: &View| {
         let partitions = &view.image.topic_by_id(id)?.partitions;
         (partitions.len() >= wanted && partitions.iter().all(Option::is_some)).then_some(())
     };
-    broker.wait_for(wait, grown).await.ok_or_else(|| {
+    node.wait_for(wait, grown).await.ok_or_else(|| {
         Refusal::new(ResponseError::RequestTimedOut, format!("no {count} partitions after {wait:?}"))
     })
 }
@@ -280,22 +272,5 @@ pub fn check_growth(topic: &Topic, count: i32) -> Result<(), Refusal> {
         refuse(format!("{count} partitions are more than the {MAX_PARTITIONS} that a topic can have."))
     } else {
         Ok(())
-    }
-}
-
-/// Waits for something to be seen in this broker's view.
-impl Broker {
-    /// The first answer of `look` that is not none, at once or after a change of the view, within `wait`.
-    pub async fn wait_for<T>(&self, wait: Duration, look: impl Fn(&View) -> Option<T>) -> Option<T> {
-        let mut changes = self.view_changes();
-        let seen = async {
-            loop {
-                if let Some(found) = look(&self.view()) {
-                    return Some(found);
-                }
-                changes.changed().await.ok()?;
-            }
-        };
-        timeout(wait, seen).await.ok().flatten()
     }
 }

@@ -11,7 +11,7 @@ use milena_page::Traffic;
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::http::Probed;
+use crate::process::Probed;
 
 /// Between two samples.
 const STEP: Duration = Duration::from_secs(5);

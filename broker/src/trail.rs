@@ -14,12 +14,11 @@ use milena_auth::{
     Denied, Principal,
     acl::{AclOperation, AclResourceType, CLUSTER_NAME},
 };
+use milena_control::{ConfigChanges, Refusal};
 use parking_lot::Mutex;
 use prometheus_client::{metrics::counter::Counter, registry::Registry};
 use tokio::{runtime::Handle, time::sleep};
 use tracing::info;
-
-use crate::control::{ConfigChanges, Refusal};
 
 /// By which log collectors and `--log` know its lines.
 pub const TARGET: &str = "audit";

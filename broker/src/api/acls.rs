@@ -22,12 +22,9 @@ use milena_auth::acl::{
     AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, CLUSTER_NAME, Filter, Operations,
     PatternFilter, bindings, number, user_of_principal,
 };
+use milena_control::{Refusal, cluster::Users, users::AclChanges};
 
 use super::{Call, group_text::text};
-use crate::{
-    cluster::Users,
-    control::{Refusal, users::AclChanges},
-};
 
 /// How long a change may take until this broker goes by it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
@@ -66,7 +63,7 @@ fn operation_number(operation: AclOperation) -> i8 {
 }
 
 fn is_off(call: &Call) -> bool {
-    call.broker.view().image.users.authorization.is_none()
+    call.node.view().image.users.authorization.is_none()
 }
 
 /// Every rule that there is.
@@ -99,9 +96,9 @@ pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAcls
                 .with_error_message(Some(text(refusal.message)));
         }
     };
-    let users = call.broker.view().image.users.clone();
+    let users = call.node.view().image.users.clone();
     let mut resources = BTreeMap::<(AclResourceType, String, AclPatternType), BTreeSet<Binding>>::new();
-    let granted = call.broker.authorizer.granted();
+    let granted = call.node.authorizer.granted();
     let is_asked = |binding: &Binding| filter.as_ref().is_some_and(|filter| filter.matches(binding));
     for binding in all(&users).chain(granted).filter(is_asked) {
         let resource = (binding.kind, binding.name.clone(), binding.pattern);
@@ -150,7 +147,7 @@ pub async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsRespon
 
 /// Answers a client that removes some.
 pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    let users = call.broker.view().image.users.clone();
+    let users = call.node.view().image.users.clone();
     let found = |filter: &DeleteAclsFilter| -> Result<Vec<Binding>, Refusal> {
         if is_off(call) {
             return Err(no_authorizer());
@@ -211,7 +208,7 @@ async fn change(call: &Call, bindings: Vec<Binding>, add: bool) -> BTreeMap<Stri
             true => AclChanges { add: bindings.clone(), remove: Vec::new() },
             false => AclChanges { add: Vec::new(), remove: bindings.clone() },
         };
-        let changed = call.broker.control.alter_acls(&user, changes).await;
+        let changed = call.node.control.alter_acls(&user, changes).await;
         if changed.is_ok() {
             let operation = if add { AclOperation::Create } else { AclOperation::Delete };
             for Binding { kind, name, pattern, host, operation: what, permission, .. } in &bindings {
@@ -220,7 +217,7 @@ async fn change(call: &Call, bindings: Vec<Binding>, add: bool) -> BTreeMap<Stri
             }
         }
         let shown = || {
-            call.broker.wait_for(APPLIED_WITHIN, |view| {
+            call.node.wait_for(APPLIED_WITHIN, |view| {
                 let now: BTreeSet<Binding> = all(&view.image.users).filter(|one| one.user == user).collect();
                 bindings.iter().all(|binding| now.contains(binding) == add).then_some(())
             })

@@ -10,15 +10,15 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::AclOperation;
+use milena_control::{
+    Refusal, quotas,
+    quotas::{Quota, QuotaChanges, QuotaEntity, Whose},
+};
 
 use super::{
     Call,
     describe_client_quotas::{CLIENT_ID, USER},
     group_text::text,
-};
-use crate::control::{
-    Refusal,
-    quotas::{self, Quota, QuotaChanges, QuotaEntity, Whose},
 };
 
 /// How long a change may take until this broker goes by it.
@@ -49,7 +49,7 @@ pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClie
 }
 
 async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
-    call.broker.control.alter_quotas(entity.clone(), changes.clone()).await?;
+    call.node.control.alter_quotas(entity.clone(), changes.clone()).await?;
     let name = |whose: &Option<Whose>| match whose {
         None => String::new(),
         Some(Whose::Others) => "<default>".to_owned(),
@@ -61,7 +61,7 @@ async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Resul
     };
     let change = changes.iter().map(value).collect::<Vec<_>>().join(", ");
     call.changed(AclOperation::AlterConfigs, object, Some(change));
-    let in_force = call.broker.wait_for(APPLIED_WITHIN, |view| {
+    let in_force = call.node.wait_for(APPLIED_WITHIN, |view| {
         let now = quotas::all(&view.image.users).remove(&entity).unwrap_or_default();
         changes.iter().all(|(quota, value)| quota.of(&now) == *value).then_some(())
     });

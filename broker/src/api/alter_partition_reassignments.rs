@@ -13,9 +13,10 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::AclOperation;
+use milena_control::Refusal;
 
 use super::{Call, request_wait};
-use crate::{control::Refusal, reassign};
+use crate::reassign;
 
 /// Answers one request: each topic by itself, and in it each partition.
 pub async fn handle(
@@ -40,7 +41,7 @@ async fn one(
 ) -> ReassignableTopicResponse {
     let asked: BTreeMap<i32, Option<Vec<i32>>> =
         topic.partitions.iter().map(|partition| (partition.partition_index, replicas(partition))).collect();
-    let refused = match reassign::reassign(&call.broker, &topic.name, asked.clone(), may_change, wait).await {
+    let refused = match reassign::reassign(&call.node, &topic.name, asked.clone(), may_change, wait).await {
         Ok(refused) => refused,
         Err(refusal) => {
             topic.partitions.iter().map(|partition| (partition.partition_index, refusal.clone())).collect()

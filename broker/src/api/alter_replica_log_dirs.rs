@@ -14,15 +14,20 @@ use milena_storage::LogDir;
 use tracing::info;
 
 use super::Call;
+use crate::disks::Moves;
 
 /// Answers one request: moves are begun, and DescribeLogDirs shows how far they are.
-pub async fn handle(call: &Call, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
+pub async fn handle(
+    call: &Call,
+    moves: &Arc<Moves>,
+    request: AlterReplicaLogDirsRequest,
+) -> AlterReplicaLogDirsResponse {
     let mut results = Vec::new();
     for asked in request.dirs {
         let dir = find_dir(call, &asked.path);
         for topic in asked.topics {
             let partitions = topic.partitions.iter().map(|index| {
-                let begun = dir.clone().and_then(|dir| begin(call, dir, &topic.name, *index));
+                let begun = dir.clone().and_then(|dir| begin(call, moves, dir, &topic.name, *index));
                 AlterReplicaLogDirPartitionResult::default()
                     .with_partition_index(*index)
                     .with_error_code(begun.err().map_or(0, |error| error.code()))
@@ -40,28 +45,34 @@ pub async fn handle(call: &Call, request: AlterReplicaLogDirsRequest) -> AlterRe
 /// The directory in service of that absolute path.
 fn find_dir(call: &Call, path: &str) -> Result<Arc<LogDir>, ResponseError> {
     let same = |dir: &Path| std::path::absolute(dir).is_ok_and(|absolute| absolute == Path::new(path));
-    if let Some(dir) = call.broker.dirs.in_service().find(|dir| same(dir.path())) {
+    if let Some(dir) = call.node.dirs.in_service().find(|dir| same(dir.path())) {
         return Ok(dir.clone());
     }
-    let is_known = call.broker.dirs.out_of_service().any(|(dir, _)| same(dir));
+    let is_known = call.node.dirs.out_of_service().any(|(dir, _)| same(dir));
     Err(if is_known { ResponseError::KafkaStorageError } else { ResponseError::LogDirNotFound })
 }
 
-fn begin(call: &Call, to: Arc<LogDir>, topic: &str, index: i32) -> Result<(), ResponseError> {
-    let view = call.broker.view();
+fn begin(
+    call: &Call,
+    moves: &Arc<Moves>,
+    to: Arc<LogDir>,
+    topic: &str,
+    index: i32,
+) -> Result<(), ResponseError> {
+    let view = call.node.view();
     let topic = view.image.topic(topic).ok_or(ResponseError::UnknownTopicOrPartition)?;
     let replica = match view.replica(topic, index) {
         Ok(replica) => replica,
         Err(error) if error.code == ResponseError::NotLeaderOrFollower => {
             // It may come yet: tools that reassign partitions say first where their logs are to be.
-            call.broker.moves.wish(PartitionKey { topic_id: topic.id, partition: index }, to);
+            moves.wish(PartitionKey { topic_id: topic.id, partition: index }, to);
             return Err(ResponseError::ReplicaNotAvailable);
         }
         Err(error) => return Err(error.code),
     };
-    let from = call.broker.dirs.in_service().find(|dir| replica.lies_in(dir));
+    let from = call.node.dirs.in_service().find(|dir| replica.lies_in(dir));
     let from = from.ok_or(ResponseError::KafkaStorageError)?;
     info!(partition = %replica.name(), from = %from.path().display(), to = %to.path().display(), "asked to move");
-    call.broker.moves.request(&replica, from.clone(), to);
+    moves.request(&replica, from.clone(), to);
     Ok(())
 }

@@ -14,10 +14,10 @@ use milena_auth::{
     acl::AclOperation,
     scram::{ScramMechanism, take_salted_password},
 };
+use milena_control::{Refusal, cluster::Users};
 use milena_crds::credentials::{ScramCredential, UserCredentials};
 
 use super::{Call, group_text::text};
-use crate::{cluster::Users, control::Refusal};
 
 /// How long a change may take until this broker goes by it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ pub async fn handle(
     call: &Call,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    let users = call.broker.view().image.users.clone();
+    let users = call.node.view().image.users.clone();
     let mut asked = BTreeMap::<String, Result<Change, Refusal>>::new();
     let deletions = request.deletions.into_iter().map(|deletion| {
         let name = deletion.name.to_string();
@@ -67,11 +67,11 @@ pub async fn handle(
 async fn alter(call: &Call, user: &str, (mechanism, credential): Change) -> Result<(), Refusal> {
     let wanted = credential.clone();
     let edit = move |credentials: &mut UserCredentials| mechanism.set(credentials, credential.clone());
-    call.broker.control.alter_credentials(user, Box::new(edit)).await?;
+    call.node.control.alter_credentials(user, Box::new(edit)).await?;
     let done = if wanted.is_some() { "new" } else { "no" };
     let change = format!("{done} password for {}", mechanism.name());
     call.changed(AclOperation::Alter, format_args!("user/{user}"), Some(change));
-    let in_force = call.broker.wait_for(APPLIED_WITHIN, |view| {
+    let in_force = call.node.wait_for(APPLIED_WITHIN, |view| {
         let known = view.image.users.credentials.get(user);
         (known.and_then(|known| mechanism.of_user(known)) == wanted.as_ref()).then_some(())
     });

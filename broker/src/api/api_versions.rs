@@ -10,10 +10,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_control::cluster::Features;
 use milena_protocol::response_frame;
 
 use super::{Answer, Call, other_protocols, table::TABLE};
-use crate::cluster::Features;
 
 /// Without and with the versions that are unstable.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
@@ -28,7 +28,7 @@ static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
 
 fn served(call: &Call) -> &'static [ApiVersion] {
     let [stable, all] = &*SERVED;
-    if call.broker.config().unstable_api_versions { all } else { stable }
+    if call.node.config().unstable_api_versions { all } else { stable }
 }
 
 /// From this version on a feature may begin at level 0: Java clients before Kafka 4.0 fail at such an answer.
@@ -41,14 +41,14 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         if !(is_software(name) && is_software(version)) {
             return ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
         }
-        *call.peer.software.lock() = Some((name.to_string(), version.to_string()));
+        *call.peer().software.lock() = Some((name.to_string(), version.to_string()));
     }
     let own = Features::own();
     let shown = own.iter().filter(|_| call.head.api_version >= KNOWS_LEVEL_0);
     let supported = shown.map(|(name, level)| {
         SupportedFeatureKey::default().with_name(name_of(name)).with_min_version(0).with_max_version(level)
     });
-    let common = call.broker.view().image.features();
+    let common = call.node.view().image.features();
     let finalized = common.iter().map(|(name, level)| {
         let name = name_of(name);
         FinalizedFeatureKey::default()

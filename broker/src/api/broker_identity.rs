@@ -18,15 +18,15 @@ const LIST: i8 = 7;
 
 /// This broker's number, rack, directories and address, the last one as this client is told it.
 pub fn describe(call: &Call) -> Vec<DescribeConfigsResourceResult> {
-    let view = call.broker.view();
-    let id = call.broker.id;
+    let view = call.node.view();
+    let id = call.node.id;
     let me = view.image.live_broker(id).map(|broker| endpoint::of(call, id, broker));
-    let protocol = call.peer.listener.security_protocol();
+    let protocol = call.peer().listener.security_protocol();
     let address = me.as_ref().map(|me| match me.host.contains(':') {
         true => format!("{protocol}://[{}]:{}", &*me.host, me.port),
         false => format!("{protocol}://{}:{}", &*me.host, me.port),
     });
-    let dirs = &call.broker.dirs;
+    let dirs = &call.node.dirs;
     let opened = dirs.opened().iter().map(|dir| dir.path().to_owned());
     let all = opened.map(|path| std::path::absolute(&path).unwrap_or(path).display().to_string());
     let dirs = all.collect::<Vec<String>>().join(",");

@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::AclOperation;
-use milena_crds::settings::{
-    self, Config, Scope, Setting, SettingError, broker_setting, canonical, group_setting, topic_setting,
+use milena_control::{ConfigChanges, Refusal};
+use milena_crds::{
+    settings,
+    settings::{
+        Config, Scope, Setting, SettingError, broker_setting, canonical, group_setting, topic_setting,
+    },
 };
 
 use super::{
     Call,
     describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_broker_name, check_rights},
 };
-use crate::{
-    control::{ConfigChanges, Refusal},
-    trail::{object_of_brokers, shown},
-};
+use crate::trail::{object_of_brokers, shown};
 
 /// How long a change may take until this broker goes by it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
@@ -55,7 +56,7 @@ async fn apply_to_topic(
     validate_only: bool,
     changes: impl FnOnce(&Subject<'_>) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
-    let view = call.broker.view();
+    let view = call.node.view();
     let topic = view.image.topic(name).ok_or_else(|| {
         Refusal::new(ResponseError::UnknownTopicOrPartition, format!("There is no topic '{name}'."))
     })?;
@@ -68,10 +69,10 @@ async fn apply_to_topic(
     if validate_only || after(&topic.config, &changes) == topic.config {
         return Ok(());
     }
-    call.broker.control.alter_topic(&topic.name, changes.clone()).await?;
+    call.node.control.alter_topic(&topic.name, changes.clone()).await?;
     call.changed(AclOperation::AlterConfigs, format_args!("topic/{}", topic.name), Some(shown(&changes)));
     let id = topic.id;
-    let shown = call.broker.wait_for(APPLIED_WITHIN, |view| {
+    let shown = call.node.wait_for(APPLIED_WITHIN, |view| {
         is_made(&changes, &view.image.topic_by_id(id)?.config).then_some(())
     });
     shown.await.ok_or_else(late)
@@ -86,7 +87,7 @@ async fn apply_to_brokers(
 ) -> Result<(), Refusal> {
     check_broker_name(call, name)?;
     let scope = if name.is_empty() { Scope::AllBrokers } else { Scope::OneBroker };
-    let layers = call.broker.config().layers.clone();
+    let layers = call.node.config().layers.clone();
     let set = match scope {
         Scope::AllBrokers => layers.all.all(),
         Scope::OneBroker => layers.own.all(),
@@ -104,11 +105,11 @@ async fn apply_to_brokers(
     if validate_only || is_made(&changes, set) {
         return Ok(());
     }
-    let one = (scope == Scope::OneBroker).then_some(call.broker.id);
-    call.broker.control.alter_brokers(one, changes.clone()).await?;
+    let one = (scope == Scope::OneBroker).then_some(call.node.id);
+    call.node.control.alter_brokers(one, changes.clone()).await?;
     call.changed(AclOperation::AlterConfigs, object_of_brokers(one), Some(shown(&changes)));
-    let in_force = call.broker.wait_for(APPLIED_WITHIN, |_| {
-        let layers = call.broker.config().layers.clone();
+    let in_force = call.node.wait_for(APPLIED_WITHIN, |_| {
+        let layers = call.node.config().layers.clone();
         let now = if one.is_some() { &layers.own } else { &layers.all };
         is_made(&changes, now.all()).then_some(())
     });
@@ -124,7 +125,7 @@ async fn apply_to_group(
 ) -> Result<(), Refusal> {
     let refused = |error: SettingError| Refusal::new(ResponseError::InvalidRequest, error.to_string());
     settings::check_group_id(name).map_err(refused)?;
-    let config = call.broker.config();
+    let config = call.node.config();
     let mut groups = config.layers.groups.clone();
     let set = groups.remove(name).unwrap_or_default();
     let mut changes = changes(&Subject { set: &set, find: group_setting })?;
@@ -145,10 +146,10 @@ async fn apply_to_group(
             None => value,
         });
     }
-    call.broker.control.alter_group(name, changes.clone()).await?;
+    call.node.control.alter_group(name, changes.clone()).await?;
     call.changed(AclOperation::AlterConfigs, format_args!("group/{name}"), Some(shown(&changes)));
-    let in_force = call.broker.wait_for(APPLIED_WITHIN, |_| {
-        let layers = call.broker.config().layers.clone();
+    let in_force = call.node.wait_for(APPLIED_WITHIN, |_| {
+        let layers = call.node.config().layers.clone();
         is_made(&changes, layers.groups.get(name).unwrap_or(&Config::new())).then_some(())
     });
     in_force.await.ok_or_else(late)

@@ -10,6 +10,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{
     Error,
     consumer::{DescribedMember, Description},
@@ -22,18 +23,22 @@ use super::{
     group_text::{nullable, text},
     operations,
 };
-use crate::cluster::ClusterImage;
+use crate::coordinators::Coordinators;
 
 /// What members of either protocol are called from version 1 on (KIP-1099).
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
     let asked = request.include_authorized_operations;
     let mut groups = Vec::with_capacity(request.group_ids.len());
     for group_id in request.group_ids {
-        let group = hide(call, describe(call, group_id.clone()).await).await;
+        let group = hide(call, describe(call, coordinators, group_id.clone()).await).await;
         let asked = asked && group.error_code == 0;
         let operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
         groups.push(group.with_authorized_operations(operations));
@@ -58,21 +63,20 @@ async fn hide(call: &Call, group: DescribedGroup) -> DescribedGroup {
         .with_group_id(group.group_id)
 }
 
-async fn describe(call: &Call, group_id: GroupId) -> DescribedGroup {
+async fn describe(call: &Call, coordinators: &Coordinators, group_id: GroupId) -> DescribedGroup {
     if !call.may(AclOperation::Describe, AclResourceType::Group, &group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return DescribedGroup::default().with_error_code(code).with_group_id(group_id);
     }
-    let found = call
-        .broker
+    let found = coordinators
         .groups
-        .with(&call.broker, &group_id, |coordinator, _, _| {
+        .with(&group_id, |coordinator, _, _| {
             let found = coordinator.describe_consumer(&group_id);
             found.ok_or_else(|| coordinator.describe(&group_id).is_some())
         })
         .await;
     match found {
-        Ok(Ok(group)) => described(&call.broker.view().image, group),
+        Ok(Ok(group)) => described(&call.node.view().image, group),
         // Tools ask by DescribeGroups then, and show this where there is no such group either.
         Ok(Err(is_classic)) => {
             let what = if is_classic { "is not a consumer group" } else { "not found" };

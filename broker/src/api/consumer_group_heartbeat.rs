@@ -20,7 +20,10 @@ use super::{
     Call,
     group_text::{client_host, owned, text},
 };
-use crate::{auth::rights::Rights, coordinators::show_topics};
+use crate::{
+    auth::rights::Rights,
+    coordinators::{Coordinators, show_topics},
+};
 
 /// From this version on members choose their ids themselves.
 const BRINGS_MEMBER_ID: i16 = 1;
@@ -37,8 +40,12 @@ impl Viewer for Rights {
 }
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
-    match beat(call, request).await {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    match beat(call, coordinators, request).await {
         Ok(heartbeat) => answer(heartbeat),
         Err(refusal) => ConsumerGroupHeartbeatResponse::default()
             .with_error_code(refusal.error.code())
@@ -46,8 +53,12 @@ pub async fn handle(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Cons
     }
 }
 
-async fn beat(call: &Call, request: ConsumerGroupHeartbeatRequest) -> HeartbeatResponse {
-    if call.broker.view().image.features().level("group.version") == 0 {
+async fn beat(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: ConsumerGroupHeartbeatRequest,
+) -> HeartbeatResponse {
+    if call.node.view().image.features().level("group.version") == 0 {
         let message =
             "not every broker of this cluster has the consumer protocol yet: set group.protocol=classic";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
@@ -57,8 +68,8 @@ async fn beat(call: &Call, request: ConsumerGroupHeartbeatRequest) -> HeartbeatR
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
     // It is heard even while nothing can be written: sessions go on.
-    let heard = call.broker.groups.with(&call.broker, &group_id, |coordinator, now_ms, effects| {
-        show_topics(coordinator, &call.broker);
+    let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
+        show_topics(coordinator, &call.node);
         coordinator.consumer_heartbeat(request, token, now_ms, effects);
     });
     heard.await?;

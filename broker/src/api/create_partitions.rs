@@ -12,10 +12,11 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::Refusal;
 use milena_crds::moves::Moves;
 
 use super::{Call, create_topics::ids, request_wait};
-use crate::{assignments, auth::rights::unauthorized, control::Refusal, topics, trail::is_made};
+use crate::{assignments, auth::rights::unauthorized, topics, trail::is_made};
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
@@ -41,7 +42,7 @@ async fn grow(
     if !call.may(AclOperation::Alter, AclResourceType::Topic, &asked.name).await {
         return Err(unauthorized(AclResourceType::Topic));
     }
-    let view = call.broker.view();
+    let view = call.node.view();
     let topic = view.image.topic(&asked.name).ok_or_else(|| {
         let message = format!("There is no topic '{}'.", &*asked.name);
         Refusal::new(ResponseError::UnknownTopicOrPartition, message)
@@ -58,7 +59,7 @@ async fn grow(
         return Ok(());
     }
     call.pay_for_partitions(asked.count.saturating_sub(topic.partition_count()))?;
-    let grown = topics::grow(&call.broker, topic, asked.count, assignment, wait).await;
+    let grown = topics::grow(&call.node, topic, asked.count, assignment, wait).await;
     if is_made(&grown) {
         let change = format!("{} partitions", asked.count);
         call.changed(AclOperation::Alter, format_args!("topic/{}", topic.name), Some(change));

@@ -13,14 +13,14 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::{NewTopic, Refusal, cluster::Topic};
 use milena_crds::{ConfigValue, settings::Config};
 
 use super::{Call, describe_configs, request_wait};
 use crate::{
     auth::rights::unauthorized,
-    cluster::Topic,
-    control::{NewTopic, Refusal},
-    topics::{self, TopicRequest, earlier::Wanted},
+    topics,
+    topics::{TopicRequest, earlier::Wanted},
     trail::is_made,
 };
 
@@ -98,14 +98,14 @@ async fn create(
     }
     let asked = asked(topic)?;
     let checked = match Wanted::of(&asked)? {
-        None => topics::check_new(&call.broker, asked)?,
+        None => topics::check_new(&call.node, asked)?,
         Some(wanted) => bring_back(call, &asked.name, wanted).await?,
     };
     if validate_only {
         return Ok((checked, None));
     }
     call.pay_for_partitions(checked.partitions)?;
-    let made = topics::create(&call.broker, checked.clone(), wait).await;
+    let made = topics::create(&call.node, checked.clone(), wait).await;
     if is_made(&made) {
         let change = format!("{} partitions", checked.partitions);
         call.changed(operation, format_args!("topic/{}", checked.name), Some(change));
@@ -117,7 +117,7 @@ async fn create(
 /// the place of one.
 async fn bring_back(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic, Refusal> {
     let kind = AclResourceType::Topic;
-    let former = wanted.former_name(&call.broker).ok_or_else(|| wanted.missing())?;
+    let former = wanted.former_name(&call.node).ok_or_else(|| wanted.missing())?;
     if !call.may(AclOperation::Describe, kind, &former).await {
         return Err(wanted.missing());
     }
@@ -131,7 +131,7 @@ async fn bring_back(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic,
     {
         return Err(unauthorized(kind));
     }
-    wanted.check(&call.broker, name)
+    wanted.check(&call.node, name)
 }
 
 /// How many replicas each partition has, or would have.
@@ -139,7 +139,7 @@ fn replicas(call: &Call, asked: &NewTopic, made: Option<&Topic>) -> i16 {
     let has = made.and_then(|made| made.partition(0)).map(|state| state.target().len());
     let has = has.and_then(|has| i16::try_from(has).ok());
     let asked = || asked.replicas.and_then(|replicas| i16::try_from(replicas).ok());
-    has.or_else(asked).unwrap_or_else(|| call.broker.config().default_replication_factor)
+    has.or_else(asked).unwrap_or_else(|| call.node.config().default_replication_factor)
 }
 
 fn asked(topic: &CreatableTopic) -> Result<TopicRequest, Refusal> {
@@ -167,7 +167,7 @@ pub fn ids(brokers: &[BrokerId]) -> Vec<i32> {
 
 fn configs(call: &Call, asked: &NewTopic, made: Option<&Topic>) -> Vec<CreatableTopicConfigs> {
     let partitions = made.map(|made| made.partitions.as_slice()).unwrap_or_default();
-    let described = describe_configs::topic_settings(&call.broker.config(), &asked.config, partitions);
+    let described = describe_configs::topic_settings(&call.node.config(), &asked.config, partitions);
     described
         .into_iter()
         .map(|setting| {

@@ -7,25 +7,29 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, Response};
 
 use super::{Call, group_text::code};
+use crate::coordinators::Coordinators;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group_id in request.groups_names {
-        let error = delete(call, &group_id).await.err();
+        let error = delete(call, coordinators, &group_id).await.err();
         results.push(DeletableGroupResult::default().with_group_id(group_id).with_error_code(code(error)));
     }
     DeleteGroupsResponse::default().with_results(results)
 }
 
-async fn delete(call: &Call, group_id: &str) -> Result<(), Error> {
+async fn delete(call: &Call, coordinators: &Coordinators, group_id: &str) -> Result<(), Error> {
     if !call.may(AclOperation::Delete, AclResourceType::Group, group_id).await {
         return Err(Error::GroupAuthorizationFailed);
     }
-    let deleted = call
-        .broker
+    let deleted = coordinators
         .groups
-        .ask(&call.broker, group_id, |coordinator, token, now_ms, effects| {
+        .ask(group_id, |coordinator, token, now_ms, effects| {
             coordinator.delete_group(group_id, token, now_ms, effects);
         })
         .await?;

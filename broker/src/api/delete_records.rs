@@ -11,20 +11,17 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_replicas::{Partition, PartitionError, View};
 use tokio::time::{Instant, sleep};
 
 use super::{Call, request_wait};
-use crate::{
-    node::View,
-    partitions::{Partition, PartitionError},
-};
 
 /// How often it is looked whether the other replicas have followed.
 const LOOKS: Duration = Duration::from_millis(2);
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let view = call.broker.view();
+    let view = call.node.view();
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
     call.learn(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let (mut waits, mut topics) = (Vec::new(), Vec::new());
@@ -56,7 +53,7 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
     let until = Instant::now() + request_wait(request.timeout_ms);
     loop {
         // A broker that is down is not waited for.
-        let view = call.broker.view();
+        let view = call.node.view();
         let is_up = |id| view.image.live_broker(id).is_some();
         waits.retain(|(_, replica, start)| replica.low_watermark(is_up) < *start);
         let hopeless = waits.iter().all(|(_, replica, _)| !replica.is_leader());

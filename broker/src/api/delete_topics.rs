@@ -11,10 +11,11 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::Refusal;
 use uuid::Uuid;
 
 use super::{Call, metadata::topic_name, request_wait};
-use crate::{auth::rights::unauthorized, control::Refusal, topics, trail::is_made};
+use crate::{auth::rights::unauthorized, topics, trail::is_made};
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
@@ -33,7 +34,7 @@ async fn one(call: &Call, name: Option<TopicName>, id: Uuid, wait: Duration) -> 
         let message = "You may not specify both topic name and topic id.";
         return refused(answer, Refusal::new(ResponseError::InvalidRequest, message));
     }
-    let view = call.broker.view();
+    let view = call.node.view();
     let found = match &name {
         Some(name) => view.image.topic(name),
         None => view.image.topic_by_id(id),
@@ -60,14 +61,14 @@ async fn one(call: &Call, name: Option<TopicName>, id: Uuid, wait: Duration) -> 
         return refused(answer, unauthorized(AclResourceType::Topic));
     }
     let answer = answer.with_topic_id(topic.id);
-    if !call.broker.config().delete_topics {
+    if !call.node.config().delete_topics {
         let message = "Topics cannot be deleted here: delete.topic.enable is false.";
         return refused(answer, Refusal::new(ResponseError::TopicDeletionDisabled, message));
     }
     if let Err(refusal) = call.pay_for_partitions(topic.partition_count()) {
         return refused(answer, refusal);
     }
-    let deleted = topics::delete(&call.broker, topic.id, wait).await;
+    let deleted = topics::delete(&call.node, topic.id, wait).await;
     if is_made(&deleted) {
         call.changed(AclOperation::Delete, format_args!("topic/{}", topic.name), None::<&str>);
     }

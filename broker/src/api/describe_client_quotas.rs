@@ -9,12 +9,12 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_control::{
+    Refusal, quotas,
+    quotas::{Quota, QuotaEntity, Whose},
+};
 
 use super::{Call, group_text::text};
-use crate::control::{
-    Refusal,
-    quotas::{self, Quota, QuotaEntity, Whose},
-};
 
 /// What quotas are for, in Kafka's words.
 pub const USER: &str = "user";
@@ -47,7 +47,7 @@ pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> Descri
                 .with_entries(None);
         }
     };
-    let all = quotas::all(&call.broker.view().image.users);
+    let all = quotas::all(&call.node.view().image.users);
     let found = all.into_iter().filter(|(entity, _)| wanted.fits(entity, request.strict));
     let entries = found.map(|(entity, quotas)| {
         let values = Quota::ALL.into_iter().filter_map(|quota| {

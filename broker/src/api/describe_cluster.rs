@@ -26,7 +26,7 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
             .with_error_message(Some(StrBytes::from_string(message)))
             .with_endpoint_type(BROKERS);
     }
-    let view = call.broker.view();
+    let view = call.node.view();
     let shown =
         view.image.brokers.iter().filter(|(_, broker)| broker.alive || request.include_fenced_brokers);
     let brokers = shown

@@ -19,20 +19,18 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use milena_config::{BrokerConfig, Layers, MinInSync, Values};
+use milena_control::Refusal;
 use milena_crds::{
     partition::PartitionState,
+    settings,
     settings::{
-        self, BROKER_SETTINGS, Config, Effective, GROUP_SETTINGS, Layer, Setting, Source, TOPIC_SETTINGS,
-        Update,
+        BROKER_SETTINGS, Config, Effective, GROUP_SETTINGS, Layer, Setting, Source, TOPIC_SETTINGS, Update,
     },
 };
 
 use super::{Call, broker_identity};
-use crate::{
-    auth::rights::unauthorized,
-    config::{BrokerConfig, Layers, MinInSync, Values},
-    control::Refusal,
-};
+use crate::{auth::rights::unauthorized, coordinators::Coordinators};
 
 /// Resource types (KIP-133).
 pub const TOPIC: i8 = 2;
@@ -50,7 +48,11 @@ pub const START_SOURCE: i8 = 4;
 pub const DEFAULT_SOURCE: i8 = 5;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
     let mut results = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
         let answer = DescribeConfigsResult::default()
@@ -61,7 +63,7 @@ pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeCon
         } else if connections::is_asked(&resource) {
             connections::describe(call, &resource).await
         } else if offsets_reached::is_asked(&resource) {
-            offsets_reached::describe(call, &resource).await
+            offsets_reached::describe(call, coordinators, &resource).await
         } else {
             let (kind, name) = (resource.resource_type, &resource.resource_name);
             let may = check_rights(call, AclOperation::DescribeConfigs, kind, name).await;
@@ -131,16 +133,16 @@ fn describe(
         TOPIC => {
             milena_crds::names::check_topic_name(name)
                 .map_err(|error| Refusal::new(ResponseError::InvalidTopicException, error.to_string()))?;
-            let view = call.broker.view();
+            let view = call.node.view();
             let topic = view.image.topic(name).ok_or_else(|| {
                 let message = format!("There is no topic '{name}'.");
                 Refusal::new(ResponseError::UnknownTopicOrPartition, message)
             })?;
-            Ok(topic_settings(&call.broker.config(), &topic.config, &topic.partitions))
+            Ok(topic_settings(&call.node.config(), &topic.config, &topic.partitions))
         }
         BROKER => {
             check_broker_name(call, name)?;
-            let layers = call.broker.config().layers.clone();
+            let layers = call.node.config().layers.clone();
             if name.is_empty() {
                 return Ok(settings_of_all(&layers));
             }
@@ -155,7 +157,7 @@ fn describe(
         // There is one log, whose level is given at the start.
         BROKER_LOGGER => check_broker_name(call, name).map(|()| Vec::new()),
         CLIENT_METRICS => Ok(Vec::new()),
-        GROUP => Ok(group_settings(&call.broker.config(), name)),
+        GROUP => Ok(group_settings(&call.node.config(), name)),
         other => {
             let message = format!("There are no settings of resource type {other}.");
             Err(Refusal::new(ResponseError::InvalidRequest, message))
@@ -165,10 +167,10 @@ fn describe(
 
 /// A broker answers for itself, and for the cluster's defaults (an empty name).
 pub fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
-    if name.is_empty() || name.parse() == Ok(call.broker.id) {
+    if name.is_empty() || name.parse() == Ok(call.node.id) {
         return Ok(());
     }
-    let message = format!("Broker {} answers for itself, not for broker '{name}'.", call.broker.id);
+    let message = format!("Broker {} answers for itself, not for broker '{name}'.", call.node.id);
     Err(Refusal::new(ResponseError::InvalidRequest, message))
 }
 

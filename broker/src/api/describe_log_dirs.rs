@@ -10,26 +10,31 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_replicas::Partition;
 use milena_storage::LogDir;
 
 use super::{Call, metadata::topic_name};
-use crate::{disks::Move, partitions::Partition};
+use crate::disks::{Move, Moves};
 
 /// Size of a file system of which nothing is known.
 const UNKNOWN: (i64, i64) = (-1, -1);
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub async fn handle(
+    call: &Call,
+    moves: &Arc<Moves>,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
     let is_asked = |replica: &Arc<Partition>| match &request.topics {
         None => true,
         Some(topics) => topics
             .iter()
             .any(|asked| *asked.topic == *replica.topic && asked.partitions.contains(&replica.index)),
     };
-    let view = call.broker.view();
+    let view = call.node.view();
     let replicas: Vec<&Arc<Partition>> = view.hosted.replicas().filter(|replica| is_asked(replica)).collect();
-    let moves = call.broker.moves.all();
-    let in_service = call.broker.dirs.in_service().map(|dir| {
+    let moves = moves.all();
+    let in_service = call.node.dirs.in_service().map(|dir| {
         let here = replicas.iter().filter(|replica| replica.lies_in(dir));
         let here = here.map(|replica| (replica.topic.as_ref(), current(replica)));
         let coming = moves.iter().filter(|one| Arc::ptr_eq(&one.to, dir) && is_asked(&one.replica));
@@ -37,7 +42,7 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
         result(dir.path(), size(dir)).with_topics(topics(here.chain(coming)))
     });
     let out_of_service = call
-        .broker
+        .node
         .dirs
         .out_of_service()
         .map(|(path, _)| result(path, UNKNOWN).with_error_code(ResponseError::KafkaStorageError.code()));

@@ -9,16 +9,16 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_replicas::{PartitionError, View};
 use milena_storage::producer::ActiveProducer;
 
 use super::Call;
-use crate::{node::View, partitions::PartitionError};
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let (read, kind) = (AclOperation::Read, AclResourceType::Topic);
     call.learn(read, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
-    let view = call.broker.view();
+    let view = call.node.view();
     let topics = request
         .topics
         .into_iter()

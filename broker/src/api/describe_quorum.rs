@@ -10,9 +10,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_control::cluster::ClusterImage;
+use milena_replicas::clock;
 
 use super::{Call, endpoint, metadata::controller};
-use crate::{clock, cluster::ClusterImage};
 
 /// The only topic with a quorum in Kafka, of one partition.
 const METADATA: &str = "__cluster_metadata";
@@ -21,7 +22,7 @@ const TELLS_NODES: i16 = 2;
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
-    let view = call.broker.view();
+    let view = call.node.view();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let partitions = topic.partitions.iter().map(|asked| {

@@ -12,6 +12,7 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::PartitionKey;
 
 use super::{
@@ -19,14 +20,13 @@ use super::{
     metadata::{offline_replicas, topic_name},
     operations,
 };
-use crate::cluster::{ClusterImage, Topic};
 
 /// Partitions in one answer, whatever the client asks for.
 const MAX_PARTITIONS: usize = 2_000;
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let view = call.broker.view();
+    let view = call.node.view();
     let image = &view.image;
     let mut names: Vec<Arc<str>> = if request.topics.is_empty() {
         image.topics.keys().cloned().collect()

@@ -14,12 +14,17 @@ use milena_coordinators::{
     groups::consumer::name_filter,
     transactions::{Error, State, Transaction},
 };
+use milena_replicas::clock;
 
 use super::{Call, group_text::text};
-use crate::clock;
+use crate::coordinators::Coordinators;
 
 /// Answers DescribeTransactions.
-pub async fn describe(call: &Call, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
+pub async fn describe(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: DescribeTransactionsRequest,
+) -> DescribeTransactionsResponse {
     let mut states = Vec::with_capacity(request.transactional_ids.len());
     let (describe, kind) = (AclOperation::Describe, AclResourceType::TransactionalId);
     for id in request.transactional_ids {
@@ -29,10 +34,8 @@ pub async fn describe(call: &Call, request: DescribeTransactionsRequest) -> Desc
             states.push(refused.with_transactional_id(id));
             continue;
         }
-        let found = call
-            .broker
-            .transactions
-            .with(&call.broker, &id, |coordinator, _, _| coordinator.describe(&id).map(described));
+        let found =
+            coordinators.transactions.with(&id, |coordinator, _, _| coordinator.describe(&id).map(described));
         let mut state = match found.await {
             _ if id.is_empty() => refused(Error::InvalidRequest),
             Ok(found) => found.unwrap_or_else(|| refused(Error::TransactionalIdNotFound)),
@@ -66,7 +69,11 @@ fn described(transaction: &Transaction) -> describe_transactions_response::Trans
 }
 
 /// Answers ListTransactions.
-pub async fn list(call: &Call, request: ListTransactionsRequest) -> ListTransactionsResponse {
+pub async fn list(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
     let is_known = |name: &StrBytes| State::ALL.iter().any(|state| state.name() == name.as_str());
     let (states, unknown): (Vec<StrBytes>, Vec<StrBytes>) =
         request.state_filters.into_iter().partition(is_known);
@@ -89,7 +96,7 @@ pub async fn list(call: &Call, request: ListTransactionsRequest) -> ListTransact
             && (request.duration_filter < 0 || (is_open && lasted_ms > request.duration_filter))
     };
     let mut listed: Vec<list_transactions_response::TransactionState> = Vec::new();
-    let looked = call.broker.transactions.each(|coordinator| {
+    let looked = coordinators.transactions.each(|coordinator| {
         let wanted = coordinator.list().filter(|(id, transaction)| is_named(id) && is_wanted(transaction));
         listed.extend(wanted.map(|(id, transaction)| {
             list_transactions_response::TransactionState::default()

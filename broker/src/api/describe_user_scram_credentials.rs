@@ -19,7 +19,7 @@ pub async fn handle(
     call: &Call,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    let users = call.broker.view().image.users.clone();
+    let users = call.node.view().image.users.clone();
     let named = request.users.filter(|users| !users.is_empty());
     let results = match named {
         None => users.credentials.values().map(|known| described(known)).collect(),

@@ -12,17 +12,17 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_control::{
+    Refusal,
+    cluster::{ClusterImage, Topic},
+};
 use milena_crds::{
     elections::{ElectionType, Wish},
     partition::PartitionState,
 };
 
 use super::{Call, request_wait};
-use crate::{
-    cluster::{ClusterImage, Topic},
-    control::Refusal,
-    node::Broker,
-};
+use crate::node::Node;
 
 /// Topics whose elections are asked for at a time.
 const AT_A_TIME: usize = 16;
@@ -35,7 +35,7 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
         _ => return ElectLeadersResponse::default().with_error_code(ResponseError::InvalidRequest.code()),
     };
     let wait = request_wait(request.timeout_ms);
-    let view = call.broker.view();
+    let view = call.node.view();
     // A client that names no partitions hears only of those where an election was due.
     let all = request.topic_partitions.is_none();
     let asked: Vec<(TopicName, Vec<i32>)> = match request.topic_partitions {
@@ -45,7 +45,7 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
     let jobs = asked.into_iter().map(|(name, partitions)| {
         let image = &view.image;
         async move {
-            let results = elect(&call.broker, image, &name, partitions, kind, wait).await;
+            let results = elect(&call.node, image, &name, partitions, kind, wait).await;
             ReplicaElectionResult::default().with_topic(name).with_partition_result(results)
         }
     });
@@ -66,7 +66,7 @@ fn every_partition(topic: &Topic) -> (TopicName, Vec<i32>) {
 
 /// Elections in one topic.
 async fn elect(
-    broker: &Broker,
+    node: &Node,
     image: &ClusterImage,
     name: &TopicName,
     partitions: Vec<i32>,
@@ -81,7 +81,7 @@ async fn elect(
     let judged: Vec<(i32, Result<Wish, Refusal>)> =
         partitions.into_iter().map(|index| (index, judge(image, topic, index, kind))).collect();
     let wishes: Vec<Wish> = judged.iter().filter_map(|(_, wish)| wish.as_ref().ok()).copied().collect();
-    let ended = hold(broker, topic, wishes, wait).await;
+    let ended = hold(node, topic, wishes, wait).await;
     let outcome = |index: i32, wish: Result<Wish, Refusal>| {
         wish.and_then(|_| ended.get(&index).cloned().unwrap_or_else(|| Err(too_late(topic, index, wait))))
     };
@@ -132,7 +132,7 @@ fn has_what_is_wanted(state: &PartitionState, kind: ElectionType) -> bool {
 
 /// Asks for the elections and waits until every partition has changed; answers how each has ended that did.
 async fn hold(
-    broker: &Broker,
+    node: &Node,
     topic: &Topic,
     wishes: Vec<Wish>,
     wait: Duration,
@@ -140,7 +140,7 @@ async fn hold(
     if wishes.is_empty() {
         return HashMap::new();
     }
-    if let Err(refusal) = broker.control.elect_leaders(topic.id, wishes.clone()).await {
+    if let Err(refusal) = node.control.elect_leaders(topic.id, wishes.clone()).await {
         return wishes.iter().map(|wish| (wish.partition, Err(refusal.clone()))).collect();
     }
     let ended = |topic: Option<&Topic>| {
@@ -151,13 +151,13 @@ async fn hold(
         };
         wishes.iter().filter_map(outcome).collect::<HashMap<_, _>>()
     };
-    let all_ended = broker
+    let all_ended = node
         .wait_for(wait, |view| {
             let ended = ended(view.image.topic_by_id(topic.id).map(AsRef::as_ref));
             (ended.len() == wishes.len()).then_some(ended)
         })
         .await;
-    all_ended.unwrap_or_else(|| ended(broker.view().image.topic_by_id(topic.id).map(AsRef::as_ref)))
+    all_ended.unwrap_or_else(|| ended(node.view().image.topic_by_id(topic.id).map(AsRef::as_ref)))
 }
 
 /// Whether a partition that has changed since has what was wanted.

@@ -1,10 +1,11 @@
 //! A broker's address in an answer.
 
 use kafka_protocol::protocol::StrBytes;
+use milena_control::cluster::BrokerInfo;
 use milena_protocol::LeaderEndpoint;
+use milena_replicas::View;
 
 use super::Call;
-use crate::{cluster::BrokerInfo, node::View};
 
 /// Host, port and rack as the protocol has them.
 pub struct Endpoint {
@@ -18,7 +19,7 @@ pub struct Endpoint {
 
 /// How the client of this call reaches a broker.
 pub fn of(call: &Call, id: i32, broker: &BrokerInfo) -> Endpoint {
-    let (host, port) = call.broker.advertised.to(&call.peer, id, broker);
+    let (host, port) = call.node.advertised.to(call.peer(), id, broker);
     let rack = broker.rack.as_deref().map(|rack| StrBytes::from_string(rack.to_owned()));
     Endpoint { host: StrBytes::from_string(host), port: i32::from(port), rack }
 }
@@ -29,7 +30,7 @@ pub fn of_leaders(call: &Call, view: &View, mut leaders: Vec<i32>) -> Vec<Leader
     leaders.dedup();
     let known = |id| {
         let broker = view.image.live_broker(id)?;
-        let (host, port) = call.broker.advertised.to(&call.peer, id, broker);
+        let (host, port) = call.node.advertised.to(call.peer(), id, broker);
         let rack = broker.rack.as_deref().map(str::to_owned);
         Some(LeaderEndpoint { node_id: id, host, port: i32::from(port), rack })
     };

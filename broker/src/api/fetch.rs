@@ -1,20 +1,20 @@
 //! Fetch: batches out of logs, as they lie there. A request that finds too little waits for an append.
 
+mod request;
+
 use std::sync::Arc;
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_config::ReplicaSelector;
 use milena_protocol::{FetchAnswer, FetchedPartition, FetchedTopic, Records};
+use milena_replicas::{PartitionError, Reach, View};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::{Call, endpoint, request_wait};
-use crate::{
-    config::ReplicaSelector,
-    fetch::{Answered, Asking, Fetch, TopicKey},
-    node::View,
-    partitions::{PartitionError, Reach},
-};
+use crate::fetch::{Answered, Asking, SessionCache, TopicKey};
+use request::Fetch;
 
 /// From this version on batches are sent as they lie in the log.
 pub const LEFT_IN_FILES: i16 = 4;
@@ -28,10 +28,10 @@ const RACKS: i16 = 11;
 const TELLS_LEADER: i16 = 16;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: FetchRequest) -> FetchAnswer {
+pub async fn handle(call: &Call, fetch_sessions: &SessionCache, request: FetchRequest) -> FetchAnswer {
     let has_sessions = call.head.api_version >= SESSIONS;
-    let answered = match Fetch::begin(call, &request, has_sessions) {
-        Ok(fetch) => answer_in_time(call, &request, fetch).await,
+    let answered = match Fetch::begin(call, fetch_sessions, &request, has_sessions) {
+        Ok(fetch) => answer_in_time(call, fetch_sessions, &request, fetch).await,
         Err(error) => Err(error),
     };
     answered.unwrap_or_else(|error| FetchAnswer { error_code: error.code(), ..FetchAnswer::default() })
@@ -39,6 +39,7 @@ pub async fn handle(call: &Call, request: FetchRequest) -> FetchAnswer {
 
 async fn answer_in_time(
     call: &Call,
+    fetch_sessions: &SessionCache,
     request: &FetchRequest,
     mut fetch: Fetch,
 ) -> Result<FetchAnswer, ResponseError> {
@@ -47,7 +48,7 @@ async fn answer_in_time(
     let deadline = Instant::now() + request_wait(request.max_wait_ms);
     let mailbox = fetch.mailbox();
     loop {
-        let view = call.broker.view();
+        let view = call.node.view();
         asking.rights = call.rights_now();
         let unknown = fetch.unknown_topics(&view, &asking.rights);
         asking
@@ -56,7 +57,7 @@ async fn answer_in_time(
             .await;
         let is_late = Instant::now() >= deadline;
         if let Some(answered) = fetch.look(&view, &asking, min_bytes, is_late)? {
-            let session_id = fetch.end(call, &view);
+            let session_id = fetch.end(call, fetch_sessions, &view);
             return Ok(answer(call, &view, answered, session_id));
         }
         let _ = timeout_at(deadline, mailbox.marked()).await;
@@ -64,7 +65,7 @@ async fn answer_in_time(
 }
 
 fn asking(call: &Call, request: &FetchRequest) -> Asking {
-    let limit = call.broker.config().fetch_max_bytes;
+    let limit = call.node.config().fetch_max_bytes;
     let max_bytes = match call.head.api_version {
         LIMITED.. => usize::try_from(request.max_bytes).unwrap_or(0).min(limit),
         _ => limit,
@@ -72,7 +73,7 @@ fn asking(call: &Call, request: &FetchRequest) -> Asking {
     let reach = if request.isolation_level == 1 { Reach::LastStableOffset } else { Reach::HighWatermark };
     // As in Kafka, the selector says whom a leader sends on, and not whom a follower answers.
     let any_replica = call.head.api_version >= RACKS;
-    let is_sent_on = any_replica && call.broker.config().replica_selector == ReplicaSelector::RackAware;
+    let is_sent_on = any_replica && call.node.config().replica_selector == ReplicaSelector::RackAware;
     let rack = is_sent_on.then(|| Arc::from(request.rack_id.as_str()));
     let rights = call.rights.clone();
     Asking { version: call.head.api_version, reach, max_bytes, any_replica, rack, rights }
@@ -112,7 +113,7 @@ fn answer(call: &Call, view: &View, answered: Vec<Answered>, session_id: i32) ->
             }
         }
     }
-    call.broker.metrics.bytes_out.inc_by(u64::try_from(bytes).unwrap_or(0));
+    call.node.metrics.bytes_out.inc_by(u64::try_from(bytes).unwrap_or(0));
     let endpoints = endpoint::of_leaders(call, view, leaders);
     FetchAnswer { error_code: 0, session_id, topics, endpoints }
 }

@@ -8,23 +8,27 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::AclOperation;
+use milena_control::Refusal;
 use milena_coordinators::groups::partition_for;
 
 use super::{Call, endpoint};
 use crate::{
-    auth::rights::unauthorized, control::Refusal, coordinators::KINDS, peers::wait_for_next_leader, topics,
+    auth::rights::unauthorized,
+    coordinators::KINDS,
+    peers::{Peers, wait_for_next_leader},
+    topics,
 };
 
 /// From this version on a request names several groups (KIP-699).
 const BATCHED: i16 = 4;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     let batched = call.head.api_version >= BATCHED;
     let keys = if batched { request.coordinator_keys } else { vec![request.key] };
     let mut coordinators = Vec::with_capacity(keys.len());
     for key in keys {
-        let found = find(call, request.key_type, &key).await;
+        let found = find(call, peers, request.key_type, &key).await;
         coordinators.push(found.unwrap_or_else(|refusal| refused(key, refusal)));
     }
     if batched {
@@ -42,7 +46,7 @@ pub async fn handle(call: &Call, request: FindCoordinatorRequest) -> FindCoordin
         .with_port(one.port)
 }
 
-async fn find(call: &Call, key_type: i8, key: &StrBytes) -> Result<Coordinator, Refusal> {
+async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Result<Coordinator, Refusal> {
     let Some(kind) = KINDS.iter().find(|kind| kind.key_type == key_type) else {
         let message = format!("coordinators of type {key_type} are not offered");
         return Err(Refusal::new(ResponseError::InvalidRequest, message));
@@ -52,19 +56,19 @@ async fn find(call: &Call, key_type: i8, key: &StrBytes) -> Result<Coordinator, 
         return Err(unauthorized(kind.resource));
     }
     let unavailable = |message: String| Refusal::new(ResponseError::CoordinatorNotAvailable, message);
-    if kind.feature.is_some_and(|feature| call.broker.view().image.features().level(feature) == 0) {
+    if kind.feature.is_some_and(|feature| call.node.view().image.features().level(feature) == 0) {
         return Err(unavailable(format!("not every broker of the cluster has {} yet", kind.subject)));
     }
-    let topic = topics::ensure(&call.broker, name)
+    let topic = topics::ensure(&call.node, name)
         .await
         .map_err(|refusal| unavailable(format!("{name} cannot be made: {}", refusal.message)))?;
     let index = partition_for(key, topic.partition_count());
-    wait_for_next_leader(&call.broker, |image, broker| image.leader(name, index) == Some(broker)).await;
-    let image = call.broker.shown_image();
+    wait_for_next_leader(peers, |image, broker| image.leader(name, index) == Some(broker)).await;
+    let image = peers.shown_image();
     let topic = image.topic(name).cloned().unwrap_or(topic);
     let leader = topic
         .partition(index)
-        .and_then(|state| call.broker.leader_of(topic.id, index, state).0)
+        .and_then(|state| call.node.leader_of(topic.id, index, state).0)
         .and_then(|leader| Some((leader, image.live_broker(leader)?)));
     let Some((leader, broker)) = leader else {
         return Err(unavailable(format!("{name}-{index} has no leader")));

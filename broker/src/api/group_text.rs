@@ -22,7 +22,7 @@ pub fn owned(text: Option<StrBytes>) -> Option<String> {
 
 /// The client's address, as Java prints one without a host name.
 pub fn client_host(call: &Call) -> String {
-    format!("/{}", call.peer.remote.ip().to_canonical())
+    format!("/{}", call.peer().remote.ip().to_canonical())
 }
 
 /// Kafka's code, 0 for no error.

@@ -8,9 +8,14 @@ use super::{
     Call,
     group_text::{code, owned},
 };
+use crate::coordinators::Coordinators;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: messages::HeartbeatRequest) -> messages::HeartbeatResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: messages::HeartbeatRequest,
+) -> messages::HeartbeatResponse {
     if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return messages::HeartbeatResponse::default().with_error_code(code);
@@ -21,12 +26,9 @@ pub async fn handle(call: &Call, request: messages::HeartbeatRequest) -> message
         member_id: request.member_id.to_string(),
         group_instance_id: owned(request.group_instance_id),
     };
-    let beat = call
-        .broker
+    let beat = coordinators
         .groups
-        .with(&call.broker, &request.group_id, |coordinator, now_ms, _| {
-            coordinator.heartbeat(&request, now_ms)
-        })
+        .with(&request.group_id, |coordinator, now_ms, _| coordinator.heartbeat(&request, now_ms))
         .await;
     let error = match beat {
         Ok(result) => result.err(),

@@ -10,13 +10,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_control::{ConfigChanges, Refusal};
 use milena_crds::settings::Kind;
 
-use super::{
-    Call,
-    config_changes::{self, Subject},
-};
-use crate::control::{ConfigChanges, Refusal};
+use super::{Call, config_changes, config_changes::Subject};
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {

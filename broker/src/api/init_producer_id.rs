@@ -8,6 +8,7 @@ use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Init, Producer};
 
 use super::{Call, transactions::code};
+use crate::coordinators::Coordinators;
 
 /// Below this version PRODUCER_FENCED is not understood.
 const KNOWS_FENCED: i16 = 4;
@@ -17,7 +18,11 @@ const KNOWS_FENCED: i16 = 4;
 /// Ids are drawn at random from 2^63: no broker has to ask another, and none is handed out twice by any chance
 /// that matters. An idempotent producer that raises its epoch gets a new id at epoch 0 instead, which fences as well: the
 /// sequences of the old id end with it.
-pub async fn handle(call: &Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
     let answer = |producer: Producer, code: i16| {
         InitProducerIdResponse::default()
             .with_error_code(code)
@@ -41,7 +46,7 @@ pub async fn handle(call: &Call, request: InitProducerIdRequest) -> InitProducer
     if (known.id == -1) != (known.epoch == -1) {
         return answer(nobody, ResponseError::InvalidRequest.code());
     }
-    if in_two_phases && !call.broker.config().two_phase_commit {
+    if in_two_phases && !call.node.config().two_phase_commit {
         return answer(nobody, ResponseError::TransactionalIdAuthorizationFailed.code());
     }
     if request.keep_prepared_txn {
@@ -52,7 +57,7 @@ pub async fn handle(call: &Call, request: InitProducerIdRequest) -> InitProducer
     let timeout_ms = if in_two_phases { None } else { Some(request.transaction_timeout_ms) };
     let init = Init { id, timeout_ms, producer, new_id };
     let id = init.id.clone();
-    let asked = call.broker.transactions.ask(&call.broker, &id, |coordinator, token, now_ms, effects| {
+    let asked = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
         coordinator.init(init, token, now_ms, effects);
     });
     match asked.await.and_then(|response| response) {

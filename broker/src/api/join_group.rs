@@ -14,7 +14,7 @@ use super::{
     Call,
     group_text::{client_host, code, nullable, owned, text},
 };
-use crate::coordinators::show_topics;
+use crate::coordinators::{Coordinators, show_topics};
 
 /// From this version on a member without an id is sent back with one (KIP-394).
 const REQUIRES_MEMBER_ID: i16 = 4;
@@ -24,7 +24,11 @@ const NULLABLE_PROTOCOL: i16 = 7;
 const SKIPS_ASSIGNMENT: i16 = 9;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: JoinGroupRequest) -> JoinGroupResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: JoinGroupRequest,
+) -> JoinGroupResponse {
     let version = call.head.api_version;
     let member_id = request.member_id.clone();
     if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
@@ -32,11 +36,10 @@ pub async fn handle(call: &Call, request: JoinGroupRequest) -> JoinGroupResponse
     }
     let request = translate(call, request);
     let group_id = request.group_id.clone();
-    let joined = call
-        .broker
+    let joined = coordinators
         .groups
-        .ask(&call.broker, &group_id, |coordinator, token, now_ms, effects| {
-            show_topics(coordinator, &call.broker);
+        .ask(&group_id, |coordinator, token, now_ms, effects| {
+            show_topics(coordinator, &call.node);
             coordinator.join(request, token, now_ms, effects);
         })
         .await;

@@ -14,12 +14,17 @@ use super::{
     Call,
     group_text::{code, nullable, owned, text},
 };
+use crate::coordinators::Coordinators;
 
 /// From this version on a request names several members (KIP-345).
 const BATCHED: i16 = 3;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: LeaveGroupRequest,
+) -> LeaveGroupResponse {
     let batched = call.head.api_version >= BATCHED;
     if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         return answer(batched, Err(Error::GroupAuthorizationFailed));
@@ -38,10 +43,9 @@ pub async fn handle(call: &Call, request: LeaveGroupRequest) -> LeaveGroupRespon
         vec![member(request.member_id, None)]
     };
     let group_id = request.group_id.to_string();
-    let left = call
-        .broker
+    let left = coordinators
         .groups
-        .with(&call.broker, &group_id, |coordinator, now_ms, effects| {
+        .with(&group_id, |coordinator, now_ms, effects| {
             coordinator.leave(&group_id, members, now_ms, effects)
         })
         .await;

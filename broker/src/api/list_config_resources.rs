@@ -25,7 +25,7 @@ pub async fn handle(call: &Call, request: ListConfigResourcesRequest) -> ListCon
             .with_error_code(ResponseError::UnsupportedVersion.code());
     }
     let is_asked = |kind| call.head.api_version > 0 && (asked.is_empty() || asked.contains(&kind));
-    let image = &call.broker.view().image;
+    let image = &call.node.view().image;
     let topics =
         image.topics.keys().filter(|_| is_asked(TOPIC)).map(|name| resource(TOPIC, name.to_string()));
     let live = image.brokers.iter().filter(|(_, broker)| broker.alive);
@@ -33,7 +33,7 @@ pub async fn handle(call: &Call, request: ListConfigResourcesRequest) -> ListCon
         let kinds = [BROKER, BROKER_LOGGER].into_iter().filter(|kind| is_asked(*kind));
         kinds.map(|kind| resource(kind, id.to_string()))
     });
-    let layers = call.broker.config().layers.clone();
+    let layers = call.node.config().layers.clone();
     let groups = layers.groups.keys().filter(|_| is_asked(GROUP)).map(|id| resource(GROUP, id.clone()));
     let all = topics.chain(brokers).chain(groups).collect();
     ListConfigResourcesResponse::default().with_config_resources(all)

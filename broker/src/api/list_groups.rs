@@ -8,11 +8,16 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::GroupListing;
 
 use super::{Call, group_text::text};
+use crate::coordinators::Coordinators;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: ListGroupsRequest) -> ListGroupsResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: ListGroupsRequest,
+) -> ListGroupsResponse {
     let mut groups: Vec<ListedGroup> = Vec::new();
-    let listed = call.broker.groups.each(|coordinator| {
+    let listed = coordinators.groups.each(|coordinator| {
         let wanted = coordinator.list().filter(|group| {
             allows(&request.states_filter, group.state) && allows(&request.types_filter, group.kind)
         });

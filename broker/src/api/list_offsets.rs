@@ -11,14 +11,11 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::Topic;
 use milena_protocol::legacy::max_num_offsets;
+use milena_replicas::{FoundOffset, Partition, PartitionError, Reach, View};
 
 use super::Call;
-use crate::{
-    cluster::Topic,
-    node::View,
-    partitions::{FoundOffset, Partition, PartitionError, Reach},
-};
 
 /// From this version on answers carry leader epochs (KIP-320).
 const TELLS_EPOCH: i16 = 4;
@@ -63,7 +60,7 @@ struct Asking {
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let view = call.broker.view();
+    let view = call.node.view();
     let asking = Asking {
         version: call.head.api_version,
         reach: match (request.replica_id.0, request.isolation_level) {

@@ -4,17 +4,17 @@ use kafka_protocol::messages::{
     BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment},
 };
+use milena_control::cluster::Topic;
 use milena_crds::partition::PartitionState;
 
 use super::{Call, metadata::topic_name};
-use crate::cluster::Topic;
 
 /// Answers one request. Topics and partitions that do not move, or are not there, are left out.
 pub async fn handle(
     call: &Call,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    let view = call.broker.view();
+    let view = call.node.view();
     let topics = match &request.topics {
         None => {
             let all = view.image.topics.values();

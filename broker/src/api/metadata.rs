@@ -13,27 +13,27 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;
 
 use super::{Call, endpoint, operations};
 use crate::{
-    cluster::{ClusterImage, Topic},
-    peers::wait_for_next_leader,
+    peers::{Peers, wait_for_next_leader},
     topics,
 };
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
+pub async fn handle(call: &Call, peers: &Peers, request: MetadataRequest) -> MetadataResponse {
     let names = asked_names(call, &request);
-    learn_rights(call, &names).await;
-    let wants_missing = request.allow_auto_topic_creation && call.broker.config().auto_create_topics;
+    learn_rights(call, peers, &names).await;
+    let wants_missing = request.allow_auto_topic_creation && call.node.config().auto_create_topics;
     let mut refused = Vec::new();
     if let (Asked::Topics(topics), true) = (&names, wants_missing) {
         refused = create_missing(call, topics).await;
     }
-    wait_for_next_leader(&call.broker, |image, broker| is_led(image, &names, broker)).await;
-    let image = &call.broker.shown_image();
+    wait_for_next_leader(peers, |image, broker| is_led(image, &names, broker)).await;
+    let image = &peers.shown_image();
     let mut topics: Vec<_> = match names {
         Asked::All => {
             let all = image.topics.values().filter(|topic| is_shown(call, &topic.name));
@@ -58,7 +58,7 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
     let may = operations::on_cluster(call, request.include_cluster_authorized_operations).await;
     MetadataResponse::default()
         .with_cluster_authorized_operations(may)
-        .with_brokers(brokers(call, image))
+        .with_brokers(brokers(call, peers, image))
         .with_cluster_id(Some(StrBytes::from_string(image.cluster_id.to_string())))
         .with_controller_id(controller(image))
         .with_topics(topics)
@@ -82,9 +82,9 @@ fn asked_names(call: &Call, request: &MetadataRequest) -> Asked {
     }
 }
 
-async fn learn_rights(call: &Call, asked: &Asked) {
+async fn learn_rights(call: &Call, peers: &Peers, asked: &Asked) {
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    let image = call.broker.shown_image();
+    let image = peers.shown_image();
     match asked {
         Asked::All => call.learn(describe, kind, image.topics.keys().map(|name| &**name)).await,
         Asked::Topics(topics) => {
@@ -123,7 +123,7 @@ async fn create_missing(
     call: &Call,
     asked: &[(Option<TopicName>, Uuid)],
 ) -> Vec<(Option<TopicName>, ResponseError)> {
-    let view = call.broker.view();
+    let view = call.node.view();
     let missing = asked.iter().filter_map(|(name, _)| name.as_ref());
     let missing = missing.filter(|name| view.image.topic(name).is_none() && is_shown(call, name));
     let jobs = missing.map(|name| async move {
@@ -131,7 +131,7 @@ async fn create_missing(
         if !call.may_on_cluster(create).await && !call.may(create, AclResourceType::Topic, name).await {
             return Some((Some(name.clone()), ResponseError::TopicAuthorizationFailed));
         }
-        let refusal = match topics::ensure(&call.broker, name).await {
+        let refusal = match topics::ensure(&call.node, name).await {
             Ok(topic) => {
                 call.changed(create, format_args!("topic/{}", topic.name), Some("asked for by a client"));
                 return None;
@@ -204,7 +204,7 @@ fn partition(
             .with_leader_id(BrokerId(-1));
     };
     let version = call.head.api_version;
-    let (leader, epoch) = call.broker.leader_of(topic, index, state);
+    let (leader, epoch) = call.node.leader_of(topic, index, state);
     let leader = leader.filter(|leader| image.live_broker(*leader).is_some());
     let is_up = |replica: &i32| image.live_broker(*replica).is_some();
     let code = match leader {
@@ -235,11 +235,11 @@ pub fn offline_replicas(image: &ClusterImage, key: PartitionKey, state: &Partiti
     state.replicas.iter().copied().filter(is_offline).map(BrokerId).collect()
 }
 
-fn brokers(call: &Call, image: &ClusterImage) -> Vec<MetadataResponseBroker> {
+fn brokers(call: &Call, peers: &Peers, image: &ClusterImage) -> Vec<MetadataResponseBroker> {
     image
         .brokers
         .iter()
-        .filter(|(id, broker)| broker.alive || call.broker.replication.is_listed(**id))
+        .filter(|(id, broker)| broker.alive || peers.replication.is_listed(**id))
         .map(|(id, broker)| {
             let endpoint = endpoint::of(call, *id, broker);
             MetadataResponseBroker::default()

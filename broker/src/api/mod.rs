@@ -5,11 +5,16 @@ use std::{fmt::Display, future::ready, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use milena_net::Peer;
 use milena_protocol::{ApiKey, DecodeError, EncodeError, HeadError, RequestHead, ResponseFrame};
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::{auth::rights::Rights, net::Peer, node::Broker};
+use crate::{
+    auth::{Requester, rights::Rights},
+    broker::Broker,
+    node::Node,
+};
 
 mod acls;
 mod alter_client_quotas;
@@ -71,20 +76,20 @@ mod update_features;
 mod write_txn_markers;
 
 pub use produce::{Appended, Outcomes};
-pub use table::TABLE;
+pub use table::{TABLE, names};
 
 use table::Row;
 
 /// A connection keeps so much of a `client.id`, which may have 32 KiB.
 const KEPT_CLIENT_ID_CHARS: usize = 255;
 
-/// A request that is being answered: who asks, what, in which version.
+/// A request that is being answered: its sender, its API and its version.
 #[derive(Clone)]
 pub struct Call {
     /// The broker that answers.
-    pub broker: Arc<Broker>,
-    /// Who asks.
-    pub peer: Arc<Peer>,
+    pub node: Arc<Node>,
+    /// The client or broker that asks.
+    requester: Arc<Requester>,
     /// Key, version, correlation id and client id.
     pub head: RequestHead,
     /// What the client may do.
@@ -123,14 +128,14 @@ pub enum CallError {
 pub type Answer = Result<ResponseFrame, CallError>;
 
 /// Answers one frame of any API but Produce.
-pub fn answer(broker: &Arc<Broker>, peer: &Arc<Peer>, mut frame: Bytes) -> BoxFuture<'static, Answer> {
-    let call = match Call::begin(broker, peer, &mut frame) {
+pub fn answer(broker: &Broker, requester: &Arc<Requester>, mut frame: Bytes) -> BoxFuture<'static, Answer> {
+    let call = match Call::begin(&broker.node, requester, &mut frame) {
         Ok(call) => call,
         Err(error) => return Box::pin(ready(Err(error))),
     };
     match table::find(call.head.api_key) {
         Some(Row { handler: Some(handler), .. }) if call.is_served() => {
-            throttle::answer(*handler, call, frame)
+            throttle::answer(*handler, broker, call, frame)
         }
         Some(row) if row.key == ApiKey::ApiVersions => Box::pin(ready(api_versions::unsupported(&call))),
         Some(_) => Box::pin(ready(Err(call.unsupported()))),
@@ -143,12 +148,12 @@ pub fn answer(broker: &Arc<Broker>, peer: &Arc<Peer>, mut frame: Bytes) -> BoxFu
 /// # Errors
 /// The client could not read any answer.
 pub fn append(
-    broker: &Arc<Broker>,
-    peer: &Arc<Peer>,
+    node: &Arc<Node>,
+    requester: &Arc<Requester>,
     mut frame: Bytes,
     outcomes: Outcomes,
 ) -> Result<Appended, CallError> {
-    let call = Call::begin(broker, peer, &mut frame)?;
+    let call = Call::begin(node, requester, &mut frame)?;
     if !call.is_served() {
         return Err(call.unsupported());
     }
@@ -162,19 +167,24 @@ pub fn append(
 
 impl Call {
     /// Reads the head of a frame, and leaves its body.
-    fn begin(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &mut Bytes) -> Result<Call, CallError> {
+    fn begin(node: &Arc<Node>, requester: &Arc<Requester>, frame: &mut Bytes) -> Result<Call, CallError> {
         let head = RequestHead::parse(frame)?;
-        broker.metrics.requests.count(head.api_key);
+        node.metrics.requests.count(head.api_key);
         if let Some(client_id) = &head.client_id {
-            peer.client_id.get_or_init(|| client_id.chars().take(KEPT_CLIENT_ID_CHARS).collect());
+            requester.peer.client_id.get_or_init(|| client_id.chars().take(KEPT_CLIENT_ID_CHARS).collect());
         }
-        let rights = broker.authorizer.of(peer);
-        Ok(Call { broker: broker.clone(), peer: peer.clone(), head, rights })
+        let rights = requester.rights(&node.authorizer);
+        Ok(Call { node: node.clone(), requester: requester.clone(), head, rights })
+    }
+
+    /// Address and identity of the client.
+    fn peer(&self) -> &Peer {
+        &self.requester.peer
     }
 
     /// What the client may do by now: a request that waits may lose a right.
     fn rights_now(&self) -> Rights {
-        self.broker.authorizer.of(&self.peer)
+        self.requester.rights(&self.node.authorizer)
     }
 
     /// Whether the client may do something with a resource, which is refused otherwise.
@@ -219,15 +229,15 @@ impl Call {
 
     /// Tells in the trail that the client has changed something.
     fn changed(&self, operation: AclOperation, object: impl Display, change: Option<impl Display>) {
-        let (principal, address) = (self.peer.principal.load(), self.peer.remote);
-        self.broker.trail.changed(&principal, address, operation, object, change);
+        let (principal, address) = (self.peer().principal.load(), self.peer().remote);
+        self.node.trail.changed(&principal, address, operation, object, change);
     }
 
     fn is_served(&self) -> bool {
         let version = self.head.api_version;
         table::find(self.head.api_key).is_some_and(|row| {
             (row.min..=row.max).contains(&version)
-                || version == row.last(true) && self.broker.config().unstable_api_versions
+                || version == row.last(true) && self.node.config().unstable_api_versions
         })
     }
 

@@ -13,12 +13,13 @@ use milena_coordinators::groups::{
     Error, Response,
     offsets::{CommitPartition, CommitRequest, CommitTopic, CommittedTopic},
 };
+use milena_replicas::View;
 
 use super::{
     Call,
     group_text::{code, owned},
 };
-use crate::node::View;
+use crate::coordinators::Coordinators;
 
 /// From this version on GROUP_ID_NOT_FOUND is understood (KIP-848).
 const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;
@@ -26,8 +27,12 @@ const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;
 const DEFAULT_RETENTION: i64 = -1;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let view = call.broker.view();
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let view = call.node.view();
     let may = call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await;
     let refused = (!may).then_some(ResponseError::GroupAuthorizationFailed);
     learn_to_read(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
@@ -48,19 +53,18 @@ pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitRe
         knows_group_id_not_found: call.head.api_version >= KNOWS_GROUP_ID_NOT_FOUND,
         topics,
     };
-    fill(&mut answers, commit_to(call, commit).await);
+    fill(&mut answers, commit_to(coordinators, commit).await);
     OffsetCommitResponse::default().with_topics(answers)
 }
 
-async fn commit_to(call: &Call, commit: CommitRequest) -> Result<Vec<CommittedTopic>, Error> {
+async fn commit_to(coordinators: &Coordinators, commit: CommitRequest) -> Result<Vec<CommittedTopic>, Error> {
     if commit.topics.is_empty() {
         return Ok(Vec::new());
     }
     let group_id = commit.group_id.clone();
-    let committed = call
-        .broker
+    let committed = coordinators
         .groups
-        .ask(&call.broker, &group_id, |coordinator, token, now_ms, effects| {
+        .ask(&group_id, |coordinator, token, now_ms, effects| {
             coordinator.commit(commit, token, now_ms, effects);
         })
         .await?;

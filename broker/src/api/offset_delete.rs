@@ -18,15 +18,20 @@ use super::{
     group_text::code,
     offset_commit::{learn_to_read, may_not_read},
 };
+use crate::coordinators::Coordinators;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
     if !call.may(AclOperation::Delete, AclResourceType::Group, &request.group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return OffsetDeleteResponse::default().with_error_code(code);
     }
     learn_to_read(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
-    let view = call.broker.view();
+    let view = call.node.view();
     let mut answers: Vec<OffsetDeleteResponseTopic> = Vec::with_capacity(request.topics.len());
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
@@ -46,7 +51,8 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
         ));
         answers.push(OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(partitions));
     }
-    match delete(call, DeleteOffsetsRequest { group_id: request.group_id.to_string(), topics }).await {
+    match delete(coordinators, DeleteOffsetsRequest { group_id: request.group_id.to_string(), topics }).await
+    {
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
         Ok(deleted) => {
             // The outcome names every partition that there is, in the order of the request.
@@ -60,12 +66,14 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
     }
 }
 
-async fn delete(call: &Call, request: DeleteOffsetsRequest) -> Result<Vec<DeletedOffset>, Error> {
+async fn delete(
+    coordinators: &Coordinators,
+    request: DeleteOffsetsRequest,
+) -> Result<Vec<DeletedOffset>, Error> {
     let group_id = request.group_id.clone();
-    let deleted = call
-        .broker
+    let deleted = coordinators
         .groups
-        .ask(&call.broker, &group_id, |coordinator, token, now_ms, effects| {
+        .ask(&group_id, |coordinator, token, now_ms, effects| {
             coordinator.delete_offsets(&request, token, now_ms, effects);
         })
         .await?;

@@ -16,12 +16,13 @@ use milena_coordinators::groups::{
     Error,
     offsets::{FetchTopic, FetchedOffset, FetchedTopic},
 };
+use milena_replicas::View;
 
 use super::{
     Call,
     group_text::{code, text},
 };
-use crate::node::View;
+use crate::coordinators::Coordinators;
 
 /// From this version on an error of the group has a place of its own in the answer.
 const GROUP_ERROR: i16 = 2;
@@ -29,10 +30,14 @@ const GROUP_ERROR: i16 = 2;
 const BATCHED: i16 = 8;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     let stable = request.require_stable;
     if call.head.api_version < BATCHED {
-        return one_group(call, request.group_id, request.topics, stable).await;
+        return one_group(call, coordinators, request.group_id, request.topics, stable).await;
     }
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in request.groups {
@@ -41,16 +46,19 @@ pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResp
         });
         let answer = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
         let member = (group.member_id.as_deref(), group.member_epoch);
-        groups.push(match fetch(call, &group.group_id, member, topics.as_deref(), stable).await {
-            Ok(topics) => answer.with_topics(topics.into_iter().map(topic_of_group).collect()),
-            Err(error) => answer.with_error_code(error.code()),
-        });
+        groups.push(
+            match fetch(call, coordinators, &group.group_id, member, topics.as_deref(), stable).await {
+                Ok(topics) => answer.with_topics(topics.into_iter().map(topic_of_group).collect()),
+                Err(error) => answer.with_error_code(error.code()),
+            },
+        );
     }
     OffsetFetchResponse::default().with_groups(groups)
 }
 
 async fn one_group(
     call: &Call,
+    coordinators: &Coordinators,
     group_id: GroupId,
     topics: Option<Vec<OffsetFetchRequestTopic>>,
     stable: bool,
@@ -58,7 +66,7 @@ async fn one_group(
     let topics = topics.map(|topics| {
         topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
     });
-    match fetch(call, &group_id, NO_MEMBER, topics.as_deref(), stable).await {
+    match fetch(call, coordinators, &group_id, NO_MEMBER, topics.as_deref(), stable).await {
         Ok(topics) => OffsetFetchResponse::default().with_topics(topics.into_iter().map(topic).collect()),
         Err(error) if call.head.api_version < GROUP_ERROR => {
             let failed = failed(topics.unwrap_or_default(), error);
@@ -75,6 +83,7 @@ type Asked = (TopicName, Vec<i32>);
 
 async fn fetch(
     call: &Call,
+    coordinators: &Coordinators,
     group_id: &GroupId,
     (member_id, member_epoch): (Option<&str>, i32),
     topics: Option<&[Asked]>,
@@ -84,7 +93,7 @@ async fn fetch(
     if !call.may(describe, AclResourceType::Group, group_id).await {
         return Err(Error::GroupAuthorizationFailed);
     }
-    let view = call.broker.view();
+    let view = call.node.view();
     call.learn(describe, topic, topics.into_iter().flatten().map(|(name, _)| name.as_str())).await;
     let is_shown = |name: &str| call.would_allow(describe, topic, name);
     let hidden =
@@ -94,10 +103,9 @@ async fn fetch(
         let shown = topics.iter().filter(|(name, _)| is_shown(name));
         shown.map(|asked| with_id(&view, asked)).collect::<Vec<_>>()
     });
-    let found: Result<Vec<FetchedTopic>, Error> = call
-        .broker
+    let found: Result<Vec<FetchedTopic>, Error> = coordinators
         .groups
-        .with(&call.broker, group_id, |coordinator, _, _| {
+        .with(group_id, |coordinator, _, _| {
             coordinator.validate_fetch(group_id, member_id, member_epoch)?;
             Ok(match &topics {
                 Some(topics) => coordinator.fetch(group_id, topics, stable),

@@ -9,13 +9,13 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_replicas::{PartitionError, View};
 
 use super::Call;
-use crate::{node::View, partitions::PartitionError};
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
-    let view = call.broker.view();
+    let view = call.node.view();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     let may_all = call.may_on_cluster(AclOperation::ClusterAction).await;
     if !may_all {

@@ -9,21 +9,19 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::{cluster::Topic, quotas::Quota};
 use milena_coordinators::Guard;
 use milena_protocol::{
     EncodeError, PartitionAnswer, ProduceAnswer, ProduceRequest, ProducedPartition, ProducedTopic,
 };
+use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, View, Waiter};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
 
 use super::{Call, CallError, endpoint, throttle};
 use crate::{
     auth::quotas::percent_seconds,
-    cluster::Topic,
-    control::quotas::Quota,
-    coordinators::{Codes, join},
-    node::View,
-    partitions::{Acks, Partition, PartitionError, ProduceVersion, Produced, Waiter},
+    coordinators::{Codes, Coordinators, join},
 };
 
 /// From this version on topics are named by id (KIP-516).
@@ -113,13 +111,13 @@ impl Appended {
 
     /// The first write of a transaction to a partition: its coordinator is asked before anything is appended. So is the API
     /// server about rights that are not known yet.
-    pub async fn join_transaction(&mut self) {
+    pub async fn join_transaction(&mut self, coordinators: &Coordinators) {
         if std::mem::take(&mut self.is_unasked) {
             rights::learn(&self.call, &self.request).await;
             self.begin();
         }
         if let Some(joins) = self.joins.take() {
-            let refused = join(&self.call.broker, &joins.asked).await;
+            let refused = join(coordinators, &joins.asked).await;
             self.append_all(&refused, &joins.guards);
         }
     }
@@ -128,7 +126,7 @@ impl Appended {
     fn append_all(&mut self, refused: &Codes, guards: &[Guard]) {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);
-        let view = call.broker.view();
+        let view = call.node.view();
         let may_write = rights::allow_transaction(call, &self.request);
         let mut topics = self.request.topics();
         while let Some(topic) = topics.topic() {
@@ -202,8 +200,7 @@ impl Appended {
         if leaders.is_empty() {
             return answer.end(&[], self.throttle_time_ms);
         }
-        answer
-            .end(&endpoint::of_leaders(&self.call, &self.call.broker.view(), leaders), self.throttle_time_ms)
+        answer.end(&endpoint::of_leaders(&self.call, &self.call.node.view(), leaders), self.throttle_time_ms)
     }
 
     /// A producer that waits for no answer asks for new leaders once its connection is closed, and would lose everything
@@ -267,8 +264,8 @@ fn append(
     let produced = replica
         .append(partition.records, acks == -1, version, guard)
         .map_err(|error| transactions::as_understood(call, error))?;
-    call.broker.metrics.bytes_in.inc_by(produced.bytes);
-    call.broker.metrics.batches_in.inc();
+    call.node.metrics.bytes_in.inc_by(produced.bytes);
+    call.node.metrics.batches_in.inc();
     Ok((replica, produced))
 }
 

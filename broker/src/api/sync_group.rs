@@ -8,13 +8,17 @@ use super::{
     Call,
     group_text::{code, nullable, owned},
 };
-use crate::coordinators::show_topics;
+use crate::coordinators::{Coordinators, show_topics};
 
 /// From this version on the protocol is told (KIP-559).
 const TELLS_PROTOCOL: i16 = 5;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: SyncGroupRequest) -> SyncGroupResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: SyncGroupRequest,
+) -> SyncGroupResponse {
     let version = call.head.api_version;
     let failed = |error: Error| SyncGroupResponse::default().with_error_code(error.code());
     if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
@@ -31,11 +35,10 @@ pub async fn handle(call: &Call, request: SyncGroupRequest) -> SyncGroupResponse
         assignments: assignments.map(|one| (one.member_id.to_string(), one.assignment)).collect(),
     };
     let group_id = request.group_id.clone();
-    let assigned = call
-        .broker
+    let assigned = coordinators
         .groups
-        .ask(&call.broker, &group_id, |coordinator, token, now_ms, effects| {
-            show_topics(coordinator, &call.broker);
+        .ask(&group_id, |coordinator, token, now_ms, effects| {
+            show_topics(coordinator, &call.node);
             coordinator.sync(request, token, now_ms, effects);
         })
         .await;

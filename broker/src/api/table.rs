@@ -7,9 +7,10 @@ use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_protocol::{ApiRequest, decode_request, response_frame};
 
 use super::{Answer, Call, CallError, refused::Refuse};
+use crate::broker::Broker;
 
 /// Answers a request, whose body it is given.
-pub type Handler = fn(Call, Bytes) -> BoxFuture<'static, Answer>;
+pub type Handler = fn(&Broker, Call, Bytes) -> BoxFuture<'static, Answer>;
 
 /// One API.
 pub struct Row {
@@ -50,11 +51,12 @@ const PRODUCE: Row = Row {
     needs: needs![Write TransactionalId, Write Topic],
 };
 
+/// Behind a handler stand the rooms of the [`Broker`] that it is given; it can reach no other.
 /// `needs`: what the handler asks for each resource. `only for`: what a client needs on the cluster for any request of this API,
 /// which is refused whole otherwise. `next unstable`: see [`Row::is_next_unstable`].
 macro_rules! apis {
     ($(
-        $name:ident $min:literal ..= $max:literal $request:ident => $handler:path $(as $kind:ident)?
+        $name:ident $min:literal ..= $max:literal $request:ident => $file:ident::$handler:ident($($room:ident),*) $(as $kind:ident)?
         $(, needs [$($needs:tt)*])? $(, only for $whole:ident)? $(, next $next:ident)?;
     )*) => {
         /// Every API that is served, by rising key.
@@ -64,15 +66,19 @@ macro_rules! apis {
             min: $min,
             max: $max,
             is_next_unstable: is_unstable!($($next)?),
-            handler: Some(|call, body| Box::pin(async move {
-                let request: $request = decode(&call, body)?;
-                $(if !call.may(AclOperation::$whole, AclResourceType::Cluster, CLUSTER_NAME).await {
-                    let refused = request.refused(call.head.api_version);
-                    return reply!(call, $request, refused);
-                })?
-                let response = $handler(&call, request).await;
-                reply!(call, $request, response $($kind)?)
-            })),
+            handler: Some(|broker, call, body| {
+                let Broker { $($room,)* .. } = broker;
+                $(let $room = $room.clone();)*
+                Box::pin(async move {
+                    let request: $request = decode(&call, body)?;
+                    $(if !call.may(AclOperation::$whole, AclResourceType::Cluster, CLUSTER_NAME).await {
+                        let refused = request.refused(call.head.api_version);
+                        return reply!(call, $request, refused);
+                    })?
+                    let response = super::$file::$handler(&call, $(&$room,)* request).await;
+                    reply!(call, $request, response $($kind)?)
+                })
+            }),
             needs: needs![$($($needs)*)? $($whole Cluster)?],
         },)*];
     };
@@ -98,88 +104,93 @@ macro_rules! is_unstable {
 }
 
 apis! {
-    Fetch 0..=18 FetchRequest => super::fetch::handle as records, needs [Read Topic];
-    ListOffsets 0..=11 ListOffsetsRequest => super::list_offsets::handle, needs [Describe Topic];
-    Metadata 0..=13 MetadataRequest => super::metadata::handle,
+    Fetch 0..=18 FetchRequest => fetch::handle(fetch_sessions) as records, needs [Read Topic];
+    ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(), needs [Describe Topic];
+    Metadata 0..=13 MetadataRequest => metadata::handle(peers),
         needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
-    OffsetCommit 0..=9 OffsetCommitRequest => super::offset_commit::handle, needs [Read Group, Read Topic];
-    OffsetFetch 0..=9 OffsetFetchRequest => super::offset_fetch::handle,
+    OffsetCommit 0..=9 OffsetCommitRequest => offset_commit::handle(coordinators), needs [Read Group, Read Topic];
+    OffsetFetch 0..=9 OffsetFetchRequest => offset_fetch::handle(coordinators),
         needs [Describe Group, Describe Topic];
-    FindCoordinator 0..=6 FindCoordinatorRequest => super::find_coordinator::handle,
+    FindCoordinator 0..=6 FindCoordinatorRequest => find_coordinator::handle(peers),
         needs [Describe Group, Describe TransactionalId];
-    JoinGroup 0..=9 JoinGroupRequest => super::join_group::handle, needs [Read Group];
-    Heartbeat 0..=4 HeartbeatRequest => super::heartbeat::handle, needs [Read Group];
-    LeaveGroup 0..=5 LeaveGroupRequest => super::leave_group::handle, needs [Read Group];
-    SyncGroup 0..=5 SyncGroupRequest => super::sync_group::handle, needs [Read Group];
-    DescribeGroups 0..=6 DescribeGroupsRequest => super::describe_groups::handle, needs [Describe Group];
-    ListGroups 0..=5 ListGroupsRequest => super::list_groups::handle,
+    JoinGroup 0..=9 JoinGroupRequest => join_group::handle(coordinators), needs [Read Group];
+    Heartbeat 0..=4 HeartbeatRequest => heartbeat::handle(coordinators), needs [Read Group];
+    LeaveGroup 0..=5 LeaveGroupRequest => leave_group::handle(coordinators), needs [Read Group];
+    SyncGroup 0..=5 SyncGroupRequest => sync_group::handle(coordinators), needs [Read Group];
+    DescribeGroups 0..=6 DescribeGroupsRequest => describe_groups::handle(coordinators), needs [Describe Group];
+    ListGroups 0..=5 ListGroupsRequest => list_groups::handle(coordinators),
         needs [Describe Cluster, Describe Group];
-    SaslHandshake 0..=1 SaslHandshakeRequest => super::sasl_handshake::handle;
-    ApiVersions 0..=4 ApiVersionsRequest => super::api_versions::handle;
-    CreateTopics 0..=7 CreateTopicsRequest => super::create_topics::handle,
+    SaslHandshake 0..=1 SaslHandshakeRequest => sasl_handshake::handle();
+    ApiVersions 0..=4 ApiVersionsRequest => api_versions::handle();
+    CreateTopics 0..=7 CreateTopicsRequest => create_topics::handle(),
         needs [Create Cluster, Create Topic, DescribeConfigs Topic];
-    DeleteTopics 0..=6 DeleteTopicsRequest => super::delete_topics::handle,
+    DeleteTopics 0..=6 DeleteTopicsRequest => delete_topics::handle(),
         needs [Delete Cluster, Delete Topic, Describe Topic];
-    DeleteRecords 0..=2 DeleteRecordsRequest => super::delete_records::handle, needs [Delete Topic];
-    InitProducerId 0..=5 InitProducerIdRequest => super::init_producer_id::handle,
+    DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(), needs [Delete Topic];
+    InitProducerId 0..=5 InitProducerIdRequest => init_producer_id::handle(coordinators),
         needs [Write TransactionalId, TwoPhaseCommit TransactionalId, IdempotentWrite Cluster, Write Topic],
         next unstable;
-    OffsetForLeaderEpoch 0..=4 OffsetForLeaderEpochRequest => super::offset_for_leader_epoch::handle,
+    OffsetForLeaderEpoch 0..=4 OffsetForLeaderEpochRequest => offset_for_leader_epoch::handle(),
         needs [ClusterAction Cluster, Describe Topic];
-    AddPartitionsToTxn 0..=5 AddPartitionsToTxnRequest => super::transactions::add_partitions,
+    AddPartitionsToTxn 0..=5 AddPartitionsToTxnRequest => transactions::add_partitions(coordinators),
         needs [Write TransactionalId, Write Topic];
-    AddOffsetsToTxn 0..=4 AddOffsetsToTxnRequest => super::transactions::add_offsets,
+    AddOffsetsToTxn 0..=4 AddOffsetsToTxnRequest => transactions::add_offsets(coordinators),
         needs [Write TransactionalId, Read Group];
-    EndTxn 0..=5 EndTxnRequest => super::transactions::end, needs [Write TransactionalId];
-    WriteTxnMarkers 1..=1 WriteTxnMarkersRequest => super::write_txn_markers::handle,
+    EndTxn 0..=5 EndTxnRequest => transactions::end(coordinators), needs [Write TransactionalId];
+    WriteTxnMarkers 1..=1 WriteTxnMarkersRequest => write_txn_markers::handle(coordinators),
         needs [Alter Cluster, ClusterAction Cluster];
-    TxnOffsetCommit 0..=5 TxnOffsetCommitRequest => super::txn_offset_commit::handle,
+    TxnOffsetCommit 0..=5 TxnOffsetCommitRequest => txn_offset_commit::handle(coordinators),
         needs [Write TransactionalId, Read Group, Read Topic];
-    DescribeAcls 0..=3 DescribeAclsRequest => super::acls::describe, only for Describe;
-    CreateAcls 0..=3 CreateAclsRequest => super::acls::create, only for Alter;
-    DeleteAcls 0..=3 DeleteAclsRequest => super::acls::delete, only for Alter;
-    DescribeConfigs 0..=4 DescribeConfigsRequest => super::describe_configs::handle,
+    DescribeAcls 0..=3 DescribeAclsRequest => acls::describe(), only for Describe;
+    CreateAcls 0..=3 CreateAclsRequest => acls::create(), only for Alter;
+    DeleteAcls 0..=3 DeleteAclsRequest => acls::delete(), only for Alter;
+    DescribeConfigs 0..=4 DescribeConfigsRequest => describe_configs::handle(coordinators),
         needs [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Topic, Describe Group];
-    AlterConfigs 0..=2 AlterConfigsRequest => super::alter_configs::handle,
+    AlterConfigs 0..=2 AlterConfigsRequest => alter_configs::handle(),
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
-    AlterReplicaLogDirs 0..=2 AlterReplicaLogDirsRequest => super::alter_replica_log_dirs::handle,
+    AlterReplicaLogDirs 0..=2 AlterReplicaLogDirsRequest => alter_replica_log_dirs::handle(moves),
         only for Alter;
-    DescribeLogDirs 0..=4 DescribeLogDirsRequest => super::describe_log_dirs::handle, only for Describe;
-    SaslAuthenticate 0..=2 SaslAuthenticateRequest => super::sasl_authenticate::handle;
-    CreatePartitions 0..=3 CreatePartitionsRequest => super::create_partitions::handle, needs [Alter Topic];
-    DeleteGroups 0..=2 DeleteGroupsRequest => super::delete_groups::handle, needs [Delete Group];
-    ElectLeaders 0..=2 ElectLeadersRequest => super::elect_leaders::handle, only for Alter;
-    IncrementalAlterConfigs 0..=1 IncrementalAlterConfigsRequest => super::incremental_alter_configs::handle,
+    DescribeLogDirs 0..=4 DescribeLogDirsRequest => describe_log_dirs::handle(moves), only for Describe;
+    SaslAuthenticate 0..=2 SaslAuthenticateRequest => sasl_authenticate::handle();
+    CreatePartitions 0..=3 CreatePartitionsRequest => create_partitions::handle(), needs [Alter Topic];
+    DeleteGroups 0..=2 DeleteGroupsRequest => delete_groups::handle(coordinators), needs [Delete Group];
+    ElectLeaders 0..=2 ElectLeadersRequest => elect_leaders::handle(), only for Alter;
+    IncrementalAlterConfigs 0..=1 IncrementalAlterConfigsRequest => incremental_alter_configs::handle(),
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
     AlterPartitionReassignments 0..=1 AlterPartitionReassignmentsRequest
-        => super::alter_partition_reassignments::handle, only for Alter;
+        => alter_partition_reassignments::handle(), only for Alter;
     ListPartitionReassignments 0..=0 ListPartitionReassignmentsRequest
-        => super::list_partition_reassignments::handle, only for Describe;
-    DescribeClientQuotas 0..=1 DescribeClientQuotasRequest => super::describe_client_quotas::handle,
+        => list_partition_reassignments::handle(), only for Describe;
+    DescribeClientQuotas 0..=1 DescribeClientQuotasRequest => describe_client_quotas::handle(),
         only for DescribeConfigs;
-    AlterClientQuotas 0..=1 AlterClientQuotasRequest => super::alter_client_quotas::handle,
+    AlterClientQuotas 0..=1 AlterClientQuotasRequest => alter_client_quotas::handle(),
         only for AlterConfigs;
     DescribeUserScramCredentials 0..=0 DescribeUserScramCredentialsRequest
-        => super::describe_user_scram_credentials::handle, only for Describe;
+        => describe_user_scram_credentials::handle(), only for Describe;
     AlterUserScramCredentials 0..=0 AlterUserScramCredentialsRequest
-        => super::alter_user_scram_credentials::handle, only for Alter;
-    OffsetDelete 0..=0 OffsetDeleteRequest => super::offset_delete::handle, needs [Delete Group, Read Topic];
-    UpdateFeatures 0..=2 UpdateFeaturesRequest => super::update_features::handle, only for Alter;
-    DescribeQuorum 0..=2 DescribeQuorumRequest => super::describe_quorum::handle, only for Describe;
-    DescribeCluster 0..=2 DescribeClusterRequest => super::describe_cluster::handle, needs [Describe Cluster];
-    DescribeProducers 0..=0 DescribeProducersRequest => super::describe_producers::handle, needs [Read Topic];
-    DescribeTransactions 0..=0 DescribeTransactionsRequest => super::describe_transactions::describe,
+        => alter_user_scram_credentials::handle(), only for Alter;
+    OffsetDelete 0..=0 OffsetDeleteRequest => offset_delete::handle(coordinators), needs [Delete Group, Read Topic];
+    UpdateFeatures 0..=2 UpdateFeaturesRequest => update_features::handle(), only for Alter;
+    DescribeQuorum 0..=2 DescribeQuorumRequest => describe_quorum::handle(), only for Describe;
+    DescribeCluster 0..=2 DescribeClusterRequest => describe_cluster::handle(), needs [Describe Cluster];
+    DescribeProducers 0..=0 DescribeProducersRequest => describe_producers::handle(), needs [Read Topic];
+    DescribeTransactions 0..=0 DescribeTransactionsRequest => describe_transactions::describe(coordinators),
         needs [Describe TransactionalId, Describe Topic];
-    ListTransactions 0..=2 ListTransactionsRequest => super::describe_transactions::list,
+    ListTransactions 0..=2 ListTransactionsRequest => describe_transactions::list(coordinators),
         needs [Describe TransactionalId];
-    ConsumerGroupHeartbeat 0..=1 ConsumerGroupHeartbeatRequest => super::consumer_group_heartbeat::handle,
+    ConsumerGroupHeartbeat 0..=1 ConsumerGroupHeartbeatRequest => consumer_group_heartbeat::handle(coordinators),
         needs [Read Group, Describe Topic];
-    ConsumerGroupDescribe 0..=1 ConsumerGroupDescribeRequest => super::consumer_group_describe::handle,
+    ConsumerGroupDescribe 0..=1 ConsumerGroupDescribeRequest => consumer_group_describe::handle(coordinators),
         needs [Describe Group, Describe Topic];
-    ListConfigResources 0..=1 ListConfigResourcesRequest => super::list_config_resources::handle,
+    ListConfigResources 0..=1 ListConfigResourcesRequest => list_config_resources::handle(),
         only for DescribeConfigs;
-    DescribeTopicPartitions 0..=0 DescribeTopicPartitionsRequest => super::describe_topic_partitions::handle,
+    DescribeTopicPartitions 0..=0 DescribeTopicPartitionsRequest => describe_topic_partitions::handle(),
         needs [Describe Topic];
+}
+
+/// Key and name of every API.
+pub fn names() -> impl Iterator<Item = (i16, &'static str)> {
+    TABLE.iter().map(|row| (row.key as i16, row.name))
 }
 
 /// The row of an API key.

@@ -5,12 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
+use milena_control::{Refusal, quotas::Quota};
 use milena_protocol::{ApiKey, ResponseFrame};
 
 use super::{Answer, Call, table::Handler};
 use crate::{
     auth::quotas::{Timed, percent_seconds},
-    control::{Refusal, quotas::Quota},
+    broker::Broker,
 };
 
 /// APIs whose answers begin with `throttle_time_ms`: from which version on, and from which their headers have tagged fields.
@@ -46,11 +47,11 @@ const REFUSED_FROM: &[(ApiKey, i16)] =
 const HEAD: usize = 8;
 
 /// Has a request answered, and its client pay for it.
-pub fn answer(handler: Handler, call: Call, body: Bytes) -> BoxFuture<'static, Answer> {
+pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> BoxFuture<'static, Answer> {
     if !call.has_quotas() {
-        return handler(call, body);
+        return handler(broker, call, body);
     }
-    let answer = Timed::new(handler(call.clone(), body));
+    let answer = Timed::new(handler(broker, call.clone(), body));
     Box::pin(async move {
         let (answer, spent) = answer.await;
         let mut frame = answer?;
@@ -66,7 +67,7 @@ pub fn answer(handler: Handler, call: Call, body: Bytes) -> BoxFuture<'static, A
 fn tell(call: &Call, frame: &mut ResponseFrame) {
     let (key, version) = (call.head.api_key, call.head.api_version);
     let row = TELLS_FIRST.iter().find(|(api, first, _)| *api as i16 == key && version >= *first);
-    let wait = call.peer.spending.owed();
+    let wait = call.requester.spending.owed();
     if let (Some((_, _, flexible)), false) = (row, wait.is_zero()) {
         frame.set_i32(HEAD + usize::from(version >= *flexible), milliseconds(wait));
     }
@@ -86,7 +87,7 @@ pub fn bytes(count: usize) -> f64 {
 impl Call {
     /// Whether anybody's use of this broker is limited. The cluster's own brokers are never.
     pub fn has_quotas(&self) -> bool {
-        self.peer.member.get().is_none() && self.broker.view().image.users.has_quotas()
+        self.peer().member.get().is_none() && self.node.view().image.users.has_quotas()
     }
 
     fn client(&self) -> &str {
@@ -95,7 +96,8 @@ impl Call {
 
     /// Notes what the client has used, and answers how long it has to wait.
     pub fn pay(&self, used: &[(Quota, f64)]) -> Duration {
-        self.peer.spending.spend(&self.broker, &self.peer, self.client(), used)
+        let view = self.node.view();
+        self.requester.spending.spend(&self.node.rates, &view.image.users, self.peer(), self.client(), used)
     }
 
     /// Notes that the client makes or deletes so many partitions.
@@ -109,9 +111,7 @@ impl Call {
         let head = &self.head;
         let refuses = |(key, from): &(ApiKey, i16)| *key as i16 == head.api_key && head.api_version >= *from;
         let quota = Quota::ControllerMutationRate;
-        if REFUSED_FROM.iter().any(refuses)
-            && !self.peer.spending.may_use(&self.broker, &self.peer, self.client(), quota)
-        {
+        if REFUSED_FROM.iter().any(refuses) && !self.pay(&[(quota, 0.0)]).is_zero() {
             let message = "The throttling quota has been exceeded.";
             return Err(Refusal::new(ResponseError::ThrottlingQuotaExceeded, message));
         }

@@ -17,7 +17,10 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, Topics};
 
 use super::{Call, init_producer_id::new_id};
-use crate::{coordinators::OFFSETS_TOPIC, topics};
+use crate::{
+    coordinators::{Coordinators, OFFSETS_TOPIC},
+    topics,
+};
 
 /// From this version on brokers ask for several transactions at a time (KIP-890).
 const BATCHED: i16 = 4;
@@ -37,16 +40,20 @@ pub fn code(call: &Call, error: Error, knows_fenced: i16) -> i16 {
 }
 
 /// Answers AddPartitionsToTxn.
-pub async fn add_partitions(call: &Call, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
+pub async fn add_partitions(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: AddPartitionsToTxnRequest,
+) -> AddPartitionsToTxnResponse {
     if call.head.api_version >= BATCHED {
-        if !call.peer.is_broker() {
+        if !call.peer().is_broker() {
             let refused = ResponseError::ClusterAuthorizationFailed.code();
             return AddPartitionsToTxnResponse::default().with_error_code(refused);
         }
         let mut results = Vec::with_capacity(request.transactions.len());
         for transaction in request.transactions {
             let id = transaction.transactional_id.clone();
-            let topics = add_to_one(call, transaction).await;
+            let topics = add_to_one(call, coordinators, transaction).await;
             results.push(
                 AddPartitionsToTxnResult::default().with_transactional_id(id).with_topic_results(topics),
             );
@@ -60,7 +67,7 @@ pub async fn add_partitions(call: &Call, request: AddPartitionsToTxnRequest) -> 
         .with_topics(request.v3_and_below_topics);
     let topics = match refused(call, &transaction).await {
         Some(refused) => refused,
-        None => add_to_one(call, transaction).await,
+        None => add_to_one(call, coordinators, transaction).await,
     };
     AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics)
 }
@@ -80,7 +87,7 @@ async fn refused(
     if transaction.topics.iter().all(|topic| may(&topic.name)) {
         return None;
     }
-    let image = call.broker.view().image.clone();
+    let image = call.node.view().image.clone();
     let exists =
         |topic: &str, index| image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
     Some(answer(&transaction.topics, |topic, index| match may(topic) {
@@ -96,19 +103,20 @@ async fn may_write(call: &Call, transactional_id: &str) -> bool {
 
 async fn add_to_one(
     call: &Call,
+    coordinators: &Coordinators,
     transaction: AddPartitionsToTxnTransaction,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let id = transaction.transactional_id.to_string();
     let producer = Producer { id: transaction.producer_id.0, epoch: transaction.producer_epoch };
     if transaction.verify_only {
-        let verified = call.broker.transactions.with(&call.broker, &id, |coordinator, _, _| {
+        let verified = coordinators.transactions.with(&id, |coordinator, _, _| {
             answer(&transaction.topics, |topic, index| {
                 coordinator.verify(&id, producer, topic, index).map_or_else(Error::code, |()| 0)
             })
         });
         return verified.await.unwrap_or_else(|error| answer(&transaction.topics, |_, _| error.code()));
     }
-    let image = call.broker.view().image.clone();
+    let image = call.node.view().image.clone();
     let exists =
         |topic: &str, index| image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
     let mut partitions = Topics::new();
@@ -126,14 +134,14 @@ async fn add_to_one(
     }
     let generation =
         if call.head.api_version >= BATCHED { Generation::EpochPerTransaction } else { Generation::First };
-    let added = add(call, Add { id, producer, partitions, generation }).await;
+    let added = add(coordinators, Add { id, producer, partitions, generation }).await;
     let code = added.map_or_else(|error| code(call, error, KNOWS_FENCED), |()| 0);
     answer(&transaction.topics, |_, _| code)
 }
 
-async fn add(call: &Call, request: Add) -> Result<(), Error> {
+async fn add(coordinators: &Coordinators, request: Add) -> Result<(), Error> {
     let id = request.id.clone();
-    let added = call.broker.transactions.ask(&call.broker, &id, |coordinator, token, now_ms, effects| {
+    let added = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
         coordinator.add_partitions(request, token, now_ms, effects);
     });
     added.await?.map(|_| ())
@@ -157,7 +165,11 @@ fn answer(
 }
 
 /// Answers AddOffsetsToTxn: the group's partition of `__consumer_offsets` becomes part of the transaction.
-pub async fn add_offsets(call: &Call, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
+pub async fn add_offsets(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: AddOffsetsToTxnRequest,
+) -> AddOffsetsToTxnResponse {
     let refused = if !may_write(call, &request.transactional_id).await {
         Some(ResponseError::TransactionalIdAuthorizationFailed)
     } else if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
@@ -168,24 +180,24 @@ pub async fn add_offsets(call: &Call, request: AddOffsetsToTxnRequest) -> AddOff
     if let Some(refused) = refused {
         return AddOffsetsToTxnResponse::default().with_error_code(refused.code());
     }
-    if topics::ensure(&call.broker, OFFSETS_TOPIC).await.is_err() {
+    if topics::ensure(&call.node, OFFSETS_TOPIC).await.is_err() {
         let code = ResponseError::CoordinatorNotAvailable.code();
         return AddOffsetsToTxnResponse::default().with_error_code(code);
     }
-    let index = call.broker.groups.index(&call.broker, &request.group_id);
+    let index = coordinators.groups.index(&request.group_id);
     let add_request = Add {
         id: request.transactional_id.to_string(),
         producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
         partitions: Topics::from([(OFFSETS_TOPIC.into(), BTreeSet::from([index]))]),
         generation: Generation::First,
     };
-    let added = add(call, add_request).await;
+    let added = add(coordinators, add_request).await;
     let code = added.map_or_else(|error| code(call, error, KNOWS_FENCED), |()| 0);
     AddOffsetsToTxnResponse::default().with_error_code(code)
 }
 
 /// Answers EndTxn.
-pub async fn end(call: &Call, request: EndTxnRequest) -> EndTxnResponse {
+pub async fn end(call: &Call, coordinators: &Coordinators, request: EndTxnRequest) -> EndTxnResponse {
     if !may_write(call, &request.transactional_id).await {
         return EndTxnResponse::default()
             .with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code())
@@ -200,10 +212,9 @@ pub async fn end(call: &Call, request: EndTxnRequest) -> EndTxnResponse {
         generation: if has_epoch { Generation::EpochPerTransaction } else { Generation::First },
         new_id: new_id(),
     };
-    let ended =
-        call.broker.transactions.ask(&call.broker, &request.id, |coordinator, token, now_ms, effects| {
-            coordinator.end(&request, token, now_ms, effects);
-        });
+    let ended = coordinators.transactions.ask(&request.id, |coordinator, token, now_ms, effects| {
+        coordinator.end(&request, token, now_ms, effects);
+    });
     let (producer, code) = match ended.await.and_then(|response| response) {
         Ok(producer) => (Some(producer).filter(|_| has_epoch), 0),
         // Its AddPartitionsToTxn may have been lost, or comes late. The other error ends a producer of librdkafka for good; after

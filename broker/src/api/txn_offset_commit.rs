@@ -19,7 +19,8 @@ use milena_coordinators::{
         Error, Response,
         offsets::{CommitRequest, CommittedTopic},
     },
-    transactions::{self, Generation, Producer, Topics},
+    transactions,
+    transactions::{Generation, Producer, Topics},
 };
 
 use super::{
@@ -27,7 +28,7 @@ use super::{
     group_text::owned,
     offset_commit::{fill, learn_to_read, may_not_read, split},
 };
-use crate::coordinators::{Membership, OFFSETS_TOPIC, join};
+use crate::coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join};
 
 /// From this version on the first commit makes the group part of the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 5;
@@ -35,8 +36,12 @@ const ADDS_PARTITIONS: i16 = 5;
 const KNOWS_ABORTABLE: i16 = 4;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
-    let view = call.broker.view();
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
+    let view = call.node.view();
     let (mut topics, mut answers) = (Vec::new(), Vec::with_capacity(request.topics.len()));
     let refused = if !call
         .may(AclOperation::Write, AclResourceType::TransactionalId, &request.transactional_id)
@@ -69,8 +74,8 @@ pub async fn handle(call: &Call, request: TxnOffsetCommitRequest) -> TxnOffsetCo
         knows_group_id_not_found: false,
         topics,
     };
-    match join_transaction(call, &request.transactional_id, producer, &commit.group_id).await {
-        Ok(guard) => fill(&mut answers, commit_for(call, commit, producer, guard).await),
+    match join_transaction(call, coordinators, &request.transactional_id, producer, &commit.group_id).await {
+        Ok(guard) => fill(&mut answers, commit_for(call, coordinators, commit, producer, guard).await),
         Err(code) => {
             let partitions = answers.iter_mut().flat_map(|topic| &mut topic.partitions);
             let known = partitions.filter(|partition| partition.error_code == 0);
@@ -82,15 +87,21 @@ pub async fn handle(call: &Call, request: TxnOffsetCommitRequest) -> TxnOffsetCo
 
 /// The group's partition of `__consumer_offsets` has to be part of the transaction. The answer is what its records there
 /// rest on, or Kafka's error code where it is not.
-async fn join_transaction(call: &Call, id: &str, producer: Producer, group_id: &str) -> Result<Guard, i16> {
+async fn join_transaction(
+    call: &Call,
+    coordinators: &Coordinators,
+    id: &str,
+    producer: Producer,
+    group_id: &str,
+) -> Result<Guard, i16> {
     let adds = call.head.api_version >= ADDS_PARTITIONS;
-    if !adds && !call.broker.config().transaction_verification {
+    if !adds && !call.node.config().transaction_verification {
         return Ok(Guard::Epoch);
     }
-    let index = call.broker.groups.index(&call.broker, group_id);
+    let index = coordinators.groups.index(group_id);
     let unasked = if adds { Guard::Epoch } else { Guard::Open };
     // Where another broker coordinates the group, the client is told so.
-    let Some(partition) = call.broker.partition(OFFSETS_TOPIC, index) else { return Ok(unasked) };
+    let Some(partition) = call.node.partition(OFFSETS_TOPIC, index) else { return Ok(unasked) };
     let Some(now) = partition.guard(producer) else { return Ok(unasked) };
     let asked = Membership {
         id: id.to_owned(),
@@ -98,7 +109,7 @@ async fn join_transaction(call: &Call, id: &str, producer: Producer, group_id: &
         partitions: Topics::from([(OFFSETS_TOPIC.into(), BTreeSet::from([index]))]),
         generation: if adds { Generation::EpochPerTransaction } else { Generation::First },
     };
-    let code = join(&call.broker, &asked).await.into_values().next().unwrap_or_default();
+    let code = join(coordinators, &asked).await.into_values().next().unwrap_or_default();
     if code == 0 {
         let has_ended = !adds && partition.guard(producer).is_some_and(|later| later != now);
         // The log would refuse it, too, and with it all that the coordinator has done since.
@@ -120,6 +131,7 @@ async fn join_transaction(call: &Call, id: &str, producer: Producer, group_id: &
 
 async fn commit_for(
     call: &Call,
+    coordinators: &Coordinators,
     commit: CommitRequest,
     producer: Producer,
     guard: Guard,
@@ -127,16 +139,16 @@ async fn commit_for(
     if commit.topics.is_empty() {
         return Ok(Vec::new());
     }
-    let groups = &call.broker.groups;
+    let groups = &coordinators.groups;
     let group_id = commit.group_id.clone();
     // The log would refuse it, too, and with it all that the coordinator has done since.
-    let partition = call.broker.partition(OFFSETS_TOPIC, groups.index(&call.broker, &group_id));
+    let partition = call.node.partition(OFFSETS_TOPIC, groups.index(&group_id));
     if let Some(partition) = partition.filter(|partition| partition.is_leader())
         && partition.check_producer(producer, None).is_err()
     {
         return Err(Error::InvalidProducerEpoch);
     }
-    let committed = groups.ask(&call.broker, &group_id, |coordinator, token, now_ms, effects| {
+    let committed = groups.ask(&group_id, |coordinator, token, now_ms, effects| {
         coordinator.commit_in_transaction(commit, producer, guard, token, now_ms, effects);
     });
     match committed.await? {

@@ -9,16 +9,16 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_control::cluster::Features;
 
 use super::Call;
-use crate::cluster::Features;
 
 /// From this version on there is one error for all features.
 const ONE_ERROR: i16 = 2;
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
-    let features = call.broker.view().image.features();
+    let features = call.node.view().image.features();
     let refused = request.feature_updates.iter().find_map(|update| refusal(&features, update));
     let code = refused.as_ref().map_or(0, |_| ResponseError::InvalidUpdateVersion.code());
     let message = refused.map(StrBytes::from_string);

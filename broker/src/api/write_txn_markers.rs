@@ -17,17 +17,27 @@ use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Marker, Producer, Topics};
 
 use super::Call;
-use crate::coordinators::{Codes, write_markers};
+use crate::coordinators::{Codes, Coordinators, write_markers};
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: WriteTxnMarkersRequest,
+) -> WriteTxnMarkersResponse {
     let may = call.may_on_cluster(AclOperation::Alter).await
         || call.may(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await;
-    let results = join_all(request.markers.into_iter().map(|marker| write(call, marker, may))).await;
+    let results =
+        join_all(request.markers.into_iter().map(|marker| write(call, coordinators, marker, may))).await;
     WriteTxnMarkersResponse::default().with_markers(results)
 }
 
-async fn write(call: &Call, asked: WritableTxnMarker, may: bool) -> WritableTxnMarkerResult {
+async fn write(
+    call: &Call,
+    coordinators: &Coordinators,
+    asked: WritableTxnMarker,
+    may: bool,
+) -> WritableTxnMarkerResult {
     let marker = Marker {
         producer: Producer { id: asked.producer_id.0, epoch: asked.producer_epoch },
         coordinator_epoch: asked.coordinator_epoch,
@@ -39,9 +49,9 @@ async fn write(call: &Call, asked: WritableTxnMarker, may: bool) -> WritableTxnM
         indexes.extend(&topic.partition_indexes);
     }
     // An administrator may abort one; only its coordinator knows that it has committed.
-    let may = may && (!marker.is_commit || call.peer.is_broker());
+    let may = may && (!marker.is_commit || call.peer().is_broker());
     let other = if may { 0 } else { ResponseError::ClusterAuthorizationFailed.code() };
-    let codes = if may { write_markers(&call.broker, marker, &partitions).await } else { Codes::default() };
+    let codes = if may { write_markers(coordinators, marker, &partitions).await } else { Codes::default() };
     let mut topics: Vec<WritableTxnMarkerTopicResult> = Vec::with_capacity(partitions.len());
     for topic in asked.topics {
         let answer = |index: i32| {

@@ -1,5 +1,7 @@
-//! Which user is at the other end of a connection, and what that user may do.
+//! What the user at the other end of a connection may do, and how much of the broker that user may take.
 
-pub mod login;
 pub mod quotas;
+mod requester;
 pub mod rights;
+
+pub use requester::Requester;

@@ -6,22 +6,21 @@ use std::{
     future::Future,
     hash::{BuildHasher as _, RandomState},
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicU64},
     task::{Context, Poll},
     time::Duration,
 };
 
 use arc_swap::ArcSwapOption;
 use milena_auth::{Allowance, Principal};
-use parking_lot::Mutex;
-use tokio::time::Instant;
-
-use crate::{
+use milena_control::{
     cluster::Users,
-    control::quotas::{Quota, limit},
-    net::Peer,
-    node::Broker,
+    quotas::{Quota, limit},
 };
+use milena_net::Peer;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use tokio::time::Instant;
 
 /// What was not used for so long can be used at once: Kafka's `quota.window.num` and `quota.window.size.seconds`.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -39,6 +38,7 @@ pub struct Rates {
     shared: Mutex<Shared>,
     /// Makes a key of what a rate is of, and for whom: names may be long.
     keys: RandomState,
+    throttled_seconds: Counter<f64, AtomicU64>,
 }
 
 #[derive(Default)]
@@ -67,13 +67,12 @@ struct Known {
     rates: Vec<(Quota, Arc<Rate>)>,
 }
 
-impl Default for Rates {
-    fn default() -> Rates {
-        Rates { begun: Instant::now(), shared: Mutex::default(), keys: RandomState::new() }
-    }
-}
-
 impl Rates {
+    /// None yet. The seconds that clients have to wait are counted in `throttled_seconds`.
+    pub fn new(throttled_seconds: Counter<f64, AtomicU64>) -> Rates {
+        Rates { begun: Instant::now(), shared: Mutex::default(), keys: RandomState::new(), throttled_seconds }
+    }
+
     fn find(&self, users: &Users, principal: &Principal, client: &str, quota: Quota) -> Option<Arc<Rate>> {
         let limit = limit(users, principal.name(), client, quota)?;
         let user = limit.by_user.then(|| principal.name());
@@ -118,9 +117,8 @@ impl Shared {
 
 impl Spending {
     /// What holds for a client that calls itself so; none where nothing is limited for it.
-    fn known(&self, broker: &Broker, peer: &Peer, client: &str) -> Option<Arc<Known>> {
-        let view = broker.view();
-        let (users, principal) = (&view.image.users, peer.principal.load());
+    fn known(&self, rates: &Rates, users: &Arc<Users>, peer: &Peer, client: &str) -> Option<Arc<Known>> {
+        let principal = peer.principal.load();
         if !users.has_quotas() {
             return None;
         }
@@ -130,7 +128,7 @@ impl Spending {
         if let Some(known) = self.known.load_full().filter(is_current) {
             return Some(known);
         }
-        let find = |quota| Some((quota, broker.rates.find(users, &principal, client, quota)?));
+        let find = |quota| Some((quota, rates.find(users, &principal, client, quota)?));
         let rates = Quota::ALL.into_iter().filter_map(find).collect();
         let known = Known {
             users: users.clone(),
@@ -144,23 +142,25 @@ impl Spending {
     }
 
     /// Notes what a client has used, and answers how long it has to wait for that: it is not read from meanwhile.
-    pub fn spend(&self, broker: &Broker, peer: &Peer, client: &str, used: &[(Quota, f64)]) -> Duration {
-        let Some(known) = self.known(broker, peer, client) else { return Duration::ZERO };
-        let now = broker.rates.begun.elapsed();
+    pub fn spend(
+        &self,
+        rates: &Rates,
+        users: &Arc<Users>,
+        peer: &Peer,
+        client: &str,
+        used: &[(Quota, f64)],
+    ) -> Duration {
+        let Some(known) = self.known(rates, users, peer, client) else { return Duration::ZERO };
+        let now = rates.begun.elapsed();
         let waits =
             used.iter().filter_map(|(quota, amount)| Some(known.rate(*quota)?.0.lock().spend(*amount, now)));
         let wait = waits.max().unwrap_or_default().min(LONGEST_WAIT);
         if !wait.is_zero() {
             let mut owed = self.owed.lock();
             *owed = wait.max(*owed);
-            broker.metrics.throttled_seconds.inc_by(wait.as_secs_f64());
+            rates.throttled_seconds.inc_by(wait.as_secs_f64());
         }
         wait
-    }
-
-    /// Whether a client has not used too much already; else it has to wait.
-    pub fn may_use(&self, broker: &Broker, peer: &Peer, client: &str, quota: Quota) -> bool {
-        self.spend(broker, peer, client, &[(quota, 0.0)]).is_zero()
     }
 
     /// How long the client has to wait.

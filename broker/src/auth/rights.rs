@@ -19,8 +19,10 @@ use milena_auth::{
     Principal,
     acl::{ANY_NAME, AclOperation, AclResourceType, Binding, OfUser, Operations, Verdict, user_of_principal},
 };
+use milena_control::{Refusal, cluster::Users};
+use milena_net::Peer;
 
-use crate::{cluster::Users, control::Refusal, net::Peer, trail::Trail};
+use crate::trail::Trail;
 pub use kubernetes::{Granted, Kubernetes};
 
 /// Decides for a broker.
@@ -114,14 +116,14 @@ impl Authorizer {
     }
 
     /// What the client of a connection may do. A lookup, but for the first one after a change.
-    pub fn of(&self, peer: &Peer) -> Rights {
+    pub(super) fn of(&self, peer: &Peer, kept: &KnownRights) -> Rights {
         let access = self.access.load();
         let Some(access) = access.as_ref() else { return Rights::default() };
         // Brokers of this cluster and its operator may do everything.
         if peer.member.get().is_some() {
             return Rights::default();
         }
-        let (known, principal) = (peer.rights.0.load(), peer.principal.load());
+        let (known, principal) = (kept.0.load(), peer.principal.load());
         if let Some(limited) = known.as_ref()
             && Arc::ptr_eq(&limited.access, access)
             && Arc::ptr_eq(&limited.principal, &principal)
@@ -142,7 +144,7 @@ impl Authorizer {
             is_super: access.super_users.contains(principal.name()),
             granted: kubernetes.as_ref().filter(|_| is_known).map(|asked| asked.granted_to(&principal)),
         });
-        peer.rights.0.store(Some(limited.clone()));
+        kept.0.store(Some(limited.clone()));
         Rights(Some(limited))
     }
 }

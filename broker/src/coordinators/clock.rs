@@ -11,14 +11,14 @@ static START: OnceLock<(Instant, i64)> = OnceLock::new();
 /// Milliseconds since 1970, as the day's clock had it at the start and as time has passed since: sessions must not
 /// end, nor last, because the clock is set.
 pub fn now_ms() -> i64 {
-    let (start, start_ms) = *START.get_or_init(|| (Instant::now(), crate::clock::now_ms()));
+    let (start, start_ms) = *START.get_or_init(|| (Instant::now(), milena_replicas::clock::now_ms()));
     let passed = i64::try_from(start.elapsed().as_millis()).unwrap_or(i64::MAX);
     start_ms.saturating_add(passed)
 }
 
 /// By how much the day's clock is ahead of [`now_ms`], which stands still while the machine is suspended.
 pub fn ahead_ms() -> i64 {
-    crate::clock::now_ms().saturating_sub(now_ms())
+    milena_replicas::clock::now_ms().saturating_sub(now_ms())
 }
 
 /// How long it is until then.

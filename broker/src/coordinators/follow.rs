@@ -2,7 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use milena_config::BrokerConfig;
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::DeletedTopic;
+use milena_replicas::{Partition, View};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -10,13 +13,7 @@ use tokio::{
 use tracing::{error, info};
 use uuid::Uuid;
 
-use super::{Coordinators, Kind, load::load, shard::Shard};
-use crate::{
-    cluster::ClusterImage,
-    config::BrokerConfig,
-    node::{Broker, View},
-    partitions::Partition,
-};
+use super::{Coordinators, Kind, Shards, load::load, shard::Shard};
 
 /// How long after a log that could not be read it is read again.
 const RETRY: Duration = Duration::from_secs(30);
@@ -24,19 +21,19 @@ const RETRY: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Follows the broker's view until the stop, then sends everyone that waits away.
-pub async fn follow<M: Kind>(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
-    let mut follower = Follower::<M>::new(&broker);
-    let mut changes = broker.view_changes();
+pub async fn follow<M: Kind>(coordinators: Arc<Coordinators>, mut stop: watch::Receiver<bool>) {
+    let mut follower = Follower::<M>::new(&coordinators);
+    let mut changes = coordinators.node.view_changes();
     loop {
         changes.mark_unchanged();
-        follower.look(&broker);
+        follower.look(&coordinators);
         tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => break,
             changed = changes.changed() => if changed.is_err() { break },
         }
     }
-    M::all(&broker).close_all(&broker);
+    M::all(&coordinators).close_all();
 }
 
 struct Follower<M: Kind> {
@@ -48,36 +45,36 @@ struct Follower<M: Kind> {
 }
 
 impl<M: Kind> Follower<M> {
-    fn new(broker: &Broker) -> Follower<M> {
-        let settings = broker.config();
+    fn new(coordinators: &Coordinators) -> Follower<M> {
+        let settings = coordinators.node.config();
         let config = Arc::new(M::settings(&settings));
-        Follower { image: broker.view().image.clone(), settings, config, missing: HashMap::new() }
+        Follower { image: coordinators.node.view().image.clone(), settings, config, missing: HashMap::new() }
     }
 
-    fn look(&mut self, broker: &Arc<Broker>) {
-        let view = broker.view();
-        self.take_settings(broker);
-        self.follow_leaders(broker, &view);
-        self.follow_deletions(broker, &view.image);
+    fn look(&mut self, coordinators: &Arc<Coordinators>) {
+        let view = coordinators.node.view();
+        self.take_settings(coordinators);
+        self.follow_leaders(coordinators, &view);
+        self.follow_deletions(coordinators, &view.image);
     }
 
-    fn take_settings(&mut self, broker: &Broker) {
-        let settings = broker.config();
+    fn take_settings(&mut self, coordinators: &Coordinators) {
+        let settings = coordinators.node.config();
         if Arc::ptr_eq(&settings, &self.settings) {
             return;
         }
         self.config = Arc::new(M::settings(&settings));
         self.settings = settings;
-        for shard in M::all(broker).shards.read().values() {
+        for shard in M::all(coordinators).shards.read().values() {
             shard.set_config(self.config.clone());
         }
     }
 
     /// One shard for each partition that this broker leads, and for its leader epoch.
-    fn follow_leaders(&self, broker: &Arc<Broker>, view: &View) {
+    fn follow_leaders(&self, coordinators: &Arc<Coordinators>, view: &View) {
         let led = led(view, M::TOPIC);
         let mut closed = Vec::new();
-        M::all(broker).shards.write().retain(|index, shard| {
+        M::all(coordinators).shards.write().retain(|index, shard| {
             let stays = led
                 .get(index)
                 .is_some_and(|partition| Arc::ptr_eq(partition, &shard.partition) && shard.is_current());
@@ -91,22 +88,22 @@ impl<M: Kind> Follower<M> {
             info!(partition = %shard.partition.name(), "{} unloaded", M::SUBJECT);
         }
         for (index, partition) in led {
-            let known = M::all(broker).shards.read().get(&index).cloned();
+            let known = M::all(coordinators).shards.read().get(&index).cloned();
             match known {
                 Some(shard) => shard.go_on(),
                 None => {
                     let epoch = partition.state().leader_epoch;
                     let shard = Shard::new(partition, epoch);
-                    M::all(broker).shards.write().insert(index, shard.clone());
-                    tokio::spawn(serve(broker.clone(), shard));
+                    M::all(coordinators).shards.write().insert(index, shard.clone());
+                    tokio::spawn(serve(coordinators.clone(), shard));
                 }
             }
         }
-        M::all(broker).changed(broker);
+        M::all(coordinators).changed();
     }
 
     /// What is kept for a topic whose deletion is recorded is taken back.
-    fn follow_deletions(&mut self, broker: &Broker, image: &Arc<ClusterImage>) {
+    fn follow_deletions(&mut self, coordinators: &Coordinators, image: &Arc<ClusterImage>) {
         let (_, gone) = self.image.differences(image);
         self.missing.extend(gone.into_iter().map(|topic| (topic.id, topic.name.clone())));
         self.image = image.clone();
@@ -122,7 +119,7 @@ impl<M: Kind> Follower<M> {
         if deleted.is_empty() {
             return;
         }
-        let shards: Vec<Arc<Shard<M>>> = M::all(broker).shards.read().values().cloned().collect();
+        let shards: Vec<Arc<Shard<M>>> = M::all(coordinators).shards.read().values().cloned().collect();
         for shard in shards {
             // A shard that is not loaded yet keeps offsets until they expire; their topic id tells them apart.
             let _ = shard.act(|machine, now_ms, effects| machine.topics_deleted(&deleted, now_ms, effects));
@@ -139,9 +136,9 @@ fn led(view: &View, topic: &str) -> HashMap<i32, Arc<Partition>> {
 }
 
 /// Loads a shard and looks after it until it is closed; where a record was refused, once more.
-async fn serve<M: Kind>(broker: Arc<Broker>, shard: Arc<Shard<M>>) {
+async fn serve<M: Kind>(coordinators: Arc<Coordinators>, shard: Arc<Shard<M>>) {
     let partition = shard.partition.name();
-    let settings = || Arc::new(M::settings(&broker.config()));
+    let settings = || Arc::new(M::settings(&coordinators.node.config()));
     while shard.is_current() {
         let began = Instant::now();
         match load(&shard, settings()).await {
@@ -156,11 +153,11 @@ async fn serve<M: Kind>(broker: Arc<Broker>, shard: Arc<Shard<M>>) {
                 }
                 // They may have changed meanwhile.
                 shard.set_config(settings());
-                M::all(&broker).mark_readable(&shard);
-                M::all(&broker).changed(&broker);
+                M::all(&coordinators).mark_readable(&shard);
+                M::all(&coordinators).changed();
                 tokio::select! {
                     () = shard.run() => {}
-                    () = M::look_after(broker.clone(), shard.clone()) => {}
+                    () = M::look_after(coordinators.clone(), shard.clone()) => {}
                 }
                 if shard.is_closed() {
                     return;
@@ -176,20 +173,20 @@ async fn serve<M: Kind>(broker: Arc<Broker>, shard: Arc<Shard<M>>) {
                     "{} cannot be loaded, their clients have to wait; trying again",
                     M::SUBJECT
                 );
-                M::all(&broker).mark_unreadable(&shard);
-                M::all(&broker).changed(&broker);
+                M::all(&coordinators).mark_unreadable(&shard);
+                M::all(&coordinators).changed();
                 sleep(RETRY).await;
             }
         }
     }
 }
 
-impl<M: Kind> Coordinators<M> {
-    fn close_all(&self, broker: &Broker) {
+impl<M: Kind> Shards<M> {
+    fn close_all(&self) {
         let shards = std::mem::take(&mut *self.shards.write());
         for shard in shards.into_values() {
             shard.close();
         }
-        self.changed(broker);
+        self.changed();
     }
 }

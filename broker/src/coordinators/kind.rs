@@ -4,12 +4,14 @@ use std::{collections::BTreeSet, future::pending, sync::Arc};
 
 use futures::future::BoxFuture;
 use milena_auth::acl::AclResourceType;
+use milena_config::BrokerConfig;
 use milena_coordinators::{Machine, groups};
 use milena_crds::partition::PartitionKey;
 use tokio::sync::{oneshot, watch};
 
-use super::{Coordinators, GroupCoordinator, TransactionCoordinator, events, follow, settings, shard::Shard};
-use crate::{config::BrokerConfig, node::Broker};
+use super::{
+    Coordinators, GroupCoordinator, Shards, TransactionCoordinator, events, follow, settings, shard::Shard,
+};
 
 /// Every kind that there is. Clients find their coordinators by this list, and a broker loads them, and reports what it
 /// cannot read, as it says.
@@ -35,8 +37,8 @@ pub struct CoordinatorKind {
     /// What it keeps, for people.
     pub subject: &'static str,
     /// Runs those of the partitions that a broker leads, until the stop.
-    pub follow: fn(Arc<Broker>, watch::Receiver<bool>) -> BoxFuture<'static, ()>,
-    unreadable: fn(&Broker) -> BTreeSet<PartitionKey>,
+    pub follow: fn(Arc<Coordinators>, watch::Receiver<bool>) -> BoxFuture<'static, ()>,
+    unreadable: fn(&Coordinators) -> BTreeSet<PartitionKey>,
 }
 
 impl CoordinatorKind {
@@ -47,15 +49,15 @@ impl CoordinatorKind {
             feature,
             topic: M::TOPIC,
             subject: M::SUBJECT,
-            follow: |broker, stop| Box::pin(follow::<M>(broker, stop)),
-            unreadable: |broker| M::all(broker).unreadable(),
+            follow: |coordinators, stop| Box::pin(follow::<M>(coordinators, stop)),
+            unreadable: |coordinators| M::all(coordinators).unreadable(),
         }
     }
 }
 
 /// The partitions that another in-sync replica is to lead, for this broker's copy cannot be read.
-pub fn unreadable(broker: &Broker) -> BTreeSet<PartitionKey> {
-    KINDS.iter().flat_map(|kind| (kind.unreadable)(broker)).collect()
+pub fn unreadable(coordinators: &Coordinators) -> BTreeSet<PartitionKey> {
+    KINDS.iter().flat_map(|kind| (kind.unreadable)(coordinators)).collect()
 }
 
 /// A state machine of which this broker runs one for each partition of a topic that it leads.
@@ -76,7 +78,7 @@ pub trait Kind:
     const SUBJECT: &'static str;
 
     /// Those that this broker runs.
-    fn all(broker: &Broker) -> &Coordinators<Self>;
+    fn all(coordinators: &Coordinators) -> &Shards<Self>;
 
     /// Their settings, out of the broker's.
     fn settings(config: &BrokerConfig) -> Self::Config;
@@ -85,7 +87,7 @@ pub trait Kind:
     fn happened(shard: &Shard<Self>, events: Vec<Self::Event>);
 
     /// Does what is to be done beside, as long as the shard serves.
-    fn look_after(_broker: Arc<Broker>, _shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
+    fn look_after(_coordinators: Arc<Coordinators>, _shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
         Box::pin(pending())
     }
 }
@@ -94,8 +96,8 @@ impl Kind for GroupCoordinator {
     const TOPIC: &'static str = super::OFFSETS_TOPIC;
     const SUBJECT: &'static str = "groups";
 
-    fn all(broker: &Broker) -> &Coordinators<Self> {
-        &broker.groups
+    fn all(coordinators: &Coordinators) -> &Shards<Self> {
+        &coordinators.groups
     }
 
     fn settings(config: &BrokerConfig) -> groups::Config {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use milena_coordinators::Replay;
 use milena_records::{Batch, Batches};
+use milena_replicas::Waiter;
 use milena_storage::LogReader;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::{EffectsOf, Kind, clock, shard::Shard};
-use crate::partitions::Waiter;
 
 /// Bytes that are read at a time.
 const READ_BYTES: usize = 1024 * 1024;

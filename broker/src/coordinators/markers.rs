@@ -16,12 +16,13 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Marker, Topics, Untold};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::{OFFSETS_TOPIC, TransactionCoordinator, shard::Shard};
-use crate::{cluster::ClusterImage, node::Broker, peers::Unanswered};
+use super::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, shard::Shard};
+use crate::peers::Unanswered;
 
 /// The version in which other brokers are asked.
 const VERSION: i16 = 1;
@@ -45,15 +46,15 @@ struct Told {
 type Owed = HashMap<i32, HashMap<Arc<str>, Untold>>;
 
 /// Sends the markers of one coordinator as long as it serves, to each leader all that there are at a time.
-pub async fn send(broker: Arc<Broker>, shard: Arc<Shard<TransactionCoordinator>>) {
-    let mut views = broker.view_changes();
+pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionCoordinator>>) {
+    let mut views = coordinators.node.view_changes();
     let mut owed = Owed::new();
     let mut telling = FuturesUnordered::new();
     loop {
-        for (leader, untold) in due(&broker, &shard, &owed) {
+        for (leader, untold) in due(&coordinators, &shard, &owed) {
             if let Entry::Vacant(free) = owed.entry(leader) {
                 free.insert(untold.iter().map(|one| (one.id.clone(), one.clone())).collect());
-                telling.push(tell(broker.clone(), leader, untold));
+                telling.push(tell(coordinators.clone(), leader, untold));
             }
         }
         tokio::select! {
@@ -92,10 +93,14 @@ fn note(shard: &Shard<TransactionCoordinator>, done: &[Untold]) {
 }
 
 /// What is to be sent, by leader. Partitions that are no more need not know.
-fn due(broker: &Broker, shard: &Shard<TransactionCoordinator>, owed: &Owed) -> BTreeMap<i32, Vec<Untold>> {
+fn due(
+    coordinators: &Coordinators,
+    shard: &Shard<TransactionCoordinator>,
+    owed: &Owed,
+) -> BTreeMap<i32, Vec<Untold>> {
     let mut all = Vec::new();
     shard.look(|coordinator| all.extend(coordinator.markers()));
-    let view = broker.view();
+    let view = coordinators.node.view();
     let due = Due::of(all, owed, |topic, index| leader(&view.image, topic, index));
     note(shard, &due.gone);
     lose(shard, &due.overtaken);
@@ -177,12 +182,12 @@ fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     topic.partition(index).and_then(|state| state.leader).map_or(Leader::Unknown, Leader::Is)
 }
 
-async fn tell(broker: Arc<Broker>, leader: i32, untold: Vec<Untold>) -> Told {
-    let outcomes = if leader == broker.id {
-        Ok(join_all(untold.iter().map(|one| write_all(&broker, one.marker, &one.partitions))).await)
+async fn tell(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<Untold>) -> Told {
+    let outcomes = if leader == coordinators.node.id {
+        Ok(join_all(untold.iter().map(|one| write_all(&coordinators, one.marker, &one.partitions))).await)
     } else {
         let request = WriteTxnMarkersRequest::default().with_markers(untold.iter().map(marker_of).collect());
-        broker.callers.ask(&broker, leader, VERSION, &request, ANSWER).await.map(codes)
+        coordinators.peers.ask(leader, VERSION, &request, ANSWER).await.map(codes)
     };
     let mut told = Told { leader, done: Vec::new(), lost: Vec::new() };
     let mut all_written = true;
@@ -195,7 +200,7 @@ async fn tell(broker: Arc<Broker>, leader: i32, untold: Vec<Untold>) -> Told {
             }
         }
         Err(error) => {
-            debug!(me = broker.id, leader, %error, "markers of transactions cannot be sent for now");
+            debug!(me = coordinators.node.id, leader, %error, "markers of transactions cannot be sent for now");
             if matches!(error, Unanswered::Lost(_)) {
                 told.lost = untold;
             }
@@ -256,12 +261,12 @@ fn written(partitions: &Topics, codes: &Codes) -> Topics {
 }
 
 /// Writes a marker to partitions that this broker leads, and waits until it is replicated.
-pub async fn write_all(broker: &Broker, marker: Marker, partitions: &Topics) -> Codes {
+pub async fn write_all(coordinators: &Coordinators, marker: Marker, partitions: &Topics) -> Codes {
     let all = partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
     let write = |(topic, index): (&Arc<str>, i32)| {
         let topic = topic.clone();
         async move {
-            let written = write(broker, marker, &topic, index).await;
+            let written = write(coordinators, marker, &topic, index).await;
             if let Err(code) = written {
                 debug!(topic = &*topic, index, producer = marker.producer.id, ?code, "no marker written");
             }
@@ -271,14 +276,20 @@ pub async fn write_all(broker: &Broker, marker: Marker, partitions: &Topics) -> 
     join_all(all.map(write)).await.into_iter().collect()
 }
 
-async fn write(broker: &Broker, marker: Marker, topic: &str, index: i32) -> Result<(), ResponseError> {
-    let partition = broker.partition(topic, index).ok_or(ResponseError::UnknownTopicOrPartition)?;
+async fn write(
+    coordinators: &Coordinators,
+    marker: Marker,
+    topic: &str,
+    index: i32,
+) -> Result<(), ResponseError> {
+    let partition =
+        coordinators.node.partition(topic, index).ok_or(ResponseError::UnknownTopicOrPartition)?;
     partition.check_leads().map_err(|error| error.code)?;
     if topic == OFFSETS_TOPIC {
         // Offsets count from the marker on: their coordinator writes it.
         let epoch = Some(marker.coordinator_epoch);
         partition.check_producer(marker.producer, epoch).map_err(|error| error.code)?;
-        let end = broker.groups.ask_at(broker, index, |coordinator, token, now_ms, effects| {
+        let end = coordinators.groups.ask_at(index, |coordinator, token, now_ms, effects| {
             coordinator.end_transaction(marker, token, now_ms, effects);
         });
         return match end.await {

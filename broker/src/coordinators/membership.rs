@@ -13,8 +13,7 @@ use milena_coordinators::transactions::{Add, Error, Generation, Producer, Topics
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
-use super::{Codes, TRANSACTIONS_TOPIC};
-use crate::node::Broker;
+use super::{Codes, Coordinators, TRANSACTIONS_TOPIC};
 
 /// The version in which other brokers are asked.
 const VERSION: i16 = 5;
@@ -41,12 +40,12 @@ pub struct Membership {
 
 /// Asks the coordinator whether partitions are part of a transaction, or has them be so. The answer is Kafka's error code
 /// of each. To ask twice does no harm: the producer's epoch decides each time.
-pub async fn join(broker: &Broker, asked: &Membership) -> Codes {
+pub async fn join(coordinators: &Coordinators, asked: &Membership) -> Codes {
     let deadline = Instant::now() + SUCCESSOR;
-    let mut changes = broker.view_changes();
+    let mut changes = coordinators.node.view_changes();
     loop {
         changes.mark_unchanged();
-        let codes = ask(broker, asked).await;
+        let codes = ask(coordinators, asked).await;
         let now = Instant::now();
         if now >= deadline || !codes.values().any(|code| passes(*code)) {
             return codes;
@@ -66,9 +65,9 @@ fn passes(code: i16) -> bool {
     passing.iter().any(|error| error.code() == code)
 }
 
-async fn ask(broker: &Broker, asked: &Membership) -> Codes {
-    let index = broker.transactions.index(broker, &asked.id);
-    let leader = broker.view().image.leader(TRANSACTIONS_TOPIC, index);
+async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
+    let index = coordinators.transactions.index(&asked.id);
+    let leader = coordinators.node.view().image.leader(TRANSACTIONS_TOPIC, index);
     let all = |code: i16| {
         let partitions = asked.partitions.iter();
         partitions
@@ -77,9 +76,9 @@ async fn ask(broker: &Broker, asked: &Membership) -> Codes {
     };
     match leader {
         None => all(Error::CoordinatorNotAvailable.code()),
-        Some(leader) if leader == broker.id => match asked.generation {
+        Some(leader) if leader == coordinators.node.id => match asked.generation {
             Generation::First => {
-                let verified = broker.transactions.with(broker, &asked.id, |coordinator, _, _| {
+                let verified = coordinators.transactions.with(&asked.id, |coordinator, _, _| {
                     let partitions = asked.partitions.iter();
                     let each =
                         partitions.flat_map(|(topic, all)| all.iter().map(move |index| (topic, *index)));
@@ -95,17 +94,17 @@ async fn ask(broker: &Broker, asked: &Membership) -> Codes {
                 let Membership { id, producer, partitions, generation } = asked.clone();
                 let add = Add { id, producer, partitions, generation };
                 let added =
-                    broker.transactions.ask(broker, &asked.id, |coordinator, token, now_ms, effects| {
+                    coordinators.transactions.ask(&asked.id, |coordinator, token, now_ms, effects| {
                         coordinator.add_partitions(add, token, now_ms, effects);
                     });
                 all(added.await.and_then(|added| added).map_or_else(Error::code, |_| 0))
             }
         },
-        Some(leader) => match broker.callers.ask(broker, leader, VERSION, &request(asked), ANSWER).await {
+        Some(leader) => match coordinators.peers.ask(leader, VERSION, &request(asked), ANSWER).await {
             Ok(answer) if answer.error_code == 0 => codes(answer),
             Ok(answer) => all(answer.error_code),
             Err(error) => {
-                debug!(me = broker.id, leader, %error, "a coordinator of transactions cannot be asked");
+                debug!(me = coordinators.node.id, leader, %error, "a coordinator of transactions cannot be asked");
                 all(Error::CoordinatorNotAvailable.code())
             }
         },
@@ -141,14 +140,13 @@ fn codes(answer: AddPartitionsToTxnResponse) -> Codes {
 mod tests {
     use std::io::ErrorKind;
 
+    use milena_control::cluster::{ClusterImage, Topic};
+    use milena_replicas::{Hosted, HostedTopic, View, testing::leads};
     use tokio::{join, sync::watch, time::sleep};
 
     use super::*;
     use crate::{
-        cluster::{ClusterImage, Topic},
         coordinators::{TransactionCoordinator, follow},
-        node::View,
-        partitions::{Hosted, HostedTopic, leads},
         peers::note_hang_up,
         testing,
     };
@@ -181,9 +179,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_next_coordinator_is_asked_once_there_is_one() {
         let folder = tempfile::tempdir().unwrap();
-        let broker = testing::broker(folder.path());
+        let coordinators = testing::coordinators(folder.path());
         let (_stop, stopped) = watch::channel(false);
-        tokio::spawn(follow::<TransactionCoordinator>(broker.clone(), stopped));
+        tokio::spawn(follow::<TransactionCoordinator>(coordinators.clone(), stopped));
         let asked = Membership {
             id: "t".to_owned(),
             producer: Producer { id: 7, epoch: 0 },
@@ -193,24 +191,24 @@ mod tests {
         let answer: Codes = [(("a".into(), 0), Error::InvalidProducerIdMapping.code())].into();
         let elected = async {
             sleep(PAUSE * 3).await;
-            broker.set_view(takes_over());
+            coordinators.peers.set_view(takes_over());
         };
-        assert_eq!(join!(join(&broker, &asked), elected).0, answer);
+        assert_eq!(join!(join(&coordinators, &asked), elected).0, answer);
     }
 
     #[tokio::test(start_paused = true)]
     async fn who_is_sent_to_the_next_coordinator_before_that_knows_it_waits() {
         let folder = tempfile::tempdir().unwrap();
-        let broker = testing::broker(folder.path());
+        let coordinators = testing::coordinators(folder.path());
         let (_stop, stopped) = watch::channel(false);
-        tokio::spawn(follow::<TransactionCoordinator>(broker.clone(), stopped));
-        broker.set_view(coordinated_by(1, Hosted::default()));
-        let count = || broker.transactions.with(&broker, "t", |coordinator, _, _| coordinator.list().count());
+        tokio::spawn(follow::<TransactionCoordinator>(coordinators.clone(), stopped));
+        coordinators.peers.set_view(coordinated_by(1, Hosted::default()));
+        let count = || coordinators.transactions.with("t", |coordinator, _, _| coordinator.list().count());
         assert_eq!(count().await, Err(Error::NotCoordinator));
-        note_hang_up(&broker, 1, ErrorKind::ConnectionReset);
+        note_hang_up(&coordinators.peers, 1, ErrorKind::ConnectionReset);
         let elected = async {
             sleep(PAUSE * 3).await;
-            broker.set_view(takes_over());
+            coordinators.peers.set_view(takes_over());
         };
         assert_eq!(join!(count(), elected).0, Ok(0));
     }

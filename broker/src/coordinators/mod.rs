@@ -9,6 +9,7 @@ mod clock;
 mod events;
 mod follow;
 mod kind;
+mod lag;
 mod load;
 mod markers;
 mod membership;
@@ -24,10 +25,7 @@ use std::{
     time::Duration,
 };
 
-use milena_coordinators::{
-    Effects, Machine, Unavailable,
-    groups::{self, partition_for},
-};
+use milena_coordinators::{Effects, Machine, Unavailable, groups, groups::partition_for};
 use milena_crds::partition::PartitionKey;
 use parking_lot::{Mutex, RwLock};
 use tokio::{
@@ -35,15 +33,20 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+use crate::{node::Node, peers::Peers};
+
 pub use follow::follow;
 pub use kind::{KINDS, Kind, unreadable};
+pub use lag::Lags;
 pub use markers::{Codes, write_all as write_markers};
 pub use membership::{Membership, join};
 use shard::Shard;
 pub use topics::show_topics;
-pub use transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator, Transactions};
+pub use transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator};
 
-use crate::{node::Broker, partitions::Partition, peers::wait_for_next_leader};
+use milena_replicas::Partition;
+
+use crate::peers::wait_for_next_leader;
 
 /// The topic whose partitions hold the groups.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -55,14 +58,34 @@ const LOAD_WAIT: Duration = Duration::from_secs(2);
 /// All groups of a partition of `__consumer_offsets`.
 pub type GroupCoordinator = groups::Coordinator<oneshot::Sender<groups::Response>>;
 
-/// The groups that this broker coordinates.
-pub type Groups = Coordinators<GroupCoordinator>;
+/// All coordinators that this broker runs.
+pub struct Coordinators {
+    /// Those of groups.
+    pub groups: Shards<GroupCoordinator>,
+    /// Those of transactions.
+    pub transactions: Shards<TransactionCoordinator>,
+    node: Arc<Node>,
+    peers: Arc<Peers>,
+}
+
+impl Coordinators {
+    /// None is loaded yet.
+    pub fn new(peers: Arc<Peers>) -> Coordinators {
+        Coordinators {
+            groups: Shards::new(&peers),
+            transactions: Shards::new(&peers),
+            node: peers.node.clone(),
+            peers,
+        }
+    }
+}
 
 /// What a state machine asks of this broker.
 type EffectsOf<M> = Effects<<M as Machine>::Token, <M as Machine>::Response, <M as Machine>::Event>;
 
 /// The coordinators of one kind that this broker runs.
-pub struct Coordinators<M: Kind> {
+pub struct Shards<M: Kind> {
+    peers: Arc<Peers>,
     shards: RwLock<HashMap<i32, Arc<Shard<M>>>>,
     /// Partitions whose copy here cannot be read, while another in-sync replica may be whole: others are to lead them. Where a
     /// copy is made anew, this is no longer said of it.
@@ -78,24 +101,22 @@ enum Found<M: Kind> {
     Elsewhere,
 }
 
-impl<M: Kind> Default for Coordinators<M> {
-    fn default() -> Self {
-        Self { shards: RwLock::default(), unreadable: Mutex::default(), changes: watch::Sender::new(0) }
+impl<M: Kind> Shards<M> {
+    fn new(peers: &Arc<Peers>) -> Self {
+        let (shards, unreadable) = Default::default();
+        Self { peers: peers.clone(), shards, unreadable, changes: watch::Sender::new(0) }
     }
-}
 
-impl<M: Kind> Coordinators<M> {
     /// Lets the coordinator of a group, say, do something at once.
     ///
     /// # Errors
     /// NOT_COORDINATOR, or COORDINATOR_LOAD_IN_PROGRESS after a while.
     pub async fn with<T>(
         &self,
-        broker: &Broker,
         key: &str,
         action: impl FnOnce(&mut M, i64, &mut EffectsOf<M>) -> T,
     ) -> Result<T, M::Error> {
-        Ok(self.shard(broker, self.index(broker, key)).await?.act(action)?)
+        Ok(self.shard(self.index(key)).await?.act(action)?)
     }
 
     /// Asks for something that has to be written, and that is answered when it is.
@@ -104,11 +125,10 @@ impl<M: Kind> Coordinators<M> {
     /// As [`Coordinators::with`]; COORDINATOR_NOT_AVAILABLE where too few replicas are in sync to write anything.
     pub async fn ask(
         &self,
-        broker: &Broker,
         key: &str,
         action: impl FnOnce(&mut M, M::Token, i64, &mut EffectsOf<M>),
     ) -> Result<M::Response, M::Error> {
-        self.ask_at(broker, self.index(broker, key), action).await
+        self.ask_at(self.index(key), action).await
     }
 
     /// As [`Coordinators::ask`], of the coordinator behind one partition.
@@ -117,11 +137,10 @@ impl<M: Kind> Coordinators<M> {
     /// As there.
     pub async fn ask_at(
         &self,
-        broker: &Broker,
         index: i32,
         action: impl FnOnce(&mut M, M::Token, i64, &mut EffectsOf<M>),
     ) -> Result<M::Response, M::Error> {
-        let shard = self.shard(broker, index).await?;
+        let shard = self.shard(index).await?;
         if !shard.partition.has_enough_in_sync() {
             return Err(Unavailable::NotAvailable.into());
         }
@@ -178,21 +197,22 @@ impl<M: Kind> Coordinators<M> {
     }
 
     /// The partition that a key belongs to.
-    pub fn index(&self, broker: &Broker, key: &str) -> i32 {
-        let partitions = broker.view().image.topic(M::TOPIC).map_or(0, |topic| topic.partition_count());
+    pub fn index(&self, key: &str) -> i32 {
+        let partitions =
+            self.peers.node.view().image.topic(M::TOPIC).map_or(0, |topic| topic.partition_count());
         partition_for(key, partitions)
     }
 
-    async fn shard(&self, broker: &Broker, index: i32) -> Result<Arc<Shard<M>>, Unavailable> {
-        if let Found::Here(shard) = self.find(broker, index) {
+    async fn shard(&self, index: i32) -> Result<Arc<Shard<M>>, Unavailable> {
+        if let Found::Here(shard) = self.find(index) {
             return Ok(shard);
         }
-        // Who sent the client here may be a step ahead: where the former coordinator has just died, this broker may be the next.
-        wait_for_next_leader(broker, |image, id| image.leader(M::TOPIC, index) == Some(id)).await;
+        // The broker that sent the client here may be a step ahead: where the former coordinator has just died, this broker may be the next.
+        wait_for_next_leader(&self.peers, |image, id| image.leader(M::TOPIC, index) == Some(id)).await;
         let deadline = Instant::now() + LOAD_WAIT;
         let mut changes = self.changes.subscribe();
         loop {
-            match self.find(broker, index) {
+            match self.find(index) {
                 Found::Here(shard) => return Ok(shard),
                 Found::Elsewhere => return Err(Unavailable::Elsewhere),
                 Found::Loading => {}
@@ -203,8 +223,8 @@ impl<M: Kind> Coordinators<M> {
         }
     }
 
-    fn find(&self, broker: &Broker, index: i32) -> Found<M> {
-        let view = broker.view();
+    fn find(&self, index: i32) -> Found<M> {
+        let view = self.peers.node.view();
         let Some(topic) = view.image.topic(M::TOPIC) else { return Found::Elsewhere };
         match self.shards.read().get(&index) {
             Some(shard) if !shard.is_current() => {}
@@ -220,9 +240,9 @@ impl<M: Kind> Coordinators<M> {
     }
 
     /// Wakes requests that wait for a shard, and shows how many there are now.
-    fn changed(&self, broker: &Broker) {
+    fn changed(&self) {
         self.changes.send_modify(|version| *version = version.wrapping_add(1));
-        broker.metrics.show_coordinators(M::SUBJECT, self.counts());
+        self.peers.node.metrics.show_coordinators(M::SUBJECT, self.counts());
     }
 }
 

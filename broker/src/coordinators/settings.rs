@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use milena_config::BrokerConfig;
 use milena_coordinators::groups::{Config, Migration, Timeouts, consumer::assignor::Assignor};
-use milena_crds::settings::{self, group_times};
-
-use crate::config::BrokerConfig;
+use milena_crds::{settings, settings::group_times};
 
 /// The settings in force.
 pub fn of(config: &BrokerConfig) -> Config {
@@ -38,8 +37,8 @@ pub fn of(config: &BrokerConfig) -> Config {
     }
 }
 
-fn timeouts(group: &settings::Config, broker: &BrokerConfig) -> Timeouts {
-    let times = group_times(group, broker.values.all());
+fn timeouts(group: &settings::Config, coordinators: &BrokerConfig) -> Timeouts {
+    let times = group_times(group, coordinators.values.all());
     Timeouts {
         session_ms: int(times.session_ms),
         heartbeat_interval_ms: int(times.heartbeat_interval_ms),

@@ -10,12 +10,12 @@ use std::{
 
 use kafka_protocol::ResponseError;
 use milena_coordinators::{Unavailable, Write, WriteId};
+use milena_replicas::{Partition, Produced};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 use tracing::warn;
 
 use super::{EffectsOf, Kind, clock, writer};
-use crate::partitions::{Partition, Produced};
 
 /// The coordinator of one partition, while this broker leads it.
 pub struct Shard<M: Kind> {

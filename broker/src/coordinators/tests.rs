@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
+use milena_config::{BrokerConfig, TopicConfig, Values};
 use milena_coordinators::groups::{
     Config, Error, Response,
     classic::{JoinRequest, Protocol, SyncRequest},
     offsets::{CommitPartition, CommitRequest, CommitTopic, FetchTopic},
 };
 use milena_crds::partition::PartitionState;
+use milena_replicas::{
+    Partition,
+    testing::{PATIENCE, PRODUCER, end_transaction, until},
+};
 use milena_storage::Log;
 use tempfile::TempDir;
 use tokio::{sync::oneshot, time::timeout};
 use uuid::Uuid;
 
 use super::{GroupCoordinator, load::load, shard::Shard};
-use crate::{
-    config::{BrokerConfig, TopicConfig, Values},
-    partitions::{PRODUCER, Partition, end_transaction},
-    testing::{PATIENCE, until},
-};
 
 const ME: &str = "0.00000001-0";
 

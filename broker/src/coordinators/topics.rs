@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::consumer::{Topic, Topics};
 use milena_crds::names::is_internal;
 use uuid::Uuid;
 
 use super::GroupCoordinator;
-use crate::{cluster::ClusterImage, node::Broker};
+use crate::node::Node;
 
 /// Shows a coordinator the topics that clients see now. Where it is the coordinator's lock that is held, no older picture
 /// can follow a newer one.
-pub fn show_topics(coordinator: &mut GroupCoordinator, broker: &Broker) {
-    let image = broker.view().image.clone();
+pub fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
+    let image = node.view().image.clone();
     // The coordinator keeps the picture: no other can have its address.
     coordinator.see_topics(Arc::as_ptr(&image).addr(), || Arc::new(Pictured(image)));
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use milena_config::BrokerConfig;
 use milena_coordinators::transactions::{Config, Coordinator, Event, Response};
 use tokio::sync::oneshot;
 use tracing::info;
 
-use super::{Coordinators, Kind, markers, shard::Shard};
-use crate::{config::BrokerConfig, node::Broker};
+use super::{Coordinators, Kind, Shards, markers, shard::Shard};
 
 /// The topic whose partitions hold the transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -16,15 +16,12 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// All transactional ids of a partition of `__transaction_state`.
 pub type TransactionCoordinator = Coordinator<oneshot::Sender<Response>>;
 
-/// The transactions that this broker coordinates.
-pub type Transactions = Coordinators<TransactionCoordinator>;
-
 impl Kind for TransactionCoordinator {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
     const SUBJECT: &'static str = "transactions";
 
-    fn all(broker: &Broker) -> &Coordinators<Self> {
-        &broker.transactions
+    fn all(coordinators: &Coordinators) -> &Shards<Self> {
+        &coordinators.transactions
     }
 
     fn settings(config: &BrokerConfig) -> Config {
@@ -51,7 +48,7 @@ impl Kind for TransactionCoordinator {
         }
     }
 
-    fn look_after(broker: Arc<Broker>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
-        Box::pin(markers::send(broker, shard))
+    fn look_after(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
+        Box::pin(markers::send(coordinators, shard))
     }
 }

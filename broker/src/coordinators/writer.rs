@@ -6,8 +6,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_coordinators::{Guard, InTransaction, Write};
 use milena_records::{BatchBuilder, RecordsError};
-
-use crate::partitions::{Partition, PartitionError, Produced};
+use milena_replicas::{Partition, PartitionError, Produced};
 
 /// Writes that wait are appended together, up to about so many bytes.
 const MAX_BATCH_BYTES: usize = 256 * 1024;
@@ -79,9 +78,9 @@ mod tests {
         Config, Effects, Replay,
         offsets::{CommitPartition, CommitRequest, CommitTopic},
     };
+    use milena_replicas::testing::{PRODUCER, end_transaction, leads};
 
     use super::*;
-    use crate::partitions::{PRODUCER, end_transaction, leads};
 
     /// An offset that is committed within a transaction.
     fn commit(guard: Guard) -> Vec<Write> {

@@ -8,15 +8,13 @@ use std::{
 
 use milena_coordinators::transactions::{Marker, Producer};
 use milena_crds::deleted::DeletedTopic;
+use milena_replicas::{Hosted, Partition, View};
 use milena_storage::{Bounds, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::garbage;
-use crate::{
-    node::{Broker, View},
-    partitions::{Hosted, Partition},
-};
+use crate::node::Node;
 
 /// Closes a replica whose topic was deleted, and leaves its log where it is.
 pub fn put_away(replica: &Partition, dir: &LogDir) {
@@ -118,8 +116,8 @@ pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageE
 
 /// Where a disk needs the room, deleted topics go for good before clients are refused: one after the other, the one that was
 /// deleted first, on all brokers.
-pub fn make_room(dirs: &LogDirs, broker: &Broker) {
-    let view = broker.view();
+pub fn make_room(dirs: &LogDirs, node: &Node) {
+    let view = node.view();
     let mut short = dirs.in_service().filter(|dir| dir.is_short_of_room()).peekable();
     // What was to go just now may not have given its room back yet.
     if view.image.away.is_empty() || short.peek().is_none() || garbage::is_being_removed() {
@@ -135,7 +133,7 @@ pub fn make_room(dirs: &LogDirs, broker: &Broker) {
                 directory = %dir.path().display(), topic = topic.name(), topic_id = %id,
                 "the disk needs room: the topic that was deleted first goes for good"
             );
-            broker.control.delete_for_good(id, topic.uid);
+            node.control.delete_for_good(id, topic.uid);
         }
     }
 }

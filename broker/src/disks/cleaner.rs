@@ -13,6 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use milena_config::BrokerConfig;
+use milena_replicas::{Hosted, Partition, clock};
 use milena_storage::{CleanStats, Cleanable, CleanerLimits, Pace, StorageError, Throttle};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
@@ -20,12 +22,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{garbage::remove_after, housekeeping::retain};
-use crate::{
-    clock,
-    config::BrokerConfig,
-    metrics::CleanerMetrics,
-    partitions::{Hosted, Partition},
-};
+use crate::metrics::CleanerMetrics;
 
 /// A cleaner that waits looks this often whether it is to stop.
 const NAP: Duration = Duration::from_millis(200);
@@ -251,11 +248,4 @@ fn cleanable(replica: &Partition, now_ms: i64) -> Result<Option<Cleanable>, Stor
         log.cleanable(now_ms, high_watermark)
     });
     Ok(found.transpose()?.flatten())
-}
-
-impl Partition {
-    /// How far the log has been compacted; none where it is not compacted, or closed.
-    pub(super) fn cleaned_to(&self) -> Option<i64> {
-        self.with_log(|log| log.config().cleanup_compact.then(|| log.first_dirty_offset())).flatten()
-    }
 }

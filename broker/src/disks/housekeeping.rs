@@ -2,11 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use milena_replicas::{Partition, clock};
 use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition};
 use tracing::{debug, error, info, warn};
 
 use super::{away::make_room, cleaner::Cleaner, garbage::remove_after};
-use crate::{clock, node::Broker, partitions::Partition};
+use crate::node::Node;
 
 /// When what was done last.
 #[derive(Default)]
@@ -19,27 +20,27 @@ pub struct Housekeeping {
 
 impl Housekeeping {
     /// Does what is due; `passed` is the time since the last look.
-    pub fn run_due(&mut self, dirs: &LogDirs, broker: &Broker, passed: Duration) {
-        let config = broker.config();
+    pub fn run_due(&mut self, dirs: &LogDirs, node: &Node, passed: Duration) {
+        let config = node.config();
         for dir in dirs.in_service() {
             dir.measure_free_space(config.log_dir_reserved);
             dir.limit_write_back(u64::try_from(config.write_back_in_flight).unwrap_or(0));
         }
-        make_room(dirs, broker);
+        make_room(dirs, node);
         let full = dirs.in_service().filter(|dir| dir.is_full()).count();
-        broker.metrics.full_log_directories.set(i64::try_from(full).unwrap_or(i64::MAX));
+        node.metrics.full_log_directories.set(i64::try_from(full).unwrap_or(i64::MAX));
         self.since_retention += passed;
         self.since_expiration += passed;
         self.since_checkpoint = self.since_checkpoint.saturating_add(passed);
-        let view = broker.view();
+        let view = node.view();
         let (mut damaged, mut set_aside) = (0, 0u64);
         for replica in view.hosted.replicas() {
             damaged += i64::from(replica.is_damaged());
             set_aside = set_aside.saturating_add(replica.reader().set_aside_bytes());
         }
-        broker.metrics.damaged_replicas.set(damaged);
-        broker.metrics.set_aside_bytes.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
-        self.cleaner.start_due(&view.hosted, &config, &broker.metrics.cleaner, passed);
+        node.metrics.damaged_replicas.set(damaged);
+        node.metrics.set_aside_bytes.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
+        self.cleaner.start_due(&view.hosted, &config, &node.metrics.cleaner, passed);
         if self.since_retention >= config.retention_check {
             self.since_retention = Duration::ZERO;
             view.hosted.replicas().for_each(retain);

@@ -3,12 +3,13 @@
 
 use std::collections::HashSet;
 
+use milena_control::cluster::ClusterImage;
+use milena_replicas::Hosted;
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::garbage::remove_later;
-use crate::{cluster::ClusterImage, partitions::Hosted};
 
 /// What became of the logs that no topic has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,11 +110,11 @@ fn sort_out_one(
 mod tests {
     use std::sync::Arc;
 
+    use milena_control::cluster::Topic;
     use milena_crds::settings::Config;
     use milena_storage::{LogConfig, Owner, TopicPartition};
 
     use super::*;
-    use crate::cluster::Topic;
 
     #[tokio::test]
     async fn only_what_is_recorded_as_deleted_goes() {

@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
+use milena_config::{BrokerConfig, TopicConfig};
+use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState};
+use milena_replicas::{Hosted, HostedTopic, Partition, View};
 use milena_replication::Source;
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, TopicPartition};
 use tokio::{
@@ -17,6 +20,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{
+    Moves,
     away::{end_open_transactions, put_away},
     garbage::remove_later,
     housekeeping::Housekeeping,
@@ -25,13 +29,7 @@ use super::{
     placement::Placement,
     removals,
 };
-use crate::{
-    cluster::{ClusterImage, Topic},
-    config::{BrokerConfig, TopicConfig},
-    coordinators,
-    node::{Broker, View},
-    partitions::{Hosted, HostedTopic, Partition},
-};
+use crate::{coordinators, coordinators::Coordinators, node::Node, peers::Peers};
 
 /// Leaders begin to lead by so many threads at a time.
 const THREADS: usize = 8;
@@ -44,6 +42,10 @@ const RETRY_TICKS: u32 = 30;
 
 /// The one owner of a broker's data directories.
 pub struct Manager {
+    node: Arc<Node>,
+    peers: Arc<Peers>,
+    coordinators: Arc<Coordinators>,
+    moves: Arc<Moves>,
     dirs: Arc<LogDirs>,
     me: Member,
     images: watch::Receiver<Arc<ClusterImage>>,
@@ -69,9 +71,11 @@ pub struct Manager {
 }
 
 impl Manager {
-    /// A manager of the replicas in `dirs`.
-    pub fn new(broker: i32, dirs: Arc<LogDirs>, images: watch::Receiver<Arc<ClusterImage>>) -> Manager {
-        let me = Member { broker, generation: generation(&dirs) };
+    /// A manager of this broker's replicas: it tells `peers` which of them follow, and reports those that `coordinators` cannot read.
+    pub fn new(peers: Arc<Peers>, coordinators: Arc<Coordinators>, moves: Arc<Moves>) -> Manager {
+        let node = peers.node.clone();
+        let (dirs, images) = (node.dirs.clone(), node.control.image());
+        let me = Member { broker: node.id, generation: generation(&dirs) };
         let failure = Arc::new(Notify::new());
         for dir in dirs.opened() {
             let notify = failure.clone();
@@ -79,6 +83,10 @@ impl Manager {
         }
         let interrupted = interrupted_moves(&dirs);
         Manager {
+            node,
+            peers,
+            coordinators,
+            moves,
             dirs,
             me,
             images,
@@ -96,13 +104,13 @@ impl Manager {
     }
 
     /// Follows the picture of the cluster until the stop, then closes all logs in order.
-    pub async fn run(mut self, broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
+    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks: u32 = 0;
         let mut tick = tokio::time::interval(TICK);
-        let mut config = broker.config();
+        let mut config = self.node.config();
         self.dirs.opened().iter().for_each(|dir| dir.measure_free_space(config.log_dir_reserved));
-        show_out_of_service(&self.dirs, &broker);
-        self.apply_newest_image(&broker, true);
+        show_out_of_service(&self.dirs, &self.node);
+        self.apply_newest_image(true);
         for dir in self.dirs.in_service() {
             if let Err(error) = dir.mark_recovered() {
                 error!(%error, "the next start will look all logs over again");
@@ -113,56 +121,56 @@ impl Manager {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
                 changed = self.images.changed() => match changed {
-                    Ok(()) => self.apply_newest_image(&broker, false),
+                    Ok(()) => self.apply_newest_image(false),
                     Err(_) => break,
                 },
-                () = self.failure.notified() => self.take_offline(&broker),
+                () = self.failure.notified() => self.take_offline(),
                 _ = tick.tick() => {
                     ticks = ticks.wrapping_add(1);
-                    let newer = broker.config();
+                    let newer = self.node.config();
                     let reconfigured = !Arc::ptr_eq(&newer, &config);
                     config = newer;
-                    if reconfigured || (ticks.is_multiple_of(RETRY_TICKS) && broker.view().hosted.failed() > 0) {
-                        self.apply_newest_image(&broker, true);
+                    if reconfigured || (ticks.is_multiple_of(RETRY_TICKS) && self.node.view().hosted.failed() > 0) {
+                        self.apply_newest_image(true);
                     }
-                    if !coordinators::unreadable(&broker).is_subset(&self.told) {
-                        self.report_unserved(&broker);
+                    if !coordinators::unreadable(&self.coordinators).is_subset(&self.told) {
+                        self.report_unserved();
                     }
                     if std::mem::take(&mut self.uncounted) {
-                        broker.metrics.show_replicas(broker.id, &broker.view().hosted);
+                        self.node.metrics.show_replicas(self.node.id, &self.node.view().hosted);
                     }
-                    block_in_place(|| self.housekeeping.run_due(&self.dirs, &broker, TICK));
+                    block_in_place(|| self.housekeeping.run_due(&self.dirs, &self.node, TICK));
                 }
             }
         }
-        block_in_place(|| self.close(&broker));
+        block_in_place(|| self.close());
     }
 
     /// Acts on the newest picture, then shows it. `all`: topics that did not change are looked at, too.
-    fn apply_newest_image(&mut self, broker: &Arc<Broker>, all: bool) {
+    fn apply_newest_image(&mut self, all: bool) {
         let image = self.images.borrow_and_update().clone();
-        self.hide_what_is_gone(broker, &image);
-        let view = broker.view();
+        self.hide_what_is_gone(&image);
+        let view = self.node.view();
         let is_gone = |id: &Uuid| image.deleted.contains(id);
         if !view.image.away.ptr_eq(&image.away) && view.image.away.keys().any(is_gone) {
             self.sorted_out = false;
         }
-        let (hosted, moved) = block_in_place(|| self.open_and_close(broker, &view, &image, all));
-        broker.set_view(View { image, hosted });
+        let (hosted, moved) = block_in_place(|| self.open_and_close(&view, &image, all));
+        self.peers.set_view(View { image, hosted });
         block_in_place(|| moved.iter().for_each(|replica| self.delete(replica)));
         // Fetches that watch what is gone find out by the new picture.
         moved.iter().for_each(|replica| replica.announce_change());
         self.uncounted = true;
-        let older = broker.view().image.older;
-        broker.metrics.older_states.set(i64::try_from(older).unwrap_or(i64::MAX));
-        self.sort_out_leftovers(broker);
-        self.report_unserved(broker);
+        let older = self.node.view().image.older;
+        self.node.metrics.older_states.set(i64::try_from(older).unwrap_or(i64::MAX));
+        self.sort_out_leftovers();
+        self.report_unserved();
     }
 
     /// Topics that are gone are so for every request before their logs are closed: a request that waits is told of a topic
     /// that there is not, rather than of a leader elsewhere.
-    fn hide_what_is_gone(&mut self, broker: &Broker, image: &ClusterImage) {
-        let view = broker.view();
+    fn hide_what_is_gone(&mut self, image: &ClusterImage) {
+        let view = self.node.view();
         let (_, gone) = view.image.differences(image);
         if gone.is_empty() {
             return;
@@ -176,29 +184,29 @@ impl Manager {
                 self.hidden.insert(id, topic);
             }
         }
-        broker.set_view(View { image: Arc::new(image), hosted });
+        self.peers.set_view(View { image: Arc::new(image), hosted });
         topics.iter().flat_map(|topic| topic.open.values()).for_each(|replica| replica.announce_change());
     }
 
     /// Others may lead it.
-    fn report_unserved(&mut self, broker: &Broker) {
-        let mut unserved = coordinators::unreadable(broker);
-        unserved.extend(broker.view().hosted.unserved());
+    fn report_unserved(&mut self) {
+        let mut unserved = coordinators::unreadable(&self.coordinators);
+        unserved.extend(self.node.view().hosted.unserved());
         if unserved != self.told {
             self.told.clone_from(&unserved);
-            broker.control.cannot_serve(broker.id, unserved);
+            self.node.control.cannot_serve(self.node.id, unserved);
         }
     }
 
     /// What lies in a log directory that is out of service is served no more.
-    fn take_offline(&mut self, broker: &Arc<Broker>) {
+    fn take_offline(&mut self) {
         let failed: Vec<Arc<LogDir>> =
             self.dirs.opened().iter().filter(|dir| dir.failure().is_some()).cloned().collect();
         if failed.len() == self.failures {
             return;
         }
         self.failures = failed.len();
-        let view = broker.view();
+        let view = self.node.view();
         let mut hosted = view.hosted.clone();
         let mut gone = Vec::new();
         for dir in &failed {
@@ -213,29 +221,29 @@ impl Manager {
             gone.extend(lost);
         }
         block_in_place(|| gone.iter().for_each(|replica| drop(replica.take_log())));
-        broker.set_view(View { image: view.image.clone(), hosted });
+        self.peers.set_view(View { image: view.image.clone(), hosted });
         gone.iter().for_each(|replica| replica.announce_change());
         self.uncounted = true;
-        show_out_of_service(&self.dirs, broker);
-        self.report_unserved(broker);
+        show_out_of_service(&self.dirs, &self.node);
+        self.report_unserved();
         if self.dirs.in_service().next().is_none() {
             let reasons = self.dirs.out_of_service().map(|(path, why)| format!("{}: {why}", path.display()));
-            broker.fail(format!("no log directory is left: {}", reasons.collect::<Vec<_>>().join("; ")));
+            self.node.fail(format!("no log directory is left: {}", reasons.collect::<Vec<_>>().join("; ")));
         }
     }
 
     /// Once, with the first picture that is not from memory.
-    fn sort_out_leftovers(&mut self, broker: &Arc<Broker>) {
-        let view = broker.view();
+    fn sort_out_leftovers(&mut self) {
+        let view = self.node.view();
         if self.sorted_out || view.image.from_memory {
             return;
         }
         match block_in_place(|| leftovers::sort_out(&self.dirs, self.me.broker, &view.image, &view.hosted)) {
             Ok(found) => {
-                broker.metrics.unknown_logs.set(i64::try_from(found.unknown).unwrap_or(i64::MAX));
+                self.node.metrics.unknown_logs.set(i64::try_from(found.unknown).unwrap_or(i64::MAX));
                 self.lying = Some(found.lying);
                 self.sorted_out = true;
-                self.resume_moves(broker);
+                self.resume_moves();
             }
             Err(error) => {
                 warn!(%error, "logs of deleted topics cannot be looked for; tried again at the next change")
@@ -244,15 +252,15 @@ impl Manager {
     }
 
     /// Goes on with moves between directories that the last stop interrupted; copies of what is not here any more go.
-    fn resume_moves(&mut self, broker: &Arc<Broker>) {
-        let view = broker.view();
+    fn resume_moves(&mut self) {
+        let view = self.node.view();
         for (to, copy) in std::mem::take(&mut self.interrupted) {
             let index = copy.topic_partition.partition();
             let replica = copy.topic_id.and_then(|id| view.hosted.partition(id, index));
             let from = replica.and_then(|replica| self.dirs.in_service().find(|dir| replica.lies_in(dir)));
             match (replica, from) {
                 (Some(replica), Some(from)) if !Arc::ptr_eq(from, &to) => {
-                    broker.moves.resume(replica, from.clone(), to, copy);
+                    self.moves.resume(replica, from.clone(), to, copy);
                 }
                 _ => remove_later(Garbage::directory(copy.path)),
             }
@@ -262,7 +270,6 @@ impl Manager {
     /// What is hosted from now on, and what other brokers have now.
     fn open_and_close(
         &mut self,
-        broker: &Arc<Broker>,
         view: &View,
         image: &Arc<ClusterImage>,
         all: bool,
@@ -273,21 +280,21 @@ impl Manager {
             true => image.topics.values().cloned().collect(),
             false => view.image.differences(image).0,
         };
-        self.drop_deleted(broker, image);
-        self.put_away(broker, image);
+        self.drop_deleted(image);
+        self.put_away(image);
         for topic in changed.iter().filter(|_| !image.from_memory) {
             moved.extend(removals::take_out(&mut hosted, topic, self.me.broker));
         }
-        moved.iter().for_each(|replica| broker.replication.assign(broker, replica));
-        let config = broker.config();
+        moved.iter().for_each(|replica| self.peers.assign(replica));
+        let config = self.node.config();
         let mut openings = Vec::new();
         for topic in &changed {
             let known = view.image.topic_by_id(topic.id).filter(|_| !all);
             let settled = known.is_some_and(|known| known.config == topic.config);
             openings.extend(self.bring_in_line(&mut hosted, topic, &config, settled));
         }
-        self.place(broker, &mut openings, &hosted);
-        let led_before = |key: &PartitionKey| broker.control.led_before(key);
+        self.place(&mut openings, &hosted);
+        let led_before = |key: &PartitionKey| self.node.control.led_before(key);
         let may_lie = |id: Uuid| self.lying.as_ref().is_none_or(|lying| lying.contains(&id));
         let opener = Opener { me: self.me, led_before: &led_before, dirs: &self.dirs, may_lie: &may_lie };
         let returned = opener.open(&mut hosted, openings);
@@ -295,25 +302,25 @@ impl Manager {
         self.returned.extend(returned);
         self.end_transactions();
         for topic in changed.iter().filter_map(|topic| hosted.topic(topic.id)) {
-            topic.open.values().for_each(|replica| broker.replication.assign(broker, replica));
+            topic.open.values().for_each(|replica| self.peers.assign(replica));
         }
         (hosted, moved)
     }
 
     /// Deletes the data of hidden topics whose deletion is recorded.
-    fn drop_deleted(&mut self, broker: &Arc<Broker>, image: &ClusterImage) {
+    fn drop_deleted(&mut self, image: &ClusterImage) {
         let deleted: Vec<Uuid> =
             self.hidden.keys().copied().filter(|id| image.deleted.contains(id)).collect();
         for id in deleted {
             for replica in self.hidden.remove(&id).iter().flat_map(|topic| topic.open.values()) {
                 self.delete(replica);
-                broker.replication.assign(broker, replica);
+                self.peers.assign(replica);
             }
         }
     }
 
     /// Closes hidden topics that may come back much later, whose names others have taken, or that are back under other names.
-    fn put_away(&mut self, broker: &Arc<Broker>, image: &ClusterImage) {
+    fn put_away(&mut self, image: &ClusterImage) {
         let closes = |(id, hidden): (&Uuid, &Arc<HostedTopic>)| {
             let name = hidden.open.values().next().map(|replica| &replica.topic);
             let now = image.topic_by_id(*id).map(|topic| &topic.name);
@@ -326,7 +333,7 @@ impl Manager {
                 if let Some(dir) = self.dirs.in_service().find(|dir| replica.lies_in(dir)) {
                     put_away(replica, dir);
                 }
-                broker.replication.assign(broker, replica);
+                self.peers.assign(replica);
                 self.housekeeping.replica_is_gone();
             }
             if let Some(lying) = &mut self.lying {
@@ -395,7 +402,7 @@ impl Manager {
     }
 
     /// Finds the directory of each.
-    fn place(&self, broker: &Broker, openings: &mut [Opening], hosted: &Hosted) {
+    fn place(&self, openings: &mut [Opening], hosted: &Hosted) {
         if openings.is_empty() {
             return;
         }
@@ -404,7 +411,7 @@ impl Manager {
             let Some(state) = opening.topic.partition(opening.index) else { continue };
             let tp = TopicPartition::new(opening.topic.name.clone(), opening.index);
             let key = PartitionKey { topic_id: opening.topic.id, partition: opening.index };
-            let wished = broker.moves.take_wish(key);
+            let wished = self.moves.take_wish(key);
             match placement.place(&tp, self.me.broker, state, wished.as_ref()) {
                 Ok(dir) => opening.dir = Some(dir),
                 Err(reason) => error!(partition = %tp, "not served: {reason}"),
@@ -413,16 +420,16 @@ impl Manager {
     }
 
     /// Closes all logs and says that it was done in order, where it was.
-    fn close(&mut self, broker: &Arc<Broker>) {
-        broker.moves.stop();
-        let view = broker.view();
+    fn close(&mut self) {
+        self.moves.stop();
+        let view = self.node.view();
         let all: Vec<Arc<Partition>> = view
             .hosted
             .replicas()
             .chain(self.hidden.values().flat_map(|topic| topic.open.values()))
             .cloned()
             .collect();
-        let is_remembered = broker.control.is_remembered();
+        let is_remembered = self.node.control.is_remembered();
         if !is_remembered {
             error!(
                 "not stopped in order: the last known state of this broker's partitions is not on the disk"
@@ -430,7 +437,7 @@ impl Manager {
         }
         for dir in self.dirs.in_service() {
             let closed = self.housekeeping.close(dir, &all).and_then(|()| match is_remembered {
-                true => dir.mark_clean_shutdown(broker.epoch()),
+                true => dir.mark_clean_shutdown(self.node.epoch()),
                 false => Ok(()),
             });
             if let Err(error) = closed {
@@ -453,9 +460,9 @@ fn interrupted_moves(dirs: &LogDirs) -> Vec<(Arc<LogDir>, PartitionDir)> {
 }
 
 /// How many log directories are out of service, for all to see.
-fn show_out_of_service(dirs: &LogDirs, broker: &Broker) {
+fn show_out_of_service(dirs: &LogDirs, node: &Node) {
     let count = i64::try_from(dirs.out_of_service().count()).unwrap_or(i64::MAX);
-    broker.metrics.offline_log_directories.set(count);
+    node.metrics.offline_log_directories.set(count);
 }
 
 /// The generation of a broker's data directories, as partition states have it.

@@ -1,5 +1,5 @@
 //! This broker's data directories: which partition's log is in which of them, moves between them, retention, compaction, and
-//! files that nothing needs any more. What clients do with a log is in [`crate::partitions`], which knows nothing of this.
+//! files that nothing needs any more. What clients do with a log is in [`milena_replicas`], which knows nothing of this.
 
 mod away;
 mod cleaner;

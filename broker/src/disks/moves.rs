@@ -12,6 +12,7 @@ use std::{
 
 use milena_crds::partition::PartitionKey;
 use milena_records::{Batch, RecordsError};
+use milena_replicas::{Partition, clock};
 use milena_storage::{
     Garbage, Log, LogConfig, LogDir, LogReader, PartitionDir, StorageError, TopicPartition,
 };
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::{error, info};
 
-use crate::{clock, partitions::Partition, throttle::Throttle};
+use crate::throttle::Throttle;
 
 /// So much is copied with one read, unless the rate is low.
 const CHUNK: usize = 1 << 20;

@@ -2,18 +2,15 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use milena_config::TopicConfig;
+use milena_control::cluster::Topic;
 use milena_crds::partition::{Member, PartitionKey};
+use milena_replicas::{Hosted, HostedTopic, Partition, clock};
 use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition};
 use tracing::{error, warn};
 use uuid::Uuid;
 
 use super::away::give_places;
-use crate::{
-    clock,
-    cluster::Topic,
-    config::TopicConfig,
-    partitions::{Hosted, HostedTopic, Partition},
-};
 
 /// Logs are opened by so many threads at a time.
 const OPENERS: usize = 8;

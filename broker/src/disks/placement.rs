@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use milena_crds::partition::PartitionState;
+use milena_replicas::Hosted;
 use milena_storage::{LogDir, LogDirs, TopicPartition};
-
 use tracing::{error, info};
 
 use super::garbage::remove_later;
-use crate::partitions::Hosted;
 
 /// Directories whose logs differ by less count as equally full: then the number of partitions decides.
 const UNIT: u64 = 64 << 20;

@@ -5,13 +5,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use milena_control::cluster::Topic;
+use milena_replicas::{Hosted, HostedTopic, Partition};
 use milena_replication::Source;
 use tracing::info;
-
-use crate::{
-    cluster::Topic,
-    partitions::{Hosted, HostedTopic, Partition},
-};
 
 /// Takes out of `hosted` what `me` has of a topic and the topic's state gives to others; answers what was open, which
 /// neither leads nor follows any more. A partition whose state is not known stays.

@@ -8,12 +8,12 @@ use std::{
     },
 };
 
+use milena_replicas::View;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use rand::Rng;
 
 use super::Session;
-use crate::node::View;
 
 /// Sessions lie in so many maps, each with its own lock.
 const SHARDS: usize = 8;

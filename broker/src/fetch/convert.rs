@@ -4,8 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_protocol::Records;
 use milena_records::{Batches, Compression, MessageFormat, down_convert};
-
-use crate::partitions::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits};
+use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits};
 
 /// From this version on message sets are of magic 1, and of magic 0 before.
 const MAGIC_1: i16 = 2;

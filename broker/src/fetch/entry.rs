@@ -4,14 +4,11 @@ use std::sync::{Arc, Weak};
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_replicas::{FetchFrom, Fetched, Mailbox, Partition, PartitionError, Reach, ReadLimits, View};
 use uuid::Uuid;
 
 use super::convert;
-use crate::{
-    auth::rights::Rights,
-    node::View,
-    partitions::{FetchFrom, Fetched, Mailbox, Partition, PartitionError, Reach, ReadLimits},
-};
+use crate::auth::rights::Rights;
 
 /// How a request names a topic: by id from Fetch 13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -22,7 +22,7 @@ use milena_tls::{
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::node::Broker;
+use crate::node::Node;
 
 /// The listener for a person with these credentials, or without any.
 pub fn choose<'a>(
@@ -64,7 +64,7 @@ pub fn login_ways(listeners: &[ServedListener]) -> LoginWays {
 /// Connects with TLS to brokers that show the certificate which this one shows, too: all of a cluster have the same.
 pub struct SameCluster {
     /// It may stop while somebody looks.
-    pub broker: Weak<Broker>,
+    pub broker: Weak<Node>,
     /// Name of the listener.
     pub listener: String,
 }

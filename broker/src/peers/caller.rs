@@ -7,15 +7,11 @@ use kafka_protocol::{
     messages::{RequestHeader, ResponseHeader},
     protocol::{Decodable as _, Encodable as _, HeaderVersion, Request, StrBytes},
 };
+use milena_net::Connection;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::{
-    frame::{self, Frames},
-    identity::encrypts,
-    probe::reach,
-};
-use crate::{net::Connection, node::Broker};
+use super::{Peers, frame, frame::Frames, identity::encrypts, probe::reach};
 
 /// Connections to other brokers, on which nothing is asked just now.
 #[derive(Default)]
@@ -32,30 +28,31 @@ pub enum Unanswered {
     Lost(io::Error),
 }
 
-impl Callers {
+impl Peers {
     /// Asks another broker.
     ///
     /// # Errors
     /// There is no answer.
     pub async fn ask<R: Request>(
         &self,
-        broker: &Broker,
         other: i32,
         version: i16,
         request: &R,
         patience: Duration,
     ) -> Result<R::Response, Unanswered> {
-        let mut caller = match self.idle(broker, other) {
+        let mut caller = match self.callers.idle(self, other) {
             Some(caller) => caller,
-            None => Caller::reach(broker, other).await.map_err(Unanswered::NotSent)?,
+            None => Caller::reach(self, other).await.map_err(Unanswered::NotSent)?,
         };
         let answer = caller.ask(version, request, patience).await.map_err(Unanswered::Lost)?;
-        self.0.lock().entry(other).or_default().push(caller);
+        self.callers.0.lock().entry(other).or_default().push(caller);
         Ok(answer)
     }
+}
 
-    fn idle(&self, broker: &Broker, other: i32) -> Option<Caller> {
-        let encrypts = encrypts(broker);
+impl Callers {
+    fn idle(&self, peers: &Peers, other: i32) -> Option<Caller> {
+        let encrypts = encrypts(peers);
         let mut callers = self.0.lock();
         let idle = callers.get_mut(&other)?;
         idle.retain(|Caller { connection, .. }| {
@@ -78,11 +75,11 @@ impl Caller {
     ///
     /// # Errors
     /// It cannot be reached: nothing was sent.
-    async fn reach(broker: &Broker, other: i32) -> io::Result<Caller> {
+    async fn reach(peers: &Peers, other: i32) -> io::Result<Caller> {
         Ok(Caller {
-            connection: reach(broker, other).await?,
-            frames: Frames::new(broker.config().max_frame_bytes),
-            name: StrBytes::from_string(format!("broker-{}", broker.id)),
+            connection: reach(peers, other).await?,
+            frames: Frames::new(peers.node.config().max_frame_bytes),
+            name: StrBytes::from_string(format!("broker-{}", peers.node.id)),
             correlation_id: 0,
         })
     }

@@ -10,6 +10,8 @@ use std::{
 use bytes::Bytes;
 use futures::future::OptionFuture;
 use milena_internal::Member;
+use milena_net::{Connection, FairShare};
+use milena_replicas::{Partition, Taken, Waiter};
 use milena_replication::{FollowerFetch, LeaderAnswer, Successor};
 use tokio::{
     sync::mpsc::UnboundedReceiver,
@@ -19,15 +21,12 @@ use tracing::{debug, info};
 use uuid::Uuid;
 
 use super::{
-    frame::{self, Frames},
+    Peers, frame,
+    frame::Frames,
     identity::{key_of, until_encrypted, until_replaced},
     probe::{note_hang_up, reach},
-    wire::{self, Ask, Asks, Hello, Welcome},
-};
-use crate::{
-    net::{Connection, FairShare},
-    node::Broker,
-    partitions::{Partition, Taken, Waiter},
+    wire,
+    wire::{Ask, Asks, Hello, Welcome},
 };
 
 /// A leader that says nothing for so long is called anew; it gives signs of life every half second.
@@ -51,7 +50,7 @@ pub enum Command {
 
 /// Follows one leader.
 pub struct Fetcher {
-    broker: Arc<Broker>,
+    peers: Arc<Peers>,
     leader: i32,
     numbers: HashMap<(Uuid, i32), u32>,
     followed: HashMap<u32, Followed>,
@@ -94,9 +93,9 @@ enum Ended {
 
 impl Fetcher {
     /// Follows nothing yet.
-    pub fn new(broker: Arc<Broker>, leader: i32) -> Fetcher {
+    pub fn new(peers: Arc<Peers>, leader: i32) -> Fetcher {
         Fetcher {
-            broker,
+            peers,
             leader,
             numbers: HashMap::new(),
             followed: HashMap::new(),
@@ -128,8 +127,8 @@ impl Fetcher {
                 Ok(Ended::Stopped) => return,
                 Ok(Ended::Idle) => continue,
                 Err(error) => {
-                    note_hang_up(&self.broker, self.leader, error.kind());
-                    debug!(me = self.broker.id, leader = self.leader, %error, "not following for now")
+                    note_hang_up(&self.peers, self.leader, error.kind());
+                    debug!(me = self.peers.node.id, leader = self.leader, %error, "not following for now")
                 }
             }
             if begun.elapsed() > RETRY {
@@ -192,8 +191,8 @@ impl Fetcher {
 
     /// One connection, from the first word to the last.
     async fn exchange(&mut self, commands: &mut UnboundedReceiver<Command>) -> io::Result<Ended> {
-        let connection = reach(&self.broker, self.leader).await?;
-        let mut frames = Frames::new(self.broker.config().max_frame_bytes);
+        let connection = reach(&self.peers, self.leader).await?;
+        let mut frames = Frames::new(self.peers.node.config().max_frame_bytes);
         let Some(follower) = self.followed.values().next().map(|one| one.partition.member()) else {
             return Ok(Ended::Idle);
         };
@@ -206,15 +205,15 @@ impl Fetcher {
             let text = format!("broker {} is where broker {} should be", welcome.leader, self.leader);
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
         }
-        self.broker.replication.health.lock().on_answer(self.leader);
-        info!(me = self.broker.id, leader = self.leader, partitions = self.followed.len(), "following");
+        self.peers.replication.health.lock().on_answer(self.leader);
+        info!(me = self.peers.node.id, leader = self.leader, partitions = self.followed.len(), "following");
         // The leader knows nothing yet: all is asked for.
         self.left.clear();
         self.stuck.clear();
         self.due = self.followed.keys().copied().collect();
         self.followed.values_mut().for_each(|one| one.asked = None);
         let (broker, leader, key) =
-            (self.broker.clone(), Member::Broker(self.leader), key_of(&connection).ok());
+            (self.peers.clone(), Member::Broker(self.leader), key_of(&connection).ok());
         let encrypted = OptionFuture::from(key.map(|_| until_encrypted(&broker, &connection)));
         let replaced = OptionFuture::from(key.map(|key| until_replaced(&broker, leader, key)));
         tokio::select! {
@@ -254,7 +253,7 @@ impl Fetcher {
                     }
                     share.count(bytes).await;
                 }
-                () = sleep(self.broker.throttles.follower.pause()), if !self.held.is_empty() => {
+                () = sleep(self.peers.node.throttles.follower.pause()), if !self.held.is_empty() => {
                     self.due.extend(self.held.drain());
                 }
                 () = self.flushed.woken(), if !self.flushing.is_empty() => self.due.extend(self.flushing.drain()),
@@ -282,7 +281,7 @@ impl Fetcher {
                 self.flushing.insert(number);
                 continue;
             }
-            if is_throttled(&one.partition) && !self.broker.throttles.follower.pause().is_zero() {
+            if is_throttled(&one.partition) && !self.peers.node.throttles.follower.pause().is_zero() {
                 self.held.insert(number);
                 continue;
             }
@@ -341,7 +340,7 @@ impl Fetcher {
                 continue;
             };
             if is_throttled(&one.partition) {
-                self.broker.throttles.follower.took(told.records.len());
+                self.peers.node.throttles.follower.took(told.records.len());
             }
             match one.partition.take_answer(&asked, &told.answer, &told.records) {
                 Taken::Again => self.due.push(told.slot),

@@ -6,13 +6,10 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use milena_internal::{Member, Question};
+use milena_net::Connection;
 use tokio::{sync::watch, time::timeout};
 
-use super::{
-    session::{self, invalid},
-    wire::Hello,
-};
-use crate::{net::Connection, node::Broker};
+use super::{Peers, session, session::invalid, wire::Hello};
 
 /// The Lease of a broker that has just started may be on its way.
 const LEASE_ARRIVES: Duration = Duration::from_secs(2);
@@ -24,28 +21,28 @@ const LEASE_ARRIVES: Duration = Duration::from_secs(2);
 pub async fn serve_first_release(
     connection: Connection,
     hello: Bytes,
-    broker: Arc<Broker>,
+    peers: Arc<Peers>,
     stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let from = connection.peer().remote.ip();
     let follower = Hello::decode(hello.clone()).map_err(invalid)?.follower.broker;
-    let mut images = broker.control.image();
+    let mut images = peers.node.control.image();
     let is_there = images.wait_for(|image| image.is_first_release_at(follower, from));
     if !matches!(timeout(LEASE_ARRIVES, is_there).await, Ok(Ok(_))) {
         let text = format!("it speaks as broker {follower}, whose Lease does not say that it speaks here");
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
-    let id = broker.id;
+    let id = peers.node.id;
     tokio::select! {
-        ended = session::serve(connection, hello, follower, broker, stop) => ended,
+        ended = session::serve(connection, hello, follower, peers, stop) => ended,
         Ok(_) = images.wait_for(|image| image.key_of(Member::Broker(follower), id).is_some()) => Ok(()),
     }
 }
 
 /// The question in a frame that came by the clients' port, where an operator of the first release works: it can ask nowhere
 /// else.
-pub fn question_of_first_release(broker: &Broker, frame: &[u8]) -> Option<io::Result<Question>> {
+pub fn question_of_first_release(peers: &Peers, frame: &[u8]) -> Option<io::Result<Question>> {
     let question = Question::decode(frame)?;
-    let works = broker.control.image().borrow().has_first_operator();
+    let works = peers.node.control.image().borrow().has_first_operator();
     works.then(|| question.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)))
 }

@@ -3,8 +3,7 @@
 use std::io;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-
-use crate::net::Connection;
+use milena_net::Connection;
 
 /// Reserved at once for a frame whose length is known; a longer one makes the buffer grow as it arrives.
 const TRUSTED: usize = 1024 * 1024;
@@ -78,8 +77,9 @@ pub async fn write(connection: &Connection, pieces: &[Bytes]) -> io::Result<()> 
 
 #[cfg(test)]
 mod tests {
+    use milena_net::testing::pair;
+
     use super::*;
-    use crate::net::pair;
 
     async fn write_plain(connection: &Connection, bytes: &[u8]) {
         connection.write_all(&mut [io::IoSlice::new(bytes)]).await.unwrap();

@@ -8,11 +8,10 @@ use std::{
     time::Duration,
 };
 
+use milena_control::cluster::ClusterImage;
 use milena_crds::partition::{Offline, PartitionKey};
 use milena_replication::Belief;
 use tokio::time::Instant;
-
-use crate::cluster::ClusterImage;
 
 /// A follower that was heard and fell silent may be unheard of for so long by a new leader. Others have to find it first.
 const FELL_SILENT_MS: i64 = 1_000;

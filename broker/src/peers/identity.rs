@@ -3,13 +3,15 @@
 
 use std::{io, time::Duration};
 
+use milena_config::SecurityProtocol;
 use milena_internal::{
     Introduction, KeyPair, Member, PublicKey, Reception, Tls, introduce, introduction::MAX_INTRODUCTION,
     read_frame, tls::proven_key,
 };
+use milena_net::Connection;
 use tokio::time::timeout;
 
-use crate::{config::SecurityProtocol, net::Connection, node::Broker};
+use super::Peers;
 
 /// Each step of a handshake may take so long.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -46,23 +48,23 @@ pub struct Proven {
 ///
 /// # Errors
 /// It cannot, or not in time.
-pub async fn receive(connection: Connection, broker: &Broker) -> io::Result<Proven> {
-    let mut connection = connection.accept_tls(broker.identity.tls.server.clone(), PATIENCE).await?;
+pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven> {
+    let mut connection = connection.accept_tls(peers.identity.tls.server.clone(), PATIENCE).await?;
     let key = key_of(&connection)?;
     let frame = timeout(PATIENCE, read_frame(&mut connection, MAX_INTRODUCTION)).await??;
     let Introduction { from, to, encrypt } = Introduction::decode(&frame).map_err(invalid)?;
-    let refused = (!is_known(broker, from, key).await).then(|| format!("{from} is known by another key"));
+    let refused = (!is_known(peers, from, key).await).then(|| format!("{from} is known by another key"));
     let reception = Reception {
         // Only to one of the cluster it is told who is here.
-        broker: if refused.is_some() { to } else { broker.id },
-        encrypt: encrypt || encrypts(broker),
+        broker: if refused.is_some() { to } else { peers.node.id },
+        encrypt: encrypt || encrypts(peers),
         refused,
     };
     timeout(PATIENCE, connection.write_all(&mut [io::IoSlice::new(&reception.encode())])).await??;
     if let Some(reason) = reception.refused {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
     }
-    if to != broker.id {
+    if to != peers.node.id {
         return Err(io::Error::new(io::ErrorKind::NotFound, format!("{from} looks for broker {to} here")));
     }
     // Set once, here.
@@ -75,14 +77,15 @@ pub async fn receive(connection: Connection, broker: &Broker) -> io::Result<Prov
 ///
 /// # Errors
 /// One of them cannot, or not in time.
-pub async fn present(connection: Connection, broker: &Broker, other: i32) -> io::Result<Connection> {
+pub async fn present(connection: Connection, peers: &Peers, other: i32) -> io::Result<Connection> {
     let name = Tls::server_name().map_err(io::Error::other)?;
-    let mut connection = connection.connect_tls(broker.identity.tls.client.clone(), name, PATIENCE).await?;
-    if !is_known(broker, Member::Broker(other), key_of(&connection)?).await {
+    let mut connection = connection.connect_tls(peers.identity.tls.client.clone(), name, PATIENCE).await?;
+    if !is_known(peers, Member::Broker(other), key_of(&connection)?).await {
         let text = format!("broker {other} is known by another key than what answers at its address");
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
-    let introduction = Introduction { from: Member::Broker(broker.id), to: other, encrypt: encrypts(broker) };
+    let introduction =
+        Introduction { from: Member::Broker(peers.node.id), to: other, encrypt: encrypts(peers) };
     match timeout(PATIENCE, introduce(&mut connection, introduction)).await?? {
         true => Ok(connection),
         false => connection.leave_tls(PATIENCE).await,
@@ -90,16 +93,16 @@ pub async fn present(connection: Connection, broker: &Broker, other: i32) -> io:
 }
 
 /// Whether that is the key of a process of this cluster, by now or in a moment.
-async fn is_known(broker: &Broker, member: Member, key: PublicKey) -> bool {
-    let mut images = broker.control.image();
-    let known = images.wait_for(|image| image.key_of(member, broker.id) == Some(key));
+async fn is_known(peers: &Peers, member: Member, key: PublicKey) -> bool {
+    let mut images = peers.node.control.image();
+    let known = images.wait_for(|image| image.key_of(member, peers.node.id) == Some(key));
     matches!(timeout(NEWS_ARRIVES, known).await, Ok(Ok(_)))
 }
 
 /// Ends once another process has taken the place of the one with that key, or it is no longer of this cluster.
-pub async fn until_replaced(broker: &Broker, member: Member, key: PublicKey) {
-    let mut images = broker.control.image();
-    let replaced = images.wait_for(|image| image.key_of(member, broker.id) != Some(key)).await.is_ok();
+pub async fn until_replaced(peers: &Peers, member: Member, key: PublicKey) {
+    let mut images = peers.node.control.image();
+    let replaced = images.wait_for(|image| image.key_of(member, peers.node.id) != Some(key)).await.is_ok();
     if !replaced {
         // Nothing tells any more: the broker stops.
         std::future::pending().await
@@ -107,19 +110,19 @@ pub async fn until_replaced(broker: &Broker, member: Member, key: PublicKey) {
 }
 
 /// Whether this broker wants what follows the handshake encrypted, too: as it is told, or else where clients come encrypted.
-pub fn encrypts(broker: &Broker) -> bool {
+pub fn encrypts(peers: &Peers) -> bool {
     let for_clients = || {
-        let wanted = broker.control.listeners(broker.id);
+        let wanted = peers.node.control.listeners(peers.node.id);
         let served = wanted.borrow().served.clone();
         served.is_some_and(|served| served.listeners.iter().any(|listener| listener.tls.is_some()))
     };
-    broker.config().between_brokers.map_or_else(for_clients, |told| told == SecurityProtocol::Ssl)
+    peers.node.config().between_brokers.map_or_else(for_clients, |told| told == SecurityProtocol::Ssl)
 }
 
 /// Ends once a connection whose ends have proven who they are, and that goes on in plain text, is to be encrypted.
-pub async fn until_encrypted(broker: &Broker, connection: &Connection) {
-    let mut listeners = broker.control.listeners(broker.id);
-    while connection.is_encrypted() || !encrypts(broker) {
+pub async fn until_encrypted(peers: &Peers, connection: &Connection) {
+    let mut listeners = peers.node.control.listeners(peers.node.id);
+    while connection.is_encrypted() || !encrypts(peers) {
         if listeners.changed().await.is_err() {
             std::future::pending().await
         }

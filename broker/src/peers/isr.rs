@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
+use milena_control::{IsrChange, cluster::ClusterImage};
 use milena_crds::partition::Offline;
+use milena_replicas::{Partition, View};
 use milena_replication::{Belief, Change, Outcome};
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
@@ -17,16 +19,7 @@ use tokio::{
 };
 use tracing::{debug, info};
 
-use super::{
-    health::Health,
-    relief::{self, Relief},
-};
-use crate::{
-    cluster::ClusterImage,
-    control::IsrChange,
-    node::{Broker, View},
-    partitions::Partition,
-};
+use super::{Peers, health::Health, relief, relief::Relief};
 
 /// How often leaders check for followers that are behind, and for changes to repeat.
 const TICK: Duration = Duration::from_millis(500);
@@ -37,17 +30,17 @@ const BATCH: usize = 4096;
 
 /// Runs until the stop.
 pub async fn maintain(
-    broker: Arc<Broker>,
+    peers: Arc<Peers>,
     mut waiting: UnboundedReceiver<Arc<Partition>>,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut tick = interval(TICK);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut views = broker.view_changes();
-    let mut seen = broker.view();
-    let mut relief = Relief::new(broker.replication.relief.clone());
+    let mut views = peers.node.view_changes();
+    let mut seen = peers.node.view();
+    let mut relief = Relief::new(peers.replication.relief.clone());
     // What was known when a branch below checked all partitions for it last.
-    let mut health = broker.replication.current_health();
+    let mut health = peers.replication.current_health();
     loop {
         let due = health.next_due();
         let to_check = tokio::select! {
@@ -57,12 +50,12 @@ pub async fn maintain(
                 if changed.is_err() {
                     return;
                 }
-                let view = broker.view();
+                let view = peers.node.view();
                 let before = std::mem::replace(&mut seen, view.clone());
-                health = broker.replication.current_health();
+                health = peers.replication.current_health();
                 // A broker that is back says anew what it has: what it said before its removal does not count for its return.
                 let back = up(&view.image).filter(|(id, _)| before.image.live_broker(**id).is_none());
-                back.for_each(|(id, _)| broker.replication.close_sessions(*id));
+                back.for_each(|(id, _)| peers.replication.close_sessions(*id));
                 if !up(&before.image).eq(up(&view.image)) {
                     led_partitions(&view, |_| true)
                 } else if due.is_some() && health.next_due() != due {
@@ -75,13 +68,13 @@ pub async fn maintain(
                     continue;
                 }
             }
-            () = broker.replication.deaths.notified() => {
-                health = broker.replication.current_health();
-                led_partitions(&broker.view(), |_| true)
+            () = peers.replication.deaths.notified() => {
+                health = peers.replication.current_health();
+                led_partitions(&peers.node.view(), |_| true)
             }
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                health = broker.replication.current_health();
-                led_partitions(&broker.view(), |partition| has_dead(partition, &health))
+                health = peers.replication.current_health();
+                led_partitions(&peers.node.view(), |partition| has_dead(partition, &health))
             }
             partition = waiting.recv() => {
                 let mut to_check: Vec<_> = partition.into_iter().collect();
@@ -91,20 +84,20 @@ pub async fn maintain(
                 to_check
             }
             _ = tick.tick() => {
-                let view = broker.view();
-                let followers = expected(&view, broker.id);
-                health = broker.replication.count_round(&followers, TICK, broker.config().replica_silence);
-                health.keeps_silent = relief.count_round(|| relief::followers_heard(&view, &health, broker.id));
-                broker.replication.keep_silent(health.keeps_silent);
+                let view = peers.node.view();
+                let followers = expected(&view, peers.node.id);
+                health = peers.replication.count_round(&followers, TICK, peers.node.config().replica_silence);
+                health.keeps_silent = relief.count_round(|| relief::followers_heard(&view, &health, peers.node.id));
+                peers.replication.keep_silent(health.keeps_silent);
                 let to_send = view.hosted.replicas().map(|replica| replica.bytes_to_send()).sum();
-                broker.control.lacks(broker.id, to_send);
+                peers.node.control.lacks(peers.node.id, to_send);
                 led_partitions(&view, Partition::needs_isr_check)
             }
         };
         for partitions in to_check.chunks(BATCH) {
-            let mut more = propose_changes(&broker, partitions, &health).await;
+            let mut more = propose_changes(&peers, partitions, &health).await;
             for _ in 0..MORE_ROUNDS {
-                more = propose_changes(&broker, &more, &health).await;
+                more = propose_changes(&peers, &more, &health).await;
             }
         }
     }
@@ -151,11 +144,11 @@ fn led_since(view: &View, before: &View, wanted: impl Fn(&Partition) -> bool) ->
 
 /// Makes the changes that these partitions propose. Answers those that move, and may have more to propose.
 async fn propose_changes(
-    broker: &Broker,
+    peers: &Peers,
     partitions: &[Arc<Partition>],
     health: &Health,
 ) -> Vec<Arc<Partition>> {
-    let max_lag_ms = broker.config().replica_lag_ms;
+    let max_lag_ms = peers.node.config().replica_lag_ms;
     let propose = |partition: &Arc<Partition>| {
         let key = partition.key();
         let change = partition.propose(max_lag_ms, |id| health.belief(id, &key))?;
@@ -174,13 +167,13 @@ async fn propose_changes(
         let Some((partition, change)) = proposed.get(index) else { return };
         debug!(partition = %partition.name(), ?outcome, "in-sync replicas");
         made.fetch_add(usize::from(outcome == Outcome::Succeeded), Ordering::Relaxed);
-        broker.metrics.count_isr_change(change, outcome);
+        peers.node.metrics.count_isr_change(change, outcome);
         partition.answered(change, outcome);
     };
-    broker.control.change_isr(changes, Box::new(answered)).await;
+    peers.node.control.change_isr(changes, Box::new(answered)).await;
     // One of them may have called while it was taken out, and has nothing more to say of what is idle.
-    taken_for_dead(&proposed, health).into_iter().for_each(|id| broker.replication.close_sessions(id));
-    info!(me = broker.id, proposed = proposed.len(), ?made, "in-sync replicas of partitions led here");
+    taken_for_dead(&proposed, health).into_iter().for_each(|id| peers.replication.close_sessions(id));
+    info!(me = peers.node.id, proposed = proposed.len(), ?made, "in-sync replicas of partitions led here");
     let moved =
         |(partition, change): (Arc<Partition>, Change)| change.new.is_reassigning().then_some(partition);
     proposed.into_iter().filter_map(moved).collect()
@@ -199,6 +192,12 @@ fn taken_for_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTr
 
 #[cfg(test)]
 mod tests {
+    use milena_control::cluster::Topic;
+    use milena_net::testing::pair;
+    use milena_replicas::{
+        Hosted, HostedTopic,
+        testing::{PATIENCE, leads, until},
+    };
     use milena_replication::Source;
     use tokio::time::timeout;
 
@@ -206,12 +205,7 @@ mod tests {
         super::{frame::Frames, session, wire::Hello},
         *,
     };
-    use crate::{
-        cluster::Topic,
-        net::pair,
-        partitions::{Hosted, HostedTopic, leads},
-        testing::{PATIENCE, broker, broker_info, until},
-    };
+    use crate::testing::{broker_info, peers};
 
     #[test]
     fn only_partitions_that_a_picture_changes_are_checked() {
@@ -271,15 +265,15 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_follower_that_has_called_while_it_is_taken_out_is_to_call_again() {
         let folder = tempfile::tempdir().unwrap();
-        let (broker, partition) = (broker(folder.path()), Arc::new(leads(4)));
+        let (peers, partition) = (peers(folder.path()), Arc::new(leads(4)));
         let both = "replicas=0,1 leader=0 leaderEpoch=6 partitionEpoch=8 isr=0.00000001-0,1.00000002-0 elr=";
         partition.act_on(&both.parse().unwrap(), Source::Store);
         let (follower, served) = pair().await;
         let hello = Hello { follower: "1.00000002-0".parse().unwrap(), leader: 0 }.encode().freeze();
         let (_stop, stopped) = watch::channel(false);
-        tokio::spawn(session::serve(served, hello, 1, broker.clone(), stopped));
-        until("it has called", || broker.replication.has_session(1));
-        propose_changes(&broker, &[partition], &Health::default()).await;
+        tokio::spawn(session::serve(served, hello, 1, peers.clone(), stopped));
+        until("it has called", || peers.replication.has_session(1));
+        propose_changes(&peers, &[partition], &Health::default()).await;
         let mut frames = Frames::new(1024);
         let ends = async { while frames.next(&follower).await.is_ok() {} };
         timeout(PATIENCE, ends).await.expect("its exchange ends");

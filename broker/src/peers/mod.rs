@@ -3,19 +3,18 @@
 //! on one connection ([`wire`]). [`isr`] changes the in-sync replicas. What is decided, and when, is in `milena-replication`.
 //! [`health`] has what is known of each broker, [`probe`] asks them.
 //!
-//! All that goes through the [`port`] for brokers and the operator, where both ends prove their [`identity`].
+//! All that goes through the port for brokers and the operator, where both ends prove their [`identity`].
 
 mod caller;
 mod fetcher;
 mod first_release;
-mod frame;
+pub(crate) mod frame;
 mod health;
-mod identity;
+pub(crate) mod identity;
 mod isr;
-mod port;
-mod probe;
+pub(crate) mod probe;
 mod relief;
-mod session;
+pub(crate) mod session;
 mod slot;
 mod throttled;
 pub(crate) mod wire;
@@ -26,6 +25,8 @@ use std::{
     time::Duration,
 };
 
+use milena_control::cluster::ClusterImage;
+use milena_replicas::{Partition, View};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -33,15 +34,15 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::{cluster::ClusterImage, node::Broker, partitions::Partition};
+use crate::node::Node;
+use caller::Callers;
 use fetcher::{Command, Fetcher};
 use health::Health;
 use session::Session;
 
-pub use caller::{Callers, Unanswered};
+pub use caller::Unanswered;
 pub use first_release::{question_of_first_release, serve_first_release};
 pub use identity::Identity;
-pub use port::serve_port;
 #[cfg(test)]
 pub use probe::note_hang_up;
 pub use probe::wait_for_next_leader;
@@ -53,6 +54,89 @@ struct Following {
     leader: i32,
     epoch: i32,
     partition: Weak<Partition>,
+}
+
+/// This broker among the others.
+pub struct Peers {
+    /// This broker.
+    pub node: Arc<Node>,
+    /// Replicas here and elsewhere, kept alike.
+    pub replication: Replication,
+    /// By what the other brokers and the operator know this one.
+    identity: Identity,
+    /// Connections to other brokers, to ask them what clients ask.
+    callers: Callers,
+}
+
+impl Peers {
+    /// No other broker was reached yet.
+    pub fn new(node: Arc<Node>, identity: Identity) -> Peers {
+        Peers { node, replication: Replication::default(), identity, callers: Callers::default() }
+    }
+
+    /// Shows a new view to every request from now on.
+    pub fn set_view(&self, view: View) {
+        // Before the view is shown: no client is to miss a broker in between.
+        self.replication.health.lock().on_picture(&view.image, Instant::now());
+        self.node.set_view(view);
+    }
+
+    /// The picture of the cluster as clients are told of it: a broker that has just hung up is down.
+    pub fn shown_image(&self) -> Arc<ClusterImage> {
+        let view = self.node.view();
+        self.replication.health.lock().shown(&view.image, Instant::now())
+    }
+
+    /// Has a replica follow its leader, which may be another one than before, or none.
+    pub fn assign(self: &Arc<Self>, partition: &Arc<Partition>) {
+        let key = (partition.topic_id, partition.index);
+        let now = partition.next_fetch().map(|(leader, fetch)| Following {
+            leader,
+            epoch: fetch.leader_epoch,
+            partition: Arc::downgrade(partition),
+        });
+        let mut followed = self.replication.followed.lock();
+        let before = match &now {
+            Some(now) => followed.insert(key, now.clone()),
+            None => followed.remove(&key),
+        };
+        if let Some(before) = before {
+            let same = |now: &Following| {
+                (now.leader, now.epoch) == (before.leader, before.epoch)
+                    && now.partition.ptr_eq(&before.partition)
+            };
+            if now.as_ref().is_some_and(same) {
+                return;
+            }
+            if now.as_ref().is_none_or(|now| now.leader != before.leader) {
+                let successor = partition.leader().filter(|successor| successor.epoch > before.epoch);
+                let left = Command::Leave(partition.topic_id, partition.index, successor);
+                self.command_fetcher(before.leader, left);
+            }
+        }
+        if let Some(now) = now {
+            self.command_fetcher(now.leader, Command::Follow(partition.clone()));
+        }
+    }
+
+    fn command_fetcher(self: &Arc<Self>, leader: i32, command: Command) {
+        let mut fetchers = self.replication.fetchers.lock();
+        let Some(fetchers) = fetchers.as_mut() else { return };
+        let sender = fetchers.entry(leader).or_insert_with(|| {
+            let (sender, commands) = mpsc::unbounded_channel();
+            tokio::spawn(Fetcher::new(self.clone(), leader).run(commands));
+            sender
+        });
+        // A task that has ended was told to stop.
+        let _ = sender.send(command);
+    }
+
+    /// Keeps the in-sync replicas of everything that is led here up to date, until the stop.
+    pub fn start(self: &Arc<Self>, stop: watch::Receiver<bool>) {
+        if let Some(waiting) = self.replication.waiting.lock().take() {
+            tokio::spawn(isr::maintain(self.clone(), waiting, stop));
+        }
+    }
 }
 
 /// What a broker's replicas share.
@@ -93,61 +177,10 @@ impl Default for Replication {
 }
 
 impl Replication {
-    /// Has a replica follow its leader, which may be another one than before, or none.
-    pub fn assign(&self, broker: &Arc<Broker>, partition: &Arc<Partition>) {
-        let key = (partition.topic_id, partition.index);
-        let now = partition.next_fetch().map(|(leader, fetch)| Following {
-            leader,
-            epoch: fetch.leader_epoch,
-            partition: Arc::downgrade(partition),
-        });
-        let mut followed = self.followed.lock();
-        let before = match &now {
-            Some(now) => followed.insert(key, now.clone()),
-            None => followed.remove(&key),
-        };
-        if let Some(before) = before {
-            let same = |now: &Following| {
-                (now.leader, now.epoch) == (before.leader, before.epoch)
-                    && now.partition.ptr_eq(&before.partition)
-            };
-            if now.as_ref().is_some_and(same) {
-                return;
-            }
-            if now.as_ref().is_none_or(|now| now.leader != before.leader) {
-                let successor = partition.leader().filter(|successor| successor.epoch > before.epoch);
-                let left = Command::Leave(partition.topic_id, partition.index, successor);
-                self.command_fetcher(broker, before.leader, left);
-            }
-        }
-        if let Some(now) = now {
-            self.command_fetcher(broker, now.leader, Command::Follow(partition.clone()));
-        }
-    }
-
-    fn command_fetcher(&self, broker: &Arc<Broker>, leader: i32, command: Command) {
-        let mut fetchers = self.fetchers.lock();
-        let Some(fetchers) = fetchers.as_mut() else { return };
-        let sender = fetchers.entry(leader).or_insert_with(|| {
-            let (sender, commands) = mpsc::unbounded_channel();
-            tokio::spawn(Fetcher::new(broker.clone(), leader).run(commands));
-            sender
-        });
-        // A task that has ended was told to stop.
-        let _ = sender.send(command);
-    }
-
     /// Has the in-sync replicas of a partition checked that is led here.
     pub fn check_isr(&self, partition: &Arc<Partition>) {
         if partition.queue_for_isr() {
             let _ = self.isr_checks.send(partition.clone());
-        }
-    }
-
-    /// Keeps the in-sync replicas of everything that is led here up to date, until the stop.
-    pub fn start(&self, broker: &Arc<Broker>, stop: watch::Receiver<bool>) {
-        if let Some(waiting) = self.waiting.lock().take() {
-            tokio::spawn(isr::maintain(broker.clone(), waiting, stop));
         }
     }
 
@@ -160,16 +193,6 @@ impl Replication {
     pub fn stop(&self) {
         self.fetchers.lock().take();
         self.followed.lock().clear();
-    }
-
-    /// There is a new picture of the cluster.
-    pub fn note_picture(&self, image: &ClusterImage) {
-        self.health.lock().on_picture(image, Instant::now());
-    }
-
-    /// The picture as clients are told of it: a broker that has just hung up is down.
-    pub fn shown(&self, image: &Arc<ClusterImage>) -> Arc<ClusterImage> {
-        self.health.lock().shown(image, Instant::now())
     }
 
     /// Whether clients are told of a broker that is down.
@@ -212,7 +235,8 @@ impl Replication {
         of.push(Arc::downgrade(session));
     }
 
-    fn has_session(&self, follower: i32) -> bool {
+    /// Whether a follower has an exchange with this broker.
+    pub(crate) fn has_session(&self, follower: i32) -> bool {
         let sessions = self.sessions.lock();
         sessions.get(&follower).is_some_and(|of| of.iter().any(|session| session.strong_count() > 0))
     }

@@ -3,6 +3,8 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use milena_control::cluster::{BrokerInfo, ClusterImage};
+use milena_net::Connection;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
@@ -11,12 +13,7 @@ use tokio::{
 };
 use tracing::info;
 
-use super::{health::Health, identity::present};
-use crate::{
-    cluster::{BrokerInfo, ClusterImage},
-    net::Connection,
-    node::Broker,
-};
+use super::{Peers, health::Health, identity::present};
 
 /// Where the other brokers of a process are.
 const LOOPBACK: &str = "127.0.0.1";
@@ -31,13 +28,13 @@ const TRIES: usize = 5;
 ///
 /// # Errors
 /// It is not known where it is, it cannot be reached, or one end cannot prove it.
-pub async fn reach(broker: &Broker, other: i32) -> io::Result<Connection> {
-    let info = broker.control.image().borrow().brokers.get(&other).cloned().ok_or_else(|| {
+pub async fn reach(peers: &Peers, other: i32) -> io::Result<Connection> {
+    let info = peers.node.control.image().borrow().brokers.get(&other).cloned().ok_or_else(|| {
         io::Error::new(io::ErrorKind::NotFound, "the cluster's state does not say where that broker is")
     })?;
     let connection = connect(&info).await?;
     match info.internal {
-        Some(_) => present(connection, broker, other).await,
+        Some(_) => present(connection, peers, other).await,
         None => Ok(connection),
     }
 }
@@ -58,19 +55,22 @@ async fn connect(broker: &BrokerInfo) -> io::Result<Connection> {
 
 /// Finds out whether a follower, whose exchange has ended, still has a process. One whose port refuses connections has none,
 /// and leaves the in-sync replicas at once: records should not wait until its Lease expires.
-pub async fn probe_follower(broker: Arc<Broker>, follower: i32) {
+pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
     for _ in 0..TRIES {
         sleep(GRACE).await;
-        if broker.replication.has_session(follower) {
+        if peers.replication.has_session(follower) {
             return;
         }
-        let Some(info) = broker.view().image.brokers.get(&follower).cloned() else { return };
+        let Some(info) = peers.node.view().image.brokers.get(&follower).cloned() else { return };
         match connect(&info).await {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                if !broker.replication.has_session(follower) {
-                    info!(me = broker.id, follower, "its connection ended and its port refuses: it is gone");
-                    broker.replication.note_no_process(follower, &broker.view().image);
-                    note_hang_up(&broker, follower, error.kind());
+                if !peers.replication.has_session(follower) {
+                    info!(
+                        me = peers.node.id,
+                        follower, "its connection ended and its port refuses: it is gone"
+                    );
+                    peers.replication.note_no_process(follower, &peers.node.view().image);
+                    note_hang_up(&peers, follower, error.kind());
                 }
                 return;
             }
@@ -82,9 +82,9 @@ pub async fn probe_follower(broker: Arc<Broker>, follower: i32) {
 
 /// Notes that an exchange with another broker, which leads, has ended with that error, or could not begin. Silence and a
 /// way that is cut say nothing: its clients may reach it.
-pub fn note_hang_up(broker: &Broker, other: i32, error: io::ErrorKind) {
-    if says_gone(error) && broker.view().image.is_led_by(other) {
-        broker.replication.health.lock().on_hang_up(other, Instant::now());
+pub fn note_hang_up(peers: &Peers, other: i32, error: io::ErrorKind) {
+    if says_gone(error) && peers.node.view().image.is_led_by(other) {
+        peers.replication.health.lock().on_hang_up(other, Instant::now());
     }
 }
 
@@ -95,9 +95,9 @@ fn says_gone(error: io::ErrorKind) -> bool {
 
 /// Waits until no broker that has just hung up leads, in the picture of the cluster, what a client asks for: a moment at
 /// most.
-pub async fn wait_for_next_leader(broker: &Broker, leads: impl Fn(&ClusterImage, i32) -> bool) {
-    let leads = |id| leads(&broker.view().image, id);
-    wait_while(&broker.replication.health, broker.view_changes(), leads).await;
+pub async fn wait_for_next_leader(peers: &Peers, leads: impl Fn(&ClusterImage, i32) -> bool) {
+    let leads = |id| leads(&peers.node.view().image, id);
+    wait_while(&peers.replication.health, peers.node.view_changes(), leads).await;
 }
 
 async fn wait_while(health: &Mutex<Health>, mut changes: watch::Receiver<u64>, leads: impl Fn(i32) -> bool) {
@@ -120,10 +120,11 @@ mod tests {
     use std::cell::Cell;
 
     use futures::FutureExt as _;
+    use milena_replicas::View;
     use tokio::{join, net::TcpSocket};
 
     use super::*;
-    use crate::{node::View, testing};
+    use crate::testing;
 
     #[test]
     fn silence_says_nothing() {
@@ -135,13 +136,13 @@ mod tests {
     /// Whether a follower of which no exchange is left is taken for dead, where its port is that.
     async fn is_taken_for_dead(port: u16) -> bool {
         let folder = tempfile::tempdir().unwrap();
-        let broker = testing::broker(folder.path());
+        let peers = testing::peers(folder.path());
         let mut image = ClusterImage::default();
         image.brokers.insert(1, BrokerInfo { port, ..testing::broker_info(true) });
-        broker.set_view(View { image: Arc::new(image), ..View::default() });
-        probe_follower(broker.clone(), 1).await;
-        let is_dead = broker.replication.current_health().next_due().is_some();
-        assert_eq!(broker.replication.deaths.notified().now_or_never().is_some(), is_dead);
+        peers.set_view(View { image: Arc::new(image), ..View::default() });
+        probe_follower(peers.clone(), 1).await;
+        let is_dead = peers.replication.current_health().next_due().is_some();
+        assert_eq!(peers.replication.deaths.notified().now_or_never().is_some(), is_dead);
         is_dead
     }
 

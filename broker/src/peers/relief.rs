@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use milena_replicas::View;
 use milena_replication::Belief;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::health::Health;
-use crate::node::View;
 
 /// Where fewer follow, a leader cannot tell which side of a cut the others are on.
 const FEWEST: usize = 2;

@@ -10,7 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use milena_crds::partition::Member;
+use milena_net::{Connection, FairShare};
 use milena_protocol::ResponseFrame;
+use milena_replicas::{FollowerSlot, Signal};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
@@ -19,17 +21,15 @@ use tokio::{
 use tracing::info;
 
 use super::{
-    frame::{self, Frames},
+    Peers, frame,
+    frame::Frames,
     probe::probe_follower,
     slot::Slot,
     throttled::HeldBack,
-    wire::{self, Ask, Hello, MAX_SLOTS, Welcome, WireError},
+    wire,
+    wire::{Ask, Hello, MAX_SLOTS, Welcome, WireError},
 };
-use crate::{
-    net::{Connection, FairShare, write_frame},
-    node::Broker,
-    partitions::{FollowerSlot, Signal},
-};
+use crate::write::write_frame;
 
 /// An exchange with nothing to say says so this often.
 const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
@@ -65,7 +65,7 @@ pub async fn serve(
     connection: Connection,
     hello: Bytes,
     follower: i32,
-    broker: Arc<Broker>,
+    peers: Arc<Peers>,
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let hello = Hello::decode(hello).map_err(invalid)?;
@@ -73,8 +73,8 @@ pub async fn serve(
         let text = format!("broker {follower} speaks as broker {}", hello.follower.broker);
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
-    frame::write(&connection, &[Welcome::new(broker.id).encode().freeze()]).await?;
-    if hello.leader != broker.id {
+    frame::write(&connection, &[Welcome::new(peers.node.id).encode().freeze()]).await?;
+    if hello.leader != peers.node.id {
         info!(
             follower = hello.follower.broker,
             wanted = hello.leader,
@@ -88,21 +88,21 @@ pub async fn serve(
         slots: Mutex::default(),
         close: Notify::new(),
     });
-    broker.replication.add_session(hello.follower.broker, &session);
+    peers.replication.add_session(hello.follower.broker, &session);
     let ended = tokio::select! {
-        ended = session.read_asks(&broker, &connection) => {
+        ended = session.read_asks(&peers, &connection) => {
             if !ended.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
-                broker.replication.health.lock().on_goodbye(hello.follower.broker);
+                peers.replication.health.lock().on_goodbye(hello.follower.broker);
             }
             ended
         }
-        ended = session.send_answers(&broker, &connection) => ended,
+        ended = session.send_answers(&peers, &connection) => ended,
         () = session.close.notified() => return Ok(()),
         () = stopped(&mut stop) => return Ok(()),
     };
     drop(session);
     tokio::select! {
-        () = probe_follower(broker.clone(), hello.follower.broker) => {}
+        () = probe_follower(peers.clone(), hello.follower.broker) => {}
         _ = stop.wait_for(|stop| *stop) => {}
     }
     ended
@@ -125,20 +125,20 @@ impl Session {
         self.close.notify_one();
     }
 
-    async fn read_asks(&self, broker: &Broker, connection: &Connection) -> io::Result<()> {
+    async fn read_asks(&self, peers: &Peers, connection: &Connection) -> io::Result<()> {
         let mut frames = Frames::new(MAX_ASKS);
         loop {
             let frame = frames.next(connection).await?;
             let length = frame.len();
-            broker.replication.health.lock().on_heard(self.follower.broker);
+            peers.replication.health.lock().on_heard(self.follower.broker);
             let mut replaced = 0;
             for (number, ask) in wire::decode_asks(frame, self.follower).map_err(invalid)? {
-                replaced += usize::from(self.apply_ask(broker, number, ask)?);
+                replaced += usize::from(self.apply_ask(peers, number, ask)?);
             }
             if replaced > 0 {
                 let follower = self.follower.broker;
                 info!(follower, partitions = replaced, "no longer led from here, as a follower says");
-                broker.announce_change();
+                peers.node.announce_change();
             }
             if length > USUAL_ASKS {
                 frames.let_go();
@@ -147,13 +147,13 @@ impl Session {
     }
 
     /// Takes in what the follower asks for. Answers whether this broker has ceased to lead by that.
-    fn apply_ask(&self, broker: &Broker, number: u32, ask: Ask) -> io::Result<bool> {
+    fn apply_ask(&self, peers: &Peers, number: u32, ask: Ask) -> io::Result<bool> {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
         let (topic, index, fetch, log_start) = match ask {
             Ask::Fetch { topic, partition, fetch, log_start } => (topic, partition, fetch, log_start),
             Ask::CannotAppend => {
-                slots.by_number.get(&number).into_iter().for_each(|slot| slot.note_stuck(broker));
+                slots.by_number.get(&number).into_iter().for_each(|slot| slot.note_stuck(peers));
                 return Ok(false);
             }
             Ask::Leave => {
@@ -178,15 +178,15 @@ impl Session {
         }
         slot.note_fetch(&fetch);
         slot.news.begins_at(log_start);
-        slot.evaluate_fetch(broker);
+        slot.evaluate_fetch(peers);
         if slot.partition.is_none() {
             slots.unplaced.push(number);
         }
         Ok(false)
     }
 
-    async fn send_answers(&self, broker: &Broker, connection: &Connection) -> io::Result<()> {
-        let mut views = broker.view_changes();
+    async fn send_answers(&self, peers: &Peers, connection: &Connection) -> io::Result<()> {
+        let mut views = peers.node.view_changes();
         let mut backlog = VecDeque::new();
         let mut held = HeldBack::default();
         let mut share = FairShare::default();
@@ -195,7 +195,7 @@ impl Session {
         let (mut waits, mut gone) = (false, false);
         loop {
             let mut alive = false;
-            let pause = held.release(&broker.throttles, &mut backlog);
+            let pause = held.release(&peers.node.throttles, &mut backlog);
             if backlog.is_empty() {
                 if !waits && !self.signal.is_quiet() {
                     (waits, gone) = (true, false);
@@ -212,24 +212,24 @@ impl Session {
                             continue;
                         }
                     }
-                    _ = views.changed() => self.find_partitions(broker),
+                    _ = views.changed() => self.find_partitions(peers),
                     () = sleep(SIGN_OF_LIFE) => alive = true,
                 }
             }
-            if let Some(frame) = self.next_frame(broker, &mut backlog, &mut held, alive)? {
+            if let Some(frame) = self.next_frame(peers, &mut backlog, &mut held, alive)? {
                 gone = true;
-                write_frame(connection, frame, broker, &mut share).await?;
+                write_frame(connection, frame, &peers.node, &mut share).await?;
             }
         }
     }
 
     /// Partitions that were not here may be by now.
-    fn find_partitions(&self, broker: &Broker) {
+    fn find_partitions(&self, peers: &Peers) {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
         slots.unplaced.retain(|number| {
             let Some(slot) = slots.by_number.get_mut(number) else { return false };
-            slot.evaluate_fetch(broker);
+            slot.evaluate_fetch(peers);
             slot.partition.is_none()
         });
     }
@@ -238,13 +238,13 @@ impl Session {
     /// anything, too. What is throttled and has to wait is `held`.
     fn next_frame(
         &self,
-        broker: &Broker,
+        peers: &Peers,
         backlog: &mut VecDeque<u32>,
         held: &mut HeldBack,
         alive: bool,
     ) -> io::Result<Option<ResponseFrame>> {
         backlog.extend(self.signal.take());
-        let config = broker.config();
+        let config = peers.node.config();
         let mut slots = self.slots.lock();
         let (mut all, mut len) = (Vec::new(), 0);
         while len < config.replica_response_bytes {
@@ -252,7 +252,7 @@ impl Session {
             let Some(slot) = slots.by_number.get_mut(&number) else { continue };
             let mut most = (config.replica_response_bytes - len).min(config.replica_fetch_bytes);
             let brake = slot.throttled_by(self.follower.broker);
-            let throttle = brake.map(|brake| brake.throttle(&broker.throttles));
+            let throttle = brake.map(|brake| brake.throttle(&peers.node.throttles));
             if let (Some(brake), Some(throttle)) = (brake, throttle) {
                 if !throttle.pause().is_zero() {
                     held.list(brake).push(number);
@@ -260,7 +260,7 @@ impl Session {
                 }
                 most = most.min(throttle.piece());
             }
-            if let Some(told) = slot.next_answer(broker, number, most) {
+            if let Some(told) = slot.next_answer(peers, number, most) {
                 if let Some(throttle) = throttle {
                     throttle.took(told.len());
                 }
@@ -277,14 +277,15 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
+    use milena_net::testing::pair;
+    use milena_replicas::{
+        Partition,
+        testing::{leads, one_record},
+    };
     use milena_replication::{FollowerFetch, LeaderAnswer, Source};
 
     use super::*;
-    use crate::{
-        net::pair,
-        partitions::{Partition, leads, one_record},
-        testing,
-    };
+    use crate::testing;
 
     const FOLLOWER: &str = "1.00000002-0";
 
@@ -330,15 +331,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_is_committed_is_told_soon_without_more_records() {
         let folder = tempfile::tempdir().unwrap();
-        let (broker, partition) = (testing::broker(folder.path()), Arc::new(leads(4)));
+        let (peers, partition) = (testing::peers(folder.path()), Arc::new(leads(4)));
         let state =
             format!("replicas=0,1 leader=0 leaderEpoch=6 partitionEpoch=60 isr=0.00000001-0,{FOLLOWER} elr=");
         partition.act_on(&state.parse().unwrap(), Source::Store);
-        testing::host(&broker, &partition);
+        testing::host(&peers, &partition);
         let (connection, served) = pair().await;
         let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 }.encode().freeze();
         let (_stop, stopped) = watch::channel(false);
-        tokio::spawn(serve(served, hello, 1, broker.clone(), stopped));
+        tokio::spawn(serve(served, hello, 1, peers.clone(), stopped));
         let mut follower =
             Follower { connection, frames: Frames::new(1 << 20), partition: partition.clone() };
         follower.frames.next(&follower.connection).await.unwrap();

@@ -3,16 +3,13 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use milena_protocol::Records;
+use milena_replicas::{FollowerSlot, Partition};
 use milena_replication::{FollowerFetch, LeaderAnswer, Refusal};
 use milena_storage::StorageError;
 use tracing::debug;
 use uuid::Uuid;
 
-use super::{throttled::Throttled, wire::PartitionAnswer};
-use crate::{
-    node::Broker,
-    partitions::{FollowerSlot, Partition},
-};
+use super::{Peers, throttled::Throttled, wire::PartitionAnswer};
 
 /// Answers of one partition that are on their way at a time: while the follower writes one, the next one comes.
 const ON_THEIR_WAY: usize = 4;
@@ -69,10 +66,10 @@ impl Slot {
     }
 
     /// The follower cannot append what it was sent for its fetch.
-    pub(super) fn note_stuck(&self, broker: &Broker) {
+    pub(super) fn note_stuck(&self, peers: &Peers) {
         if let Some(partition) = self.partition.as_ref().filter(|one| one.follower_cannot_append(&self.fetch))
         {
-            broker.replication.check_isr(partition);
+            peers.replication.check_isr(partition);
         }
     }
 
@@ -96,9 +93,9 @@ impl Slot {
     }
 
     /// Judges the follower's fetch, where this broker leads.
-    pub(super) fn evaluate_fetch(&mut self, broker: &Broker) {
+    pub(super) fn evaluate_fetch(&mut self, peers: &Peers) {
         self.state = State::Parked;
-        let Some(partition) = broker.view().hosted.partition(self.topic, self.index).cloned() else {
+        let Some(partition) = peers.node.view().hosted.partition(self.topic, self.index).cloned() else {
             self.partition = None;
             self.sent.clear();
             return;
@@ -111,7 +108,7 @@ impl Slot {
         }
         let served = partition.serve_follower(&self.fetch);
         if served.may_join {
-            broker.replication.check_isr(&partition);
+            peers.replication.check_isr(&partition);
         }
         match served.answer {
             LeaderAnswer::Refused(Refusal::NotLeader | Refusal::HigherEpoch { .. }) => self.sent.clear(),
@@ -134,7 +131,7 @@ impl Slot {
     /// What is to be said of this partition now, if anything is.
     pub(super) fn next_answer(
         &mut self,
-        broker: &Broker,
+        peers: &Peers,
         number: u32,
         max_bytes: usize,
     ) -> Option<PartitionAnswer<Records>> {
@@ -148,7 +145,7 @@ impl Slot {
                 return Some(told(answer, Records::NONE));
             }
             State::Parked => {
-                self.evaluate_fetch(broker);
+                self.evaluate_fetch(peers);
                 return None;
             }
             State::Ready => {}
@@ -170,7 +167,7 @@ impl Slot {
             Ok(found) => found,
             Err(StorageError::OffsetOutOfRange { .. }) => {
                 self.sent.clear();
-                self.evaluate_fetch(broker);
+                self.evaluate_fetch(peers);
                 return None;
             }
             Err(error) => {

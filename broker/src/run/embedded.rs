@@ -12,8 +12,15 @@ use std::{
     sync::Arc,
 };
 
+use milena_config::{BrokerConfig, Values};
+use milena_control::{
+    ControlPlane as _,
+    cluster::{BrokerInfo, Features, Settings},
+    embedded::{Embedded, files::ObjectFiles, kafka::Adoption, manifest, manifest::Manifest},
+};
 use milena_crds::{cluster::ZooKeeper, partition::Member, settings::Config};
 use milena_internal::{Endpoint, KeyPair};
+use milena_net::Listener;
 use milena_storage::{LogDir, LogDirs, OpenMode, Owner, node_id};
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -23,24 +30,7 @@ use super::{
     serve_http, settings::Started,
 };
 use crate::{
-    advertised::Advertised,
-    cli::Cli,
-    cluster::{BrokerInfo, Features, Settings},
-    config::{BrokerConfig, Values},
-    control::{
-        ControlPlane as _,
-        embedded::{
-            Embedded,
-            files::ObjectFiles,
-            kafka::Adoption,
-            manifest::{self, Manifest},
-        },
-    },
-    disks::{Manager, generation},
-    net::Listener,
-    node::Broker,
-    peers::Identity,
-    zookeeper,
+    advertised::Advertised, api, broker::Broker, cli::Cli, disks::generation, peers::Identity, zookeeper,
 };
 use fleet::Fleet;
 use kafka_listeners::KafkaListeners;
@@ -284,13 +274,13 @@ async fn start_all(
         let same_life = in_order && (alone || dirs.kafka_metadata().is_some());
         let epoch = embedded.register(id, info, generation(&dirs), same_life);
         let (broker, started) = broker(id, values, embedded, dirs, identity);
-        broker.set_epoch(epoch);
+        broker.node.set_epoch(epoch);
         starting.push((broker, started, listener, internal));
     }
     let decided = match (adopted, starting.first()) {
         (Some((adoption, new)), Some((broker, ..))) => {
-            let me = Member { broker: broker.id, generation: generation(&broker.dirs) };
-            embedded.decide_adopted(&adoption, &new, me, broker.epoch())
+            let me = Member { broker: broker.node.id, generation: generation(&broker.node.dirs) };
+            embedded.decide_adopted(&adoption, &new, me, broker.node.epoch())
         }
         _ => embedded.decide(),
     };
@@ -299,8 +289,7 @@ async fn start_all(
     }
     let mut running = Vec::new();
     for (broker, started, listener, internal) in starting {
-        let manager = Manager::new(broker.id, broker.dirs.clone(), broker.control.image());
-        running.push(Running::start(broker, started, manager, vec![listener], internal).await);
+        running.push(Running::start(broker, started, vec![listener], internal).await);
     }
     Ok(running)
 }
@@ -354,7 +343,8 @@ fn broker(
     let former = dirs.opened().first().map(|dir| FormerRates::load(dir.path())).unwrap_or_default();
     let started = Started::new(Values::default(), values, former);
     let config = Arc::new(BrokerConfig::layered(started.layers(id, &embedded.image().borrow())));
-    let broker = Broker::new(id, Advertised::AsRegistered, config, embedded.clone(), dirs, identity);
+    let broker =
+        Broker::new(id, Advertised::AsRegistered, config, embedded.clone(), dirs, identity, api::names());
     (Arc::new(broker), started)
 }
 

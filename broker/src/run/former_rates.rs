@@ -7,11 +7,12 @@ use std::{
     time::Duration,
 };
 
+use milena_config::Values;
 use milena_crds::settings::{Config, Scope, check_dynamic};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::{config::Values, node::Broker};
+use crate::node::Node;
 
 /// File in the first data directory, `name=value` a line.
 const FILE: &str = "dynamic-settings";
@@ -54,15 +55,14 @@ impl FormerRates {
 
     /// Has the cluster's objects keep them, but for those that are set there already. Ends once that is done; never where
     /// there is nothing to do.
-    pub async fn hand_over(&mut self, broker: &Broker) {
+    pub async fn hand_over(&mut self, node: &Node) {
         let Some(path) = &self.path else { return std::future::pending().await };
         loop {
-            let settings = broker.control.image().borrow().settings.clone();
-            let is_set =
-                |name: &String| settings.own.get(&broker.id).is_some_and(|own| own.contains_key(name));
+            let settings = node.control.image().borrow().settings.clone();
+            let is_set = |name: &String| settings.own.get(&node.id).is_some_and(|own| own.contains_key(name));
             let missing = self.values.all().iter().filter(|(name, _)| !is_set(name));
             let changes = missing.map(|(name, value)| (name.clone(), Some(value.to_string()))).collect();
-            match broker.control.alter_brokers(Some(broker.id), changes).await {
+            match node.control.alter_brokers(Some(node.id), changes).await {
                 Ok(()) => break,
                 Err(error) => warn!(%error, "rates that were set before stay in the data directory for now"),
             }
@@ -71,7 +71,7 @@ impl FormerRates {
         if let Err(error) = fs::remove_file(path) {
             warn!(path = %path.display(), %error, "cannot be removed: its rates count again after the next start");
         }
-        info!(broker = broker.id, "rates that were set before are kept with the cluster's objects now");
+        info!(broker = node.id, "rates that were set before are kept with the cluster's objects now");
         *self = FormerRates::default();
     }
 }

@@ -12,8 +12,14 @@ use std::{
     time::Duration,
 };
 
+use milena_config::{BrokerConfig, Values};
+use milena_control::{
+    ControlPlane as _,
+    kubernetes::{Kubernetes, Place, StartError},
+};
 use milena_crds::names;
 use milena_kubeclient::Access;
+use milena_net::Listener;
 use milena_storage::{LogDirs, Owner};
 use tokio::{
     task::{JoinSet, block_in_place},
@@ -26,20 +32,8 @@ use super::{
     settings::Started,
 };
 use crate::{
-    advertised::Advertised,
-    auth::rights,
-    cli::Cli,
-    config::{BrokerConfig, Values},
-    control::{
-        ControlPlane as _,
-        kubernetes::{Kubernetes, Place, StartError},
-    },
-    disks::{Manager, generation},
-    http::Probed,
-    net::Listener,
-    node::Broker,
-    peers::Identity,
-    zookeeper,
+    advertised::Advertised, api, auth::rights, broker::Broker, cli::Cli, disks::generation, node::Node,
+    peers::Identity, process::Probed, zookeeper,
 };
 use readiness::CatchUp;
 
@@ -79,23 +73,33 @@ pub async fn run(cli: Cli) -> Result<(), String> {
         Started::new(file, given, FormerRates::load(dir.path())).in_cluster(&kubernetes.image().borrow());
     let config = Arc::new(BrokerConfig::layered(started.layers(id, &kubernetes.image().borrow())));
     let (control, identity) = (kubernetes.clone(), Identity::new(kubernetes.key())?);
-    let broker = Broker::new(id, Advertised::ForwardedOnLoopback, config, control, dirs.clone(), identity);
+    let broker = Broker::new(
+        id,
+        Advertised::ForwardedOnLoopback,
+        config,
+        control,
+        dirs.clone(),
+        identity,
+        api::names(),
+    );
     let broker = Arc::new(broker);
     let (client, namespace) = kubernetes.api_server();
     let granted = rights::Kubernetes::new(client, namespace, dir.path());
-    broker.authorizer.ask_kubernetes(granted.clone());
+    broker.node.authorizer.ask_kubernetes(granted.clone());
     broker.logins.tokens.ask(api_server, dir.path()).map_err(|error| error.to_string())?;
     let mut tasks = JoinSet::new();
     tasks.spawn(granted.keep_fresh());
     tasks.spawn(follow_registration(broker.clone(), kubernetes.clone(), dirs.clone()));
-    let willing =
-        tokio::spawn(willing::tell_operator(dirs.clone(), broker.replication.relief(), kubernetes.clone()));
+    let willing = tokio::spawn(willing::tell_operator(
+        dirs.clone(),
+        broker.peers.replication.relief(),
+        kubernetes.clone(),
+    ));
     // Set once, here.
     let _ = probes.broker.set(broker.clone());
-    let manager = Manager::new(id, dirs.clone(), kubernetes.image());
-    let running = Running::start(broker.clone(), started, manager, vec![listener], Some(internal)).await;
+    let running = Running::start(broker.clone(), started, vec![listener], Some(internal)).await;
     if let Some(listener) = for_zookeeper {
-        let serving = broker.clone();
+        let serving = broker.node.clone();
         let serving = Arc::new(move || Some(serving.clone()));
         let advertised = Advertised::ForwardedOnLoopback;
         tokio::spawn(zookeeper::serve(listener, kubernetes.clone(), advertised, serving));
@@ -107,7 +111,7 @@ pub async fn run(cli: Cli) -> Result<(), String> {
             info!("{signal}: stopping");
             Ok(())
         }
-        reason = broker.failed() => Err(reason),
+        reason = broker.node.failed() => Err(reason),
     };
     // From here on this function alone says whether the broker is willing to lead.
     willing.abort();
@@ -184,15 +188,15 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
     let mut states = kubernetes.registration();
     loop {
         let state = *states.borrow_and_update();
-        broker.metrics.coordination_reachable.set(i64::from(state.reachable));
+        broker.node.metrics.coordination_reachable.set(i64::from(state.reachable));
         if let Some(epoch) = state.epoch {
-            broker.set_epoch(i64::from(epoch));
+            broker.node.set_epoch(i64::from(epoch));
         }
         if let Some(epoch) = state.outdated {
             // The API server was away when this broker started: the next start begins with another generation.
             let noted = block_in_place(|| dirs.distrust(epoch)).err().map(|error| error.to_string());
             let reason = format!("the data was put back from a copy: broker epoch {epoch} is not in it");
-            broker.fail(noted.unwrap_or(reason));
+            broker.node.fail(noted.unwrap_or(reason));
             return;
         }
         if states.changed().await.is_err() {
@@ -226,9 +230,9 @@ impl Probed for Probes {
     fn not_ready(&self) -> Option<String> {
         match self.broker.get() {
             None => Some("waiting for the Kubernetes API server".to_owned()),
-            Some(broker) if !broker.is_ready() => Some("opening its logs".to_owned()),
+            Some(broker) if !broker.node.is_ready() => Some("opening its logs".to_owned()),
             Some(broker) => {
-                let behind = self.catch_up.behind(broker)?;
+                let behind = self.catch_up.behind(&broker.node)?;
                 Some(format!("not in sync with {behind} partitions yet"))
             }
         }
@@ -238,8 +242,8 @@ impl Probed for Probes {
         self.broker.get().map(|broker| broker.metrics_text()).unwrap_or_default()
     }
 
-    fn brokers(&self) -> Vec<Arc<Broker>> {
-        self.broker.get().cloned().into_iter().collect()
+    fn brokers(&self) -> Vec<Arc<Node>> {
+        self.broker.get().map(|broker| broker.node.clone()).into_iter().collect()
     }
 
     fn names(&self) -> Vec<String> {

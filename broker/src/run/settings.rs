@@ -6,16 +6,14 @@ use std::{
     sync::Arc,
 };
 
+use milena_config::{BrokerConfig, Layers, Values};
+use milena_control::cluster::ClusterImage;
 use milena_crds::settings::{Config, Effect, Update, broker_setting, check_group, shown};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::former_rates::FormerRates;
-use crate::{
-    cluster::ClusterImage,
-    config::{BrokerConfig, Layers, Values},
-    node::Broker,
-};
+use crate::node::Node;
 
 /// What a broker was started with, over which the cluster's settings are laid.
 pub struct Started {
@@ -75,8 +73,8 @@ impl Started {
     }
 
     /// Puts the cluster's settings in force as they change, until the stop.
-    pub async fn apply_changes(mut self, broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
-        let mut images = broker.control.image();
+    pub async fn apply_changes(mut self, node: Arc<Node>, mut stop: watch::Receiver<bool>) {
+        let mut images = node.control.image();
         loop {
             let image = images.borrow_and_update().clone();
             for name in self.newly_waiting(&image) {
@@ -85,17 +83,17 @@ impl Started {
                     "changed in the KafkaCluster; takes effect when the operator restarts this broker"
                 );
             }
-            let layers = self.layers(broker.id, &image);
-            if layers != *broker.config().layers {
-                info!(broker = broker.id, "changed settings are in force");
-                broker.set_config(Arc::new(BrokerConfig::layered(layers)));
+            let layers = self.layers(node.id, &image);
+            if layers != *node.config().layers {
+                info!(broker = node.id, "changed settings are in force");
+                node.set_config(Arc::new(BrokerConfig::layered(layers)));
             }
             let settings = image.settings.clone();
             let changed = images.wait_for(|image| !Arc::ptr_eq(&image.settings, &settings));
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return,
-                () = self.former.hand_over(&broker) => {}
+                () = self.former.hand_over(&node) => {}
                 changed = changed => if changed.is_err() { return },
             }
         }
@@ -146,8 +144,9 @@ fn needs_restart(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use milena_control::cluster::Settings;
+
     use super::*;
-    use crate::cluster::Settings;
 
     const DYNAMIC: &str = "log.retention.ms";
     const RESTART: &str = "offsets.topic.num.partitions";

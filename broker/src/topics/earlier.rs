@@ -1,14 +1,12 @@
 //! Deleted topics that clients bring back: CreateTopics with settings that name the topic, which keeps all that it had.
 
 use kafka_protocol::ResponseError;
+use milena_control::{Earlier, NewTopic, Refusal};
 use milena_crds::{names, settings::Config};
 use uuid::Uuid;
 
 use super::{TopicRequest, check_free};
-use crate::{
-    control::{Earlier, NewTopic, Refusal},
-    node::Broker,
-};
+use crate::node::Node;
 
 /// Names the deleted topic that is to come back.
 const ID: &str = "milena.topic.id";
@@ -42,8 +40,8 @@ impl Wanted {
     }
 
     /// The name that the deleted topic had; none where there is no such topic, or no more.
-    pub fn former_name(&self, broker: &Broker) -> Option<String> {
-        broker.view().image.away.get(&self.id).map(|topic| topic.name().to_owned())
+    pub fn former_name(&self, node: &Node) -> Option<String> {
+        node.view().image.away.get(&self.id).map(|topic| topic.name().to_owned())
     }
 
     /// That there is no such topic: what a client is told, too, that may not know of it.
@@ -60,10 +58,10 @@ impl Wanted {
     ///
     /// # Errors
     /// Kafka's error and a message with the wrong value.
-    pub fn check(&self, broker: &Broker, name: &str) -> Result<NewTopic, Refusal> {
+    pub fn check(&self, node: &Node, name: &str) -> Result<NewTopic, Refusal> {
         names::check_topic_name(name)
             .map_err(|error| Refusal::new(ResponseError::InvalidTopicException, error.to_string()))?;
-        let view = broker.view();
+        let view = node.view();
         let topic = view.image.away.get(&self.id).ok_or_else(|| self.missing())?;
         match (self.replaces, view.image.topic(name)) {
             (Some(replaced), Some(there)) if there.id == replaced => {

@@ -2,22 +2,23 @@
 //! before it are sent.
 
 use std::{
-    io::{self, ErrorKind, IoSlice},
+    io,
+    io::{ErrorKind, IoSlice},
     net::SocketAddr,
     time::Duration,
 };
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::future::BoxFuture;
+use milena_net::Connection;
 use milena_zookeeper::{Asked, Client, Code, ConnectionId, MAX_FRAME, PING};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    sync::mpsc::{self, error::TryRecvError},
+    sync::{mpsc, mpsc::error::TryRecvError},
     time::timeout,
 };
 
 use super::{Room, UNSENT, fulfil::fulfil};
-use crate::net::Connection;
 
 /// A client that takes nothing for so long is gone: no session lasts longer.
 const PATIENCE: Duration = Duration::from_secs(40);

@@ -4,16 +4,17 @@ use std::{fmt::Display, net::SocketAddr, time::Duration};
 
 use kafka_protocol::ResponseError;
 use milena_auth::{Principal, acl::AclOperation};
-use milena_crds::settings::{self, Scope};
+use milena_control::{ConfigChanges, Refusal};
+use milena_crds::{settings, settings::Scope};
 use milena_zookeeper::{Assignment, Code, Config, Wish};
 use tracing::info;
 
 use super::picture::to_settings;
 use crate::{
     assignments,
-    control::{ConfigChanges, Refusal},
-    node::Broker,
-    topics::{self, TopicRequest},
+    node::Node,
+    topics,
+    topics::TopicRequest,
     trail::{is_made, object_of_brokers, shown},
 };
 
@@ -24,14 +25,14 @@ const WAIT: Duration = Duration::from_millis(2500);
 /// A client, who says no more of itself, and the broker that serves it.
 #[derive(Clone, Copy)]
 struct By<'a> {
-    broker: &'a Broker,
+    node: &'a Node,
     from: SocketAddr,
 }
 
 impl By<'_> {
     /// Tells in the trail what the client has changed.
     fn changed(&self, operation: AclOperation, object: impl Display, change: Option<impl Display>) {
-        self.broker.trail.changed(&Principal::anonymous(), self.from, operation, object, change);
+        self.node.trail.changed(&Principal::anonymous(), self.from, operation, object, change);
     }
 
     /// The same of a topic, where it was changed.
@@ -54,8 +55,8 @@ impl By<'_> {
 ///
 /// # Errors
 /// The closest of ZooKeeper's errors. Its clients are told no more, so that the log says why.
-pub async fn fulfil(broker: &Broker, wish: &Wish, from: SocketAddr) -> Result<(), Code> {
-    let by = By { broker, from };
+pub async fn fulfil(node: &Node, wish: &Wish, from: SocketAddr) -> Result<(), Code> {
+    let by = By { node, from };
     let done = match wish {
         Wish::CreateTopic(name, assignment, config) => create_topic(by, name, assignment, config).await,
         Wish::GrowTopic(name, assignment) => grow_topic(by, name, assignment).await,
@@ -105,49 +106,49 @@ async fn create_topic(
         config: to_settings(config),
         ..TopicRequest::default()
     };
-    let made = topics::create(by.broker, topics::check_new(by.broker, asked)?, WAIT).await.map(drop);
+    let made = topics::create(by.node, topics::check_new(by.node, asked)?, WAIT).await.map(drop);
     by.changed_topic(made, AclOperation::Create, name, Some(assignment))
 }
 
 async fn grow_topic(by: By<'_>, name: &str, assignment: &Assignment) -> Result<(), Refusal> {
-    let broker = by.broker;
-    let view = broker.view();
+    let node = by.node;
+    let view = node.view();
     let topic = view.image.topic(name).ok_or_else(|| unknown(name))?;
     let count = i32::try_from(assignment.len()).unwrap_or(i32::MAX);
     topics::check_growth(topic, count)?;
     let new = assignment.range(topic.partition_count()..).map(|(_, replicas)| replicas.clone()).collect();
     let new = assignments::of_growth(&view.image, topic, count, new)?;
-    let grown = topics::grow(broker, topic, count, new, WAIT).await;
+    let grown = topics::grow(node, topic, count, new, WAIT).await;
     by.changed_topic(grown, AclOperation::Alter, name, Some(assignment))
 }
 
 async fn configure_topic(by: By<'_>, name: &str, config: &Config) -> Result<(), Refusal> {
-    let broker = by.broker;
+    let node = by.node;
     let wanted = to_settings(config);
     settings::check_topic_config(&wanted)
         .map_err(|error| Refusal::new(ResponseError::InvalidConfig, error.to_string()))?;
-    let view = broker.view();
+    let view = node.view();
     let topic = view.image.topic(name).ok_or_else(|| unknown(name))?;
     let changes = replaced(&topic.config, &wanted);
     if changes.is_empty() {
         return Ok(());
     }
-    broker.control.alter_topic(name, changes.clone()).await?;
+    node.control.alter_topic(name, changes.clone()).await?;
     by.changed(AclOperation::AlterConfigs, format_args!("topic/{name}"), Some(shown(&changes)));
     // Taken is taken: what is not shown in time is shown later.
     let id = topic.id;
-    broker.wait_for(WAIT, |view| (view.image.topic_by_id(id)?.config == wanted).then_some(())).await;
+    node.wait_for(WAIT, |view| (view.image.topic_by_id(id)?.config == wanted).then_some(())).await;
     Ok(())
 }
 
 async fn configure_brokers(by: By<'_>, id: Option<i32>, config: &Config) -> Result<(), Refusal> {
-    let broker = by.broker;
+    let node = by.node;
     let scope = if id.is_some() { Scope::OneBroker } else { Scope::AllBrokers };
-    let view = broker.view();
+    let view = node.view();
     if let Some(id) = id.filter(|id| !view.image.brokers.contains_key(id)) {
         return Err(Refusal::new(ResponseError::InvalidRequest, format!("There is no broker {id}.")));
     }
-    let own = |view: &crate::node::View| match id {
+    let own = |view: &milena_replicas::View| match id {
         Some(id) => view.image.settings.own.get(&id).cloned().unwrap_or_default(),
         None => view.image.settings.all.clone(),
     };
@@ -163,9 +164,9 @@ async fn configure_brokers(by: By<'_>, id: Option<i32>, config: &Config) -> Resu
     if changes.is_empty() {
         return Ok(());
     }
-    broker.control.alter_brokers(id, changes.clone()).await?;
+    node.control.alter_brokers(id, changes.clone()).await?;
     by.changed(AclOperation::AlterConfigs, object_of_brokers(id), Some(shown(&changes)));
-    broker.wait_for(WAIT, |view| (own(view) == wanted).then_some(())).await;
+    node.wait_for(WAIT, |view| (own(view) == wanted).then_some(())).await;
     Ok(())
 }
 
@@ -177,15 +178,15 @@ fn replaced(now: &settings::Config, wanted: &settings::Config) -> ConfigChanges 
 }
 
 async fn delete_topic(by: By<'_>, name: &str) -> Result<(), Refusal> {
-    let broker = by.broker;
+    let node = by.node;
     // Kafka's tools say that it has no impact then, and they are told no error.
-    if !broker.config().delete_topics {
+    if !node.config().delete_topics {
         info!(topic = name, "a ZooKeeper client would delete a topic; delete.topic.enable is false");
         return Ok(());
     }
-    let view = broker.view();
+    let view = node.view();
     let topic = view.image.topic(name).ok_or_else(|| unknown(name))?;
-    let deleted = topics::delete(broker, topic.id, WAIT).await;
+    let deleted = topics::delete(node, topic.id, WAIT).await;
     by.changed_topic(deleted, AclOperation::Delete, name, None)
 }
 

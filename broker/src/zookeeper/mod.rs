@@ -15,6 +15,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use milena_control::ControlPlane;
+use milena_net::Listener;
+use milena_replicas::clock;
 use milena_zookeeper::{ConnectionId, Limits, Now, Output, Server};
 use parking_lot::Mutex;
 use tokio::{
@@ -23,7 +26,7 @@ use tokio::{
 };
 use tracing::debug;
 
-use crate::{advertised::Advertised, clock, control::ControlPlane, net::Listener, node::Broker};
+use crate::{advertised::Advertised, node::Node};
 use picture::Picture;
 
 /// Connections and sessions at a time.
@@ -34,7 +37,7 @@ const LIMITS: Limits = Limits { nodes: 200_000, bytes: 128 << 20 };
 const UNSENT: usize = 10_000;
 
 /// The broker that does what clients want of the cluster: the first one of this process that serves.
-pub type Serving = Arc<dyn Fn() -> Option<Arc<Broker>> + Send + Sync>;
+pub type Serving = Arc<dyn Fn() -> Option<Arc<Node>> + Send + Sync>;
 
 /// What all connections of the listener share.
 struct Room {

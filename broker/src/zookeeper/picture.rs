@@ -2,19 +2,13 @@
 
 use std::sync::Arc;
 
-use milena_crds::{
-    partition::PartitionState,
-    settings::{self, Config as Settings},
-};
+use milena_control::{ControlPlane, cluster::ClusterImage};
+use milena_crds::{partition::PartitionState, settings, settings::Config as Settings};
+use milena_net::{Entrance, Peer};
 use milena_zookeeper as zookeeper;
 use zookeeper::{Client, Cluster, Config, Endpoint, Partition};
 
-use crate::{
-    advertised::Advertised,
-    cluster::ClusterImage,
-    control::ControlPlane,
-    net::{Entrance, Peer},
-};
+use crate::advertised::Advertised;
 
 /// One picture, and how clients are told of brokers.
 pub struct Picture {
@@ -118,17 +112,14 @@ pub fn to_settings(config: &Config) -> Settings {
 
 #[cfg(test)]
 mod tests {
+    use milena_control::{cluster::BrokerInfo, listeners::WantedListeners};
     use milena_crds::listeners::{
         AuthenticationType, HostPort, ListenerAuthentication, ServedListener, ServedListeners,
         ServerCertificate,
     };
 
     use super::*;
-    use crate::{
-        cluster::BrokerInfo,
-        control::listeners::WantedListeners,
-        testing::{self, broker_info},
-    };
+    use crate::{testing, testing::broker_info};
 
     /// What a client is told of broker 1: `PROTOCOL://HOST:PORT`.
     fn told(picture: &Picture, remote: &str) -> Vec<String> {

@@ -8,15 +8,12 @@ use kube::{
     Api,
     api::{DeleteParams, PostParams},
 };
-use milena_broker::auth::login::Tokens;
+use milena_broker::login::Tokens;
 use milena_crds::listeners::ServedListener;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::{
-    control_plane::{self, ControlPlane},
-    scene::wait_for,
-};
+use crate::{control_plane, control_plane::ControlPlane, scene::wait_for};
 
 const ORDERS: &str = "system:serviceaccount:default:orders";
 

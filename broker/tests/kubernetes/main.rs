@@ -24,12 +24,9 @@ use kube::{
     ResourceExt as _,
     api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
 };
-use milena_broker::{
-    cluster::ClusterImage,
-    control::{
-        ConfigChanges, ControlPlane as _, IsrChange, NewTopic, Refusal, kubernetes::Kubernetes,
-        listeners::WantedListeners,
-    },
+use milena_control::{
+    ConfigChanges, ControlPlane as _, IsrChange, NewTopic, Refusal, cluster::ClusterImage,
+    kubernetes::Kubernetes, listeners::WantedListeners,
 };
 use milena_crds::{
     KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic,
@@ -38,10 +35,11 @@ use milena_crds::{
     partition::{PartitionKey, PartitionState},
 };
 use milena_replication::{Change, Outcome};
-use scene::{Scene, sees, topic, wait_for};
-use support::PATIENCE;
 use tokio::time::timeout;
 use uuid::Uuid;
+
+use scene::{Scene, sees, topic, wait_for};
+use support::PATIENCE;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_takes_its_place_in_a_cluster() {

@@ -7,12 +7,10 @@ use kube::{
     Api, Resource, ResourceExt as _,
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
-use milena_broker::{
+use milena_control::{
+    ControlPlane as _, NewTopic,
     cluster::ClusterImage,
-    control::{
-        ControlPlane as _, NewTopic,
-        kubernetes::{Kubernetes, Place},
-    },
+    kubernetes::{Kubernetes, Place},
 };
 use milena_crds::{
     KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names,

@@ -12,18 +12,17 @@ use milena_auth::{
     Principal,
     acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, Verdict},
 };
-use milena_broker::{
-    auth::rights::{self, Authorizer},
+use milena_broker::auth::{Requester, rights, rights::Authorizer};
+use milena_control::{
+    ControlPlane as _,
     cluster::{ClusterImage, Users},
-    control::{
-        ControlPlane as _,
-        kubernetes::Kubernetes,
-        quotas::{self, Quota, QuotaChanges, QuotaEntity, Whose},
-        users::{AclChanges, CredentialEdit},
-    },
-    net::Peer,
+    kubernetes::Kubernetes,
+    quotas,
+    quotas::{Quota, QuotaChanges, QuotaEntity, Whose},
+    users::{AclChanges, CredentialEdit},
 };
 use milena_crds::{KafkaCluster, KafkaUser, credentials::ScramCredential, names, user::Authorization};
+use milena_net::Peer;
 use serde_json::json;
 
 use crate::scene::{Scene, sees, wait_for};
@@ -126,7 +125,7 @@ impl Scene {
             authorizer.ask_kubernetes(kubernetes.clone());
             let peer = Peer::new(([127, 0, 0, 1], 1000).into(), ([127, 0, 0, 1], 9092).into());
             peer.principal.store(Arc::new(billing.clone()));
-            let rights = authorizer.of(&peer);
+            let rights = Requester::new(Arc::new(peer)).rights(&authorizer);
             let mut allowed = Vec::new();
             for (operation, topic) in [
                 (READ, "orders"),

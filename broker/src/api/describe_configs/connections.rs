@@ -5,13 +5,13 @@ use kafka_protocol::messages::{
     describe_configs_response::DescribeConfigsResourceResult,
 };
 use milena_auth::acl::AclOperation;
+use milena_control::Refusal;
 use serde_json::json;
 
 use super::{
     BROKER, Call, check_broker_name, check_rights,
     json_list::{is_asked_alone, json_list},
 };
-use crate::control::Refusal;
 
 const CONNECTIONS_SETTING: &str = "milena.connections";
 
@@ -27,10 +27,10 @@ pub async fn describe(
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     check_rights(call, AclOperation::DescribeConfigs, BROKER, &resource.resource_name).await?;
     check_broker_name(call, &resource.resource_name)?;
-    let rows = call.broker.connected.list().into_iter().map(|(peer, since_ms)| {
+    let rows = call.node.connected.list().into_iter().map(|(peer, since_ms)| {
         let software = peer.software.lock().as_ref().map(|(name, version)| format!("{name} {version}"));
         json!({
-            "broker": call.broker.id,
+            "broker": call.node.id,
             "address": peer.remote.to_string(),
             "client": peer.client_id.get(),
             "software": software,

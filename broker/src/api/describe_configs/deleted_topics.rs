@@ -9,7 +9,8 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_crds::deleted::{self, DeletedTopic};
+use milena_control::Refusal;
+use milena_crds::{deleted, deleted::DeletedTopic};
 use serde::Serialize;
 use tokio::task::block_in_place;
 use uuid::Uuid;
@@ -18,7 +19,7 @@ use super::{
     BROKER, Call, check_broker_name,
     json_list::{is_asked_alone, json_list},
 };
-use crate::{control::Refusal, disks::sizes_of_deleted};
+use crate::disks::sizes_of_deleted;
 
 /// The setting's name.
 const NAME: &str = "milena.deleted.topics";
@@ -48,13 +49,13 @@ pub async fn describe(
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     check_broker_name(call, &resource.resource_name)?;
-    let view = call.broker.view();
+    let view = call.node.view();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     call.learn(describe, kind, view.image.away.values().map(|topic| topic.name())).await;
-    let sizes = block_in_place(|| sizes_of_deleted(&call.broker.dirs, &view)).map_err(|error| {
+    let sizes = block_in_place(|| sizes_of_deleted(&call.node.dirs, &view)).map_err(|error| {
         Refusal::new(ResponseError::KafkaStorageError, format!("Logs cannot be looked at: {error}"))
     })?;
-    let kept = deleted::kept_for(call.broker.config().values.all());
+    let kept = deleted::kept_for(call.node.config().values.all());
     let until = |topic: &DeletedTopic| topic.deleted.0.checked_add(kept).unwrap_or(topic.deleted.0);
     let seen = view.image.away.iter().filter(|(_, topic)| call.is_allowed(describe, kind, topic.name()));
     let mut topics: Vec<_> = seen.collect();

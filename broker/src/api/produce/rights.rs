@@ -30,7 +30,7 @@ fn transactional_id(request: &ProduceRequest) -> Option<&str> {
 }
 
 fn topics(call: &Call, request: &ProduceRequest) -> Vec<String> {
-    let view = call.broker.view();
+    let view = call.node.view();
     let (mut names, mut topics) = (Vec::new(), request.topics());
     while let Some(topic) = topics.topic() {
         if call.head.api_version >= BY_TOPIC_ID {

@@ -4,19 +4,17 @@
 use std::sync::Arc;
 
 use kafka_protocol::{ResponseError, error::ParseResponseErrorCode as _};
+use milena_control::cluster::Topic;
 use milena_coordinators::{
     Guard,
     transactions::{Error, Generation, Producer, Topics},
 };
 use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
+use milena_replicas::PartitionError;
 
 use super::{super::Call, find};
-use crate::{
-    cluster::Topic,
-    coordinators::{Codes, Membership},
-    partitions::PartitionError,
-};
+use crate::coordinators::{Codes, Membership};
 
 /// From this version on the first write makes a partition part of the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 12;
@@ -34,7 +32,7 @@ pub struct Joins {
 /// What records rest on where no coordinator is asked. Where each transaction has an epoch, that tells what comes too late.
 pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     let has_epoch = call.head.api_version >= ADDS_PARTITIONS && !request.transactional_id.is_empty();
-    if has_epoch || !call.broker.config().transaction_verification { Guard::Epoch } else { Guard::Open }
+    if has_epoch || !call.node.config().transaction_verification { Guard::Epoch } else { Guard::Open }
 }
 
 /// The partitions of a request that its transaction has not written to yet; none for most requests.
@@ -47,7 +45,7 @@ pub fn joins(call: &Call, request: &ProduceRequest) -> Option<Box<Joins>> {
     if !adds && unasked == Guard::Epoch {
         return None;
     }
-    let view = call.broker.view();
+    let view = call.node.view();
     let (mut partitions, mut producer) = (Topics::new(), None);
     let (mut guards, mut place) = (Vec::new(), 0);
     let mut topics = request.topics();

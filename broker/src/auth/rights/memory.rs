@@ -7,11 +7,10 @@ use std::{
 };
 
 use milena_auth::acl::{LastAnswer, LastAnswers, Question};
+use milena_control::private_file;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::warn;
-
-use crate::control::private_file;
 
 /// Largest file that is read, in bytes.
 const MAX_BYTES: u64 = 64 * 1024 * 1024;

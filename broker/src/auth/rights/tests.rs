@@ -2,20 +2,21 @@ use std::{collections::BTreeSet, path::Path, sync::atomic::AtomicUsize};
 
 use futures::FutureExt as _;
 use milena_auth::acl::{AclPatternType, AclPermission, Binding, Question};
+use milena_control::users::{AclChanges, UserEdit, new_spec};
 use milena_coordinators::groups::consumer::Viewer as _;
 use milena_crds::{KafkaUser, KafkaUserSpec, user::Authorization};
 use milena_internal::Member;
 
 use super::*;
-use crate::control::users::{AclChanges, UserEdit, new_spec};
+use crate::auth::Requester;
 
 const READ: AclOperation = AclOperation::Read;
 const TOPIC: AclResourceType = AclResourceType::Topic;
 
-fn peer(principal: Principal) -> Peer {
+fn peer(principal: Principal) -> Arc<Requester> {
     let peer = Peer::new(([127, 0, 0, 1], 1000).into(), ([127, 0, 0, 1], 9092).into());
     peer.principal.store(Arc::new(principal));
-    peer
+    Requester::new(Arc::new(peer))
 }
 
 fn users(spec: KafkaUserSpec) -> Arc<Users> {
@@ -46,11 +47,11 @@ fn alice(topics: &[&str]) -> Arc<Users> {
 fn nothing_is_asked_until_it_is_wanted() {
     let authorizer = Authorizer::default();
     let peer = peer(Principal::anonymous());
-    assert!(authorizer.of(&peer).are_all());
+    assert!(peer.rights(&authorizer).are_all());
     authorizer.follow(&alice(&[]), false);
-    assert!(!authorizer.of(&peer).allow(READ, TOPIC, "orders"));
+    assert!(!peer.rights(&authorizer).allow(READ, TOPIC, "orders"));
     authorizer.follow(&Arc::default(), false);
-    assert!(authorizer.of(&peer).allow(READ, TOPIC, "orders"));
+    assert!(peer.rights(&authorizer).allow(READ, TOPIC, "orders"));
 }
 
 #[test]
@@ -58,15 +59,15 @@ fn decisions_hold_until_rights_change() {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&["orders"]), false);
     let peer = peer(Principal::user("alice"));
-    let before = authorizer.of(&peer);
+    let before = peer.rights(&authorizer);
     assert!(before.allow(READ, TOPIC, "orders") && !before.allow(READ, TOPIC, "others"));
-    assert_eq!(authorizer.of(&peer).stamp(), before.stamp());
+    assert_eq!(peer.rights(&authorizer).stamp(), before.stamp());
     authorizer.follow(&alice(&["others"]), false);
-    let after = authorizer.of(&peer);
+    let after = peer.rights(&authorizer);
     assert!(after.stamp() != before.stamp() && !after.allow(READ, TOPIC, "orders"));
     // Another login is somebody else.
-    peer.principal.store(Arc::new(Principal::user("bob")));
-    assert!(!authorizer.of(&peer).allow(READ, TOPIC, "others"));
+    peer.peer.principal.store(Arc::new(Principal::user("bob")));
+    assert!(!peer.rights(&authorizer).allow(READ, TOPIC, "others"));
 }
 
 #[test]
@@ -74,19 +75,19 @@ fn super_users_and_brokers_may_do_everything() {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&[]), false);
     for name in ["root", "CN=admin"] {
-        assert!(authorizer.of(&peer(Principal::user(name))).allow(READ, TOPIC, "orders"), "{name}");
+        assert!(peer(Principal::user(name)).rights(&authorizer).allow(READ, TOPIC, "orders"), "{name}");
     }
     let broker = peer(Principal::anonymous());
-    assert!(!authorizer.of(&broker).are_all());
-    broker.member.set(Member::Broker(1)).unwrap();
-    assert!(authorizer.of(&broker).are_all());
+    assert!(!broker.rights(&authorizer).are_all());
+    broker.peer.member.set(Member::Broker(1)).unwrap();
+    assert!(broker.rights(&authorizer).are_all());
 }
 
 #[test]
 fn what_no_rule_names_may_be_for_everybody() {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&["orders"]), true);
-    let rights = authorizer.of(&peer(Principal::user("bob")));
+    let rights = peer(Principal::user("bob")).rights(&authorizer);
     assert!(rights.allow(READ, TOPIC, "others") && !rights.allow(READ, TOPIC, "orders"));
 }
 
@@ -114,7 +115,7 @@ async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
     tokio::spawn(api_server.keep_fresh());
     let account = Principal::user("system:serviceaccount:shop:orders");
     let peer = peer(account.clone().in_groups(vec!["system:authenticated".to_owned()]));
-    let rights = authorizer.of(&peer);
+    let rights = peer.rights(&authorizer);
     assert!(!rights.allow(READ, TOPIC, "orders"), "not known yet");
     for _ in 0..3 {
         rights.learn(READ, TOPIC, ["orders", "others"]).await;
@@ -127,13 +128,13 @@ async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
     let stamp = rights.stamp();
     allows.store(None);
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
-    let rights = authorizer.of(&peer);
+    let rights = peer.rights(&authorizer);
     assert!(rights.stamp() != stamp);
     rights.learn(READ, TOPIC, ["orders"]).await;
     assert!(!rights.allow(READ, TOPIC, "orders"), "the right is gone within a minute");
     // Kubernetes is not asked about users that it does not have, whatever their names.
     let before = asked.load(Ordering::Relaxed);
-    let rights = authorizer.of(&super::tests::peer(account));
+    let rights = super::tests::peer(account).rights(&authorizer);
     rights.learn(READ, TOPIC, ["orders"]).await;
     assert!(!rights.allow(READ, TOPIC, "orders"));
     assert_eq!(asked.load(Ordering::Relaxed), before);
@@ -157,7 +158,7 @@ async fn kubernetes_is_asked_about_topics_that_a_group_finds() {
     let folder = tempfile::tempdir().unwrap();
     let (authorizer, _api_server) = started(folder.path(), true);
     let account = Principal::user("system:serviceaccount:shop:orders");
-    let rights = authorizer.of(&peer(account.in_groups(vec!["system:authenticated".to_owned()])));
+    let rights = peer(account.in_groups(vec!["system:authenticated".to_owned()])).rights(&authorizer);
     let mut found = BTreeSet::from(["orders", "others"].map(str::to_owned));
     // In a thread of its own, as groups do it.
     let visible = tokio::task::spawn_blocking(move || {
@@ -173,7 +174,7 @@ async fn a_broker_that_starts_while_the_api_server_is_away_goes_by_its_last_answ
     let account = Principal::user("system:serviceaccount:shop:orders");
     let peer = || peer(account.clone().in_groups(vec!["system:authenticated".to_owned()]));
     let (authorizer, api_server) = started(folder.path(), true);
-    let rights = authorizer.of(&peer());
+    let rights = peer().rights(&authorizer);
     rights.learn(READ, TOPIC, ["orders", "others"]).await;
     assert!(rights.allow(READ, TOPIC, "orders"));
     let keeping = tokio::spawn(api_server.keep_fresh());
@@ -185,7 +186,7 @@ async fn a_broker_that_starts_while_the_api_server_is_away_goes_by_its_last_answ
 
     let (authorizer, _) = started(folder.path(), false);
     for _ in 0..2 {
-        let rights = authorizer.of(&peer());
+        let rights = peer().rights(&authorizer);
         rights.learn(READ, TOPIC, ["orders", "others"]).await;
         assert!(rights.allow(READ, TOPIC, "orders") && !rights.allow(READ, TOPIC, "others"));
     }

@@ -1,5 +1,7 @@
+use milena_control::cluster::Topic;
+
 use super::*;
-use crate::{cluster::Topic, testing::broker_info};
+use crate::testing::broker_info;
 
 const ROUND: Duration = Duration::from_millis(500);
 const SILENCE: Duration = Duration::from_secs(2);

@@ -8,20 +8,22 @@ use std::{
 };
 
 use futures::future::{join_all, select_all};
+use milena_config::Values;
+use milena_control::embedded::Embedded;
 use milena_controller::Liveness;
+use milena_net::Listener;
 use milena_storage::LogDirs;
 use parking_lot::Mutex;
 use tracing::{error, info, warn};
 
 use super::{InternalPort, address, broker, broker_info, open_dirs};
 use crate::{
+    broker::Broker,
     cli::Cli,
-    config::Values,
-    control::embedded::Embedded,
-    disks::{Manager, generation},
-    http::Probed,
-    net::Listener,
-    node::Broker,
+    disks::generation,
+    node::Node,
+    process::Probed,
+    reports,
     run::{Running, control::Order},
     zookeeper::Serving,
 };
@@ -46,7 +48,7 @@ impl Fleet {
     /// Of brokers that run.
     pub fn new(cli: Cli, embedded: Arc<Embedded>, values: Arc<Values>, running: Vec<Running>) -> Fleet {
         let running: BTreeMap<i32, Running> =
-            running.into_iter().map(|running| (running.broker().id, running)).collect();
+            running.into_iter().map(|running| (running.broker().node.id, running)).collect();
         let first = running.keys().next().copied().unwrap_or(0);
         let fleet =
             Fleet { cli, embedded, values, first, running, stopped: Vec::new(), probed: Arc::default() };
@@ -62,7 +64,7 @@ impl Fleet {
     /// The first broker that runs.
     pub fn serving(&self) -> Serving {
         let running = self.probed.clone();
-        Arc::new(move || running.0.lock().first().cloned())
+        Arc::new(move || running.0.lock().first().map(|broker| broker.node.clone()))
     }
 
     fn show(&self) {
@@ -73,7 +75,7 @@ impl Fleet {
     pub async fn failed(&self) -> (i32, String) {
         let failure = |running: &Running| {
             let broker = running.broker().clone();
-            Box::pin(async move { (broker.id, broker.failed().await) })
+            Box::pin(async move { (broker.node.id, broker.node.failed().await) })
         };
         select_all(self.running.values().map(failure)).await.0
     }
@@ -88,7 +90,7 @@ impl Fleet {
         }
         error!(broker = id, reason, "BROKER STOPPED: it cannot go on, the others do");
         if let Some(running) = self.running.remove(&id) {
-            running.broker().replication.stop();
+            running.broker().peers.replication.stop();
             self.change(id, Liveness::Dead, false);
             running.stop().await;
         }
@@ -114,7 +116,10 @@ impl Fleet {
     pub fn decide(&self) {
         for (id, asked) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {
-                self.embedded.apply_log_ends(id, running.broker().log_ends(&asked.into_iter().collect()));
+                self.embedded.apply_log_ends(
+                    id,
+                    reports::log_ends(&running.broker().node, &asked.into_iter().collect()),
+                );
             }
         }
         if let Err(error) = self.embedded.decide() {
@@ -134,7 +139,7 @@ impl Fleet {
         };
         running.hand_over(|| self.change(id, Liveness::Alive, true)).await;
         // It takes no more records: no leader should wait for it.
-        running.broker().replication.stop();
+        running.broker().peers.replication.stop();
         self.change(id, Liveness::Dead, false);
         running.stop().await;
         self.stopped.push(id);
@@ -157,12 +162,11 @@ impl Fleet {
         let info = broker_info(&self.cli, number, &listener, endpoint);
         let epoch = self.embedded.register(id, info, generation(&dirs), false);
         let (broker, started) = broker(id, &self.values, &self.embedded, dirs, identity);
-        broker.set_epoch(epoch);
+        broker.node.set_epoch(epoch);
         if let Err(error) = self.embedded.decide() {
             warn!(%error, "decisions wait for the next change");
         }
-        let manager = Manager::new(id, broker.dirs.clone(), broker.control.image());
-        let running = Running::start(broker, started, manager, vec![listener], internal).await;
+        let running = Running::start(broker, started, vec![listener], internal).await;
         self.running.insert(id, running);
         self.stopped.retain(|stopped| *stopped != id);
         info!(broker = id, "started by command");
@@ -199,8 +203,8 @@ struct Probes(Mutex<Vec<Arc<Broker>>>);
 impl Probed for Probes {
     fn not_ready(&self) -> Option<String> {
         let brokers = self.0.lock();
-        let waiting = brokers.iter().find(|broker| !broker.is_ready())?;
-        Some(format!("broker {} is opening its logs", waiting.id))
+        let waiting = brokers.iter().find(|broker| !broker.node.is_ready())?;
+        Some(format!("broker {} is opening its logs", waiting.node.id))
     }
 
     fn metrics(&self) -> String {
@@ -208,8 +212,8 @@ impl Probed for Probes {
         self.0.lock().first().map(|broker| broker.metrics_text()).unwrap_or_default()
     }
 
-    fn brokers(&self) -> Vec<Arc<Broker>> {
-        self.0.lock().clone()
+    fn brokers(&self) -> Vec<Arc<Node>> {
+        self.0.lock().iter().map(|broker| broker.node.clone()).collect()
     }
 
     fn names(&self) -> Vec<String> {

@@ -9,20 +9,18 @@ use std::{
 };
 
 use milena_certificates::judge;
+use milena_control::{
+    embedded::{Embedded, manifest::Manifest},
+    listeners::{WantedListeners, check},
+};
 use milena_crds::listeners::{
     AuthenticationType, HostPort, Listener, ListenerType, ServedListener, ServedListeners, ServerCertificate,
 };
+use milena_net::Listener as Socket;
 use tracing::{info, warn};
 
 use super::{certificates::Certificates, kafka_listeners::KafkaListeners};
-use crate::{
-    cli::Cli,
-    control::{
-        embedded::{Embedded, manifest::Manifest},
-        listeners::{WantedListeners, check},
-    },
-    net::Listener as Socket,
-};
+use crate::cli::Cli;
 
 /// Certificates in files are looked at so often.
 const LOOK: Duration = Duration::from_secs(5);

@@ -3,9 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use milena_replicas::Partition;
 use parking_lot::Mutex;
 
-use crate::{node::Broker, partitions::Partition};
+use crate::node::Node;
 
 /// One that gets no further for so long is taken for ready: a roll may be what mends it.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -31,12 +32,12 @@ type Got = (usize, i64);
 impl CatchUp {
     /// With how many partitions the broker is not in sync, while that is to be waited for. What was in sync once since the
     /// start is waited for no more.
-    pub fn behind(&self, broker: &Broker) -> Option<usize> {
+    pub fn behind(&self, node: &Node) -> Option<usize> {
         let mut stage = self.0.lock();
         if matches!(*stage, Stage::Done) {
             return None;
         }
-        *stage = std::mem::take(&mut *stage).next(behind(broker), Instant::now());
+        *stage = std::mem::take(&mut *stage).next(behind(node), Instant::now());
         match &*stage {
             Stage::Behind { got, .. } => Some(got.0),
             Stage::Begun | Stage::Done => None,
@@ -65,14 +66,14 @@ impl Stage {
 }
 
 /// What has a leader elsewhere that is up, and lacks this broker. Replicas that move here are not waited for.
-fn behind(broker: &Broker) -> Got {
-    let view = broker.view();
+fn behind(node: &Node) -> Got {
+    let view = node.view();
     let lacks = |partition: &&std::sync::Arc<Partition>| {
         let state = partition.state();
-        let led = state.leader.is_some_and(|id| id != broker.id && view.image.live_broker(id).is_some());
-        led && state.in_isr(broker.id).is_none()
-            && state.replicas.contains(&broker.id)
-            && !state.adding.contains(&broker.id)
+        let led = state.leader.is_some_and(|id| id != node.id && view.image.live_broker(id).is_some());
+        led && state.in_isr(node.id).is_none()
+            && state.replicas.contains(&node.id)
+            && !state.adding.contains(&node.id)
     };
     let lacking = view.hosted.replicas().filter(lacks);
     lacking.fold((0, 0), |(count, bytes), partition| {

@@ -2,11 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use milena_control::kubernetes::Kubernetes;
 use milena_storage::LogDirs;
 use tokio::{sync::watch, time::interval};
 use tracing::{info, warn};
-
-use crate::control::kubernetes::Kubernetes;
 
 /// How often the disks are checked for room.
 const CHECKS: Duration = Duration::from_millis(250);

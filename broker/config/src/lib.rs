@@ -1,0 +1,13 @@
+//! Settings as typed values, read once when they change and never on the path of a record.
+
+mod broker;
+mod layers;
+mod throttled;
+mod topic;
+mod values;
+
+pub use broker::BrokerConfig;
+pub use layers::Layers;
+pub use throttled::Throttled;
+pub use topic::{MinInSync, TopicConfig};
+pub use values::{ReplicaSelector, SecurityProtocol, Values};

@@ -1,0 +1,198 @@
+//! From what a producer sent to the batch that is stored: as it came wherever that is allowed.
+
+use bytes::Bytes;
+use milena_config::TopicConfig;
+use milena_records::{
+    Batch, BatchHeader, MAX_LENGTH, ProduceRules, RecordsError, magic_of, restamped_header, up_convert,
+    validate_produce,
+};
+
+/// What compressed records may hold where they are needed in memory: for another codec, or from an old message set.
+const MAX_IN_MEMORY: usize = 100 * 1024 * 1024;
+/// The magic that is stored.
+const MAGIC: i8 = 2;
+
+/// Version of a Produce request, which says what records it may carry.
+#[derive(Clone, Copy, Debug)]
+pub struct ProduceVersion(pub i16);
+
+impl ProduceVersion {
+    /// Message sets of magic 0 and 1: before the record batches of Kafka 0.11.
+    fn takes_message_sets(self) -> bool {
+        self.0 < 3
+    }
+
+    /// zstd (KIP-110).
+    fn takes_zstd(self) -> bool {
+        self.0 >= 7
+    }
+}
+
+/// A batch that may be stored.
+pub struct AcceptedBatch {
+    /// The batch's bytes, those of the header as the producer sent them.
+    pub bytes: Bytes,
+    /// The header to store, but for offset and leader epoch.
+    pub header: BatchHeader,
+}
+
+impl AcceptedBatch {
+    /// The batch as the log takes it.
+    pub fn batch(&self) -> Batch<'_> {
+        Batch { header: self.header, bytes: &self.bytes }
+    }
+}
+
+/// Checks a producer's records and makes them what the topic stores.
+///
+/// # Errors
+/// What Kafka refuses, too.
+pub fn accept(
+    records: Bytes,
+    config: &TopicConfig,
+    version: ProduceVersion,
+    now_ms: i64,
+) -> Result<AcceptedBatch, RecordsError> {
+    let records = match magic_of(&records) {
+        Some(magic) if magic < MAGIC && version.takes_message_sets() => up_convert(&records, MAX_IN_MEMORY)?,
+        _ => records,
+    };
+    let rules = ProduceRules {
+        max_message_bytes: config.max_message_bytes,
+        allow_zstd: version.takes_zstd(),
+        require_keys: config.log.cleanup_compact,
+        timestamp_type: config.timestamp_type,
+        now_ms,
+        timestamp_before_max_ms: config.timestamp_before_max_ms,
+        timestamp_after_max_ms: config.timestamp_after_max_ms,
+        max_decompressed_bytes: MAX_LENGTH,
+    };
+    let checked = validate_produce(&records, &rules)?;
+    let other_codec = config.compression.filter(|codec| codec.compression != checked.compression);
+    let bytes = match other_codec {
+        _ if !checked.is_numbered => {
+            let codec = other_codec.unwrap_or(checked.compression.into());
+            Batch::parse(&records)?.renumbered(codec, MAX_IN_MEMORY)?
+        }
+        Some(codec) => Batch::parse(&records)?.recompressed(codec, MAX_IN_MEMORY)?,
+        None => records,
+    };
+    if bytes.len() > config.max_message_bytes {
+        return Err(RecordsError::TooLarge { size: bytes.len(), limit: config.max_message_bytes });
+    }
+    let header = if checked.needs_restamp() {
+        restamped_header(&bytes, checked.timestamp_type, checked.max_timestamp)?
+    } else {
+        BatchHeader::parse(&bytes)?
+    };
+    Ok(AcceptedBatch { bytes, header })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_config::{BrokerConfig, Values};
+    use milena_records::{BatchBuilder, Compression, HEADER_LEN, TimestampType};
+
+    use super::*;
+
+    const NEWEST: ProduceVersion = ProduceVersion(13);
+
+    fn topic(settings: &[(&str, &str)]) -> TopicConfig {
+        let own = settings.iter().map(|(n, v)| ((*n).to_owned(), (*v).into())).collect();
+        TopicConfig::resolve(&BrokerConfig::new(Values::default()), &own)
+    }
+
+    fn produced(codec: Compression) -> Bytes {
+        let mut builder = BatchBuilder::new(0).compression(codec);
+        builder.append(1_000, Some(b"k"), Some(b"value value value value"), &[]).unwrap();
+        builder.build().unwrap()
+    }
+
+    #[test]
+    fn a_batch_is_stored_as_it_came() {
+        let sent = produced(Compression::None);
+        let accepted = accept(sent.clone(), &topic(&[]), NEWEST, 2_000).unwrap();
+        assert_eq!(accepted.bytes.as_ptr(), sent.as_ptr(), "not copied");
+        assert_eq!(accepted.header, BatchHeader::parse(&sent).unwrap());
+    }
+
+    #[test]
+    fn the_topics_codec_counts() {
+        let config = topic(&[("compression.type", "zstd")]);
+        let accepted = accept(produced(Compression::Gzip), &config, NEWEST, 2_000).unwrap();
+        assert_eq!(accepted.header.compression().unwrap(), Compression::Zstd);
+        let batch = Batch::parse(&accepted.bytes).unwrap();
+        batch.verify_crc().unwrap();
+        let records = batch.records(1_000).unwrap();
+        assert_eq!(records.iter().next().unwrap().unwrap().key, Some(&b"k"[..]));
+    }
+
+    #[test]
+    fn the_topics_level_counts() {
+        let mut builder = BatchBuilder::new(0);
+        for i in 0..2_000u32 {
+            let value = format!("{} {}", i % 97, i.wrapping_mul(2_654_435_761) >> 22);
+            builder.append(1_000, Some(b"k"), Some(value.as_bytes()), &[]).unwrap();
+        }
+        let sent = builder.build().unwrap();
+        let stored = |settings: &[(&str, &str)]| {
+            accept(sent.clone(), &topic(settings), NEWEST, 2_000).unwrap().bytes.len()
+        };
+        for (codec, level, low, high) in [
+            ("gzip", "compression.gzip.level", "1", "9"),
+            ("lz4", "compression.lz4.level", "9", "12"),
+            ("zstd", "compression.zstd.level", "-50", "19"),
+        ] {
+            let [low, high] = [low, high].map(|value| stored(&[("compression.type", codec), (level, value)]));
+            assert!(high < low, "{codec}: {high} is not below {low}");
+        }
+    }
+
+    /// A batch whose header says that its records are older than they are, as some clients write it.
+    fn mistimed(codec: Compression) -> Bytes {
+        let sent = produced(codec);
+        let header = restamped_header(&sent, TimestampType::CreateTime, -1).unwrap();
+        [&header.to_bytes(), &sent[HEADER_LEN..]].concat().into()
+    }
+
+    #[test]
+    fn the_greatest_timestamp_is_that_of_the_records_and_the_rest_stays() {
+        for codec in Compression::ALL {
+            let sent = mistimed(codec);
+            let accepted = accept(sent.clone(), &topic(&[]), NEWEST, 2_000).unwrap();
+            assert_eq!(accepted.header.max_timestamp, 1_000, "{codec}");
+            assert_eq!(accepted.bytes.as_ptr(), sent.as_ptr(), "{codec}: not compressed anew");
+            let stored = [&accepted.header.to_bytes(), &sent[HEADER_LEN..]].concat();
+            Batch::parse(&stored).unwrap().verify_crc().unwrap();
+
+            let recompressed = accept(sent, &topic(&[("compression.type", "lz4")]), NEWEST, 2_000).unwrap();
+            assert_eq!(recompressed.header.max_timestamp, 1_000, "{codec} to lz4");
+        }
+    }
+
+    #[test]
+    fn records_that_are_too_new_are_refused_of_every_codec() {
+        let config = topic(&[("message.timestamp.after.max.ms", "100")]);
+        for codec in Compression::ALL {
+            assert!(accept(mistimed(codec), &config, NEWEST, 899).is_err(), "{codec}");
+            assert!(accept(mistimed(codec), &config, NEWEST, 900).is_ok(), "{codec}");
+        }
+    }
+
+    #[test]
+    fn log_append_time_is_the_brokers() {
+        let config = topic(&[("message.timestamp.type", "LogAppendTime")]);
+        let accepted = accept(produced(Compression::None), &config, NEWEST, 2_000).unwrap();
+        assert_eq!(accepted.header.max_timestamp, 2_000);
+        assert_eq!(accepted.header.timestamp_type(), TimestampType::LogAppendTime);
+    }
+
+    #[test]
+    fn compacted_topics_need_keys() {
+        let mut builder = BatchBuilder::new(0);
+        builder.append(1_000, None, Some(b"v"), &[]).unwrap();
+        let sent = builder.build().unwrap();
+        assert!(accept(sent.clone(), &topic(&[]), NEWEST, 2_000).is_ok());
+        assert!(accept(sent, &topic(&[("cleanup.policy", "compact")]), NEWEST, 2_000).is_err());
+    }
+}

@@ -1,0 +1,136 @@
+//! Which replicas this broker has open.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use imbl::{HashMap, HashSet};
+use milena_crds::partition::PartitionKey;
+use uuid::Uuid;
+
+use super::Partition;
+
+/// This broker's replicas, by topic id. Clones share all that does not change.
+#[derive(Clone, Default)]
+pub struct Hosted {
+    topics: HashMap<Uuid, Arc<HostedTopic>>,
+    /// Those of which some partition is not served. They are asked for with each new picture, however many topics there are.
+    lacking: HashSet<Uuid>,
+}
+
+/// This broker's replicas of one topic.
+#[derive(Clone, Default)]
+pub struct HostedTopic {
+    /// Open replicas, by partition.
+    pub open: BTreeMap<i32, Arc<Partition>>,
+    /// Partitions whose log could not be opened; the broker's log says why.
+    pub failed: BTreeSet<i32>,
+    /// Partitions whose log directory is out of service, and why.
+    pub offline: BTreeMap<i32, Arc<str>>,
+}
+
+impl Hosted {
+    /// An open replica.
+    pub fn partition(&self, topic: Uuid, index: i32) -> Option<&Arc<Partition>> {
+        self.topics.get(&topic)?.open.get(&index)
+    }
+
+    /// The replicas of a topic.
+    pub fn topic(&self, id: Uuid) -> Option<&Arc<HostedTopic>> {
+        self.topics.get(&id)
+    }
+
+    /// Puts the replicas of a topic in the place of those before.
+    pub fn put(&mut self, id: Uuid, topic: Arc<HostedTopic>) {
+        match topic.failed.is_empty() && topic.offline.is_empty() {
+            true => self.lacking.remove(&id),
+            false => self.lacking.insert(id),
+        };
+        self.topics.insert(id, topic);
+    }
+
+    /// Takes a topic out; what was open comes back.
+    pub fn remove(&mut self, id: Uuid) -> Option<Arc<HostedTopic>> {
+        self.lacking.remove(&id);
+        self.topics.remove(&id)
+    }
+
+    /// All open replicas.
+    pub fn replicas(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        self.topics.values().flat_map(|topic| topic.open.values())
+    }
+
+    /// Numbers of replicas that are open, that lead, and that cannot be served.
+    pub fn counts(&self) -> (usize, usize, usize) {
+        self.topics.values().fold((0, 0, 0), |(open, leading, unserved), topic| {
+            let leaders = topic.open.values().filter(|replica| replica.is_leader()).count();
+            (open + topic.open.len(), leading + leaders, unserved + topic.failed.len() + topic.offline.len())
+        })
+    }
+
+    /// Number of replicas whose log could not be opened, which is tried again.
+    pub fn failed(&self) -> usize {
+        self.lacking().map(|(_, topic)| topic.failed.len()).sum()
+    }
+
+    /// The partitions that are this broker's and that it cannot serve.
+    pub fn unserved(&self) -> impl Iterator<Item = PartitionKey> {
+        self.lacking().flat_map(|(id, topic)| {
+            let all = topic.failed.iter().chain(topic.offline.keys());
+            all.map(|index| PartitionKey { topic_id: *id, partition: *index })
+        })
+    }
+
+    fn lacking(&self) -> impl Iterator<Item = (&Uuid, &Arc<HostedTopic>)> {
+        self.lacking.iter().filter_map(|id| Some((id, self.topics.get(id)?)))
+    }
+
+    /// Takes the replicas that `lost` names out of service. They come back, and serve no request any more.
+    pub fn take_offline(
+        &mut self,
+        reason: &Arc<str>,
+        lost: impl Fn(&Partition) -> bool,
+    ) -> Vec<Arc<Partition>> {
+        let mut gone = Vec::new();
+        let topics: Vec<(Uuid, Arc<HostedTopic>)> =
+            self.topics.iter().map(|(id, topic)| (*id, topic.clone())).collect();
+        for (id, topic) in topics {
+            let (off, open) = topic.open.clone().into_iter().partition(|(_, replica)| lost(replica));
+            let off: BTreeMap<i32, Arc<Partition>> = off;
+            if off.is_empty() {
+                continue;
+            }
+            let mut topic = HostedTopic { open, ..topic.as_ref().clone() };
+            topic.offline.extend(off.keys().map(|index| (*index, reason.clone())));
+            self.put(id, Arc::new(topic));
+            gone.extend(off.into_values());
+        }
+        gone
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_not_served_is_known_until_it_is_or_goes() {
+        let (first, second) = (Uuid::from_u128(1), Uuid::from_u128(2));
+        let mut hosted = Hosted::default();
+        let unserved = |hosted: &Hosted| {
+            let mut found: Vec<_> = hosted.unserved().map(|key| (key.topic_id, key.partition)).collect();
+            found.sort_unstable();
+            (found, hosted.failed())
+        };
+        let failed = HostedTopic { failed: [3, 5].into(), ..HostedTopic::default() };
+        let offline = HostedTopic { offline: [(7, Arc::from("why"))].into(), ..HostedTopic::default() };
+        hosted.put(first, Arc::new(failed));
+        hosted.put(second, Arc::new(offline));
+        assert_eq!(unserved(&hosted), (vec![(first, 3), (first, 5), (second, 7)], 2));
+        hosted.put(first, Arc::default());
+        assert_eq!(unserved(&hosted), (vec![(second, 7)], 0));
+        hosted.remove(second);
+        assert_eq!(unserved(&hosted), (vec![], 0));
+    }
+}

@@ -1,0 +1,185 @@
+//! What a replica is by the newest state: leader, follower or neither.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use milena_crds::partition::PartitionState;
+use milena_replication::{Conditions, Learned, Replica, Source};
+use milena_storage::Log;
+use tracing::{debug, error, warn};
+
+use super::{Partition, exchanges::FollowerSlot};
+use crate::clock;
+
+impl Partition {
+    /// Leads, follows or does neither, as the newest state says.
+    pub fn act_on(&self, state: &PartitionState, source: Source) {
+        let mut log = self.log.lock();
+        let Some(log) = &mut *log else { return };
+        let mut replica = self.replica.lock();
+        let conditions = Conditions {
+            log_end: log.log_end_offset(),
+            durable_end: log.durable_end(),
+            high_watermark: self.high_watermark(),
+            min_in_sync: self.config.load().min_in_sync.of(state),
+            now_ms: clock::now_ms(),
+        };
+        let led = replica.leader().is_some();
+        match replica.learn(state, source, conditions) {
+            Learned::Refused => {
+                let known = replica.lowest_epoch();
+                if state.leader_epoch < known {
+                    warn!(partition = %self.name(), known, told = %state, "a lower leader epoch is refused");
+                }
+                return;
+            }
+            Learned::Unchanged { moved } => {
+                self.state.store(Arc::new(state.clone()));
+                self.publish(&replica, moved);
+                return;
+            }
+            Learned::Leads => {
+                // Each change of leader raises the epoch by one at least.
+                self.reign.end_before(state.leader_epoch);
+                self.durable_end.store(conditions.durable_end, Ordering::Release);
+                self.begin_to_lead(&mut replica, log);
+            }
+            Learned::Follows => debug!(partition = %self.name(), state = %state, "following"),
+            Learned::Idles if state.leader == Some(self.me.broker) => error!(
+                partition = %self.name(), state = %state, mine = %self.me,
+                "not leading: the state names another generation of this log, which may have lost records"
+            ),
+            Learned::Idles if led => {
+                debug!(partition = %self.name(), state = %state, "no longer leading");
+            }
+            Learned::Idles => {}
+        }
+        self.state.store(Arc::new(state.clone()));
+        match replica.leader() {
+            Some(leader) => self.reign.begin(leader.epoch()),
+            None => drop(self.reign.end()),
+        }
+        // Requests that wait here have to look elsewhere, and those that waited for this broker to lead may be served.
+        self.announce_change();
+    }
+
+    /// The leader epoch goes to the log before anything is done in it.
+    fn begin_to_lead(&self, replica: &mut Replica, log: &mut Log) {
+        let Some(leader) = replica.leader() else { return };
+        let (epoch, log_end) = (leader.epoch(), log.log_end_offset());
+        if let Err(error) = log.assign_epoch(epoch) {
+            error!(partition = %self.name(), %error, "cannot lead: the leader epoch cannot be written");
+            replica.stand_down();
+            return;
+        }
+        debug!(partition = %self.name(), epoch, log_end, "leading");
+        // What came as a follower may wait for the disk, and nothing else would ask for that.
+        log.ask_for_flush();
+        self.publish(replica, true);
+    }
+
+    /// Shows a new high watermark to readers, and wakes those that wait for it.
+    pub(super) fn publish(&self, replica: &Replica, moved: bool) {
+        if let Some(leader) = replica.leader().filter(|_| moved) {
+            self.high_watermark.store(leader.high_watermark(), Ordering::Release);
+            self.waiters.wake();
+            self.watchers.mark();
+            self.exchanges.each(FollowerSlot::queue);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc, thread};
+
+    use futures::poll;
+    use kafka_protocol::ResponseError;
+    use milena_records::Batch;
+    use milena_replication::{Belief, FollowerFetch};
+    use milena_storage::Origin;
+
+    use super::*;
+    use crate::{
+        Acks, Reach, stalls,
+        testing::{ME, PATIENCE, leads, one_record},
+    };
+
+    #[test]
+    fn who_led_in_that_epoch_before_it_started_waits_for_all_replicas() {
+        assert_eq!(leads(4).high_watermark(), 1);
+        // Its former life may have asked for the other one to be in sync.
+        assert_eq!(leads(5).high_watermark(), 0);
+    }
+
+    const OTHER: &str = "1.00000002-0";
+
+    fn state(epoch: i32, isr: &str) -> PartitionState {
+        let text =
+            format!("replicas=0,1 leader=0 leaderEpoch={epoch} partitionEpoch={epoch}0 isr={isr} elr=");
+        text.parse().unwrap()
+    }
+
+    /// The other replica has everything below `offset`, and asks for more in epoch 6.
+    fn ask(offset: i64) -> FollowerFetch {
+        FollowerFetch { replica: OTHER.parse().unwrap(), leader_epoch: 6, offset, last_epoch: 6 }
+    }
+
+    #[test]
+    fn a_follower_may_have_what_its_leader_is_about_to_count() {
+        let partition = leads(4);
+        partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
+        // Readers see it, and the leader's side has not been told yet.
+        let append = |log: &mut Log| log.append(&Batch::parse(&one_record()).unwrap(), Origin::Client, 6, 0);
+        partition.with_log(append).unwrap().unwrap();
+        assert!(partition.serve_follower(&ask(2)).moved);
+        assert_eq!(partition.high_watermark(), 2);
+    }
+
+    #[test]
+    fn nobody_but_who_appends_waits_for_the_disk() {
+        let partition = Arc::new(leads(4));
+        partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
+        let produced = partition.append_own(&one_record()).unwrap();
+        let writes = partition.log.lock();
+        let (others, (done, all_done)) = (partition.clone(), mpsc::channel());
+        thread::spawn(move || {
+            let before = others.acknowledgement(&produced, Acks::All);
+            others.serve_follower(&ask(2));
+            others.propose(10_000, |_| Belief::Well);
+            others.latest_offset(Reach::HighWatermark).unwrap();
+            done.send((before, others.acknowledgement(&produced, Acks::All))).unwrap();
+        });
+        let outcome = all_done.recv_timeout(PATIENCE).expect("an append that is waited for");
+        drop(writes);
+        assert_eq!(outcome, (None, Some(Ok(()))));
+    }
+
+    #[test]
+    fn appends_that_wait_leave_threads_to_others() {
+        let runtime = stalls::tests::two_threads();
+        let partition = Arc::new(leads(4));
+        let writes = partition.log.lock();
+        for _ in 0..4 {
+            let partition = partition.clone();
+            runtime.spawn(async move { partition.append_own(&one_record()) });
+            stalls::tests::until_noticed();
+        }
+        let (done, all_done) = mpsc::channel();
+        runtime.spawn(async move { done.send(()) });
+        all_done.recv_timeout(PATIENCE).expect("no thread is left");
+        drop(writes);
+    }
+
+    #[tokio::test]
+    async fn an_append_waits_on_while_nobody_else_can_have_led() {
+        for (next, outcome) in [(7, Ok(())), (8, Err(ResponseError::NotLeaderOrFollower))] {
+            let partition = leads(4);
+            partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
+            let produced = partition.append_own(&one_record()).unwrap();
+            let mut waits = Box::pin(partition.replicated(&produced));
+            assert!(poll!(&mut waits).is_pending());
+            partition.act_on(&state(next, ME), Source::Store);
+            assert_eq!(waits.await.map_err(|error| error.code), outcome, "leader epoch {next}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Replicas for tests.
+#![allow(clippy::unwrap_used, reason = "a test ends where something is missing")]
+
+use std::{
+    sync::Arc,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use milena_config::{BrokerConfig, TopicConfig, Values};
+use milena_coordinators::{
+    LogRecord,
+    transactions::{Marker, Producer},
+};
+use milena_crds::partition::PartitionState;
+use milena_records::{Batch, BatchBuilder};
+use milena_replication::Source;
+use milena_storage::{Log, Origin};
+use uuid::Uuid;
+
+use crate::Partition;
+
+/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+pub const PATIENCE: Duration = Duration::from_secs(240);
+
+/// Waits until something holds.
+pub fn until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        sleep(Duration::from_millis(5));
+    }
+}
+
+/// The replica that [`leads`].
+pub const ME: &str = "0.00000001-0";
+
+/// A batch of one record.
+pub fn one_record() -> bytes::Bytes {
+    let mut builder = BatchBuilder::new(0);
+    builder.append(0, None, Some(b"one"), &[]).unwrap();
+    builder.build().unwrap()
+}
+
+/// A log with one record of leader epoch 2, led in epoch 5 by the only replica in sync.
+pub fn leads(led_before: i32) -> Partition {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Arc::new(TopicConfig::resolve(&BrokerConfig::new(Values::default()), &Default::default()));
+    let id = Uuid::from_u128(1);
+    let mut log = Log::create(&dir.path().join("a-0"), Some(id), Arc::new(config.log.clone()), 0).unwrap();
+    log.append(&Batch::parse(&one_record()).unwrap(), Origin::Client, 2, 0).unwrap();
+    let state = format!("replicas=0,1 leader=0 leaderEpoch=5 partitionEpoch=7 isr={ME} elr=");
+    let state: PartitionState = state.parse().unwrap();
+    let partition = Partition::new("a".into(), id, 0, ME.parse().unwrap(), config, state.clone(), log);
+    let partition = partition.led_before(led_before);
+    partition.act_on(&state, Source::Store);
+    assert!(partition.is_leader());
+    partition
+}
+
+/// A transactional producer.
+pub const PRODUCER: Producer = Producer { id: 7, epoch: 0 };
+
+/// Ends its transaction, at the time of all other records.
+pub fn end_transaction(partition: &Partition) {
+    let LogRecord { key, value } =
+        Marker { producer: PRODUCER, coordinator_epoch: 0, is_commit: true }.record();
+    let mut batch = BatchBuilder::new(0).producer(PRODUCER.id, PRODUCER.epoch, -1);
+    batch = batch.transactional().control();
+    batch.append(0, Some(&key), value.as_deref(), &[]).unwrap();
+    partition.append_own(&batch.build().unwrap()).unwrap();
+}

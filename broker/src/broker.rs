@@ -1,0 +1,80 @@
+//! The rooms of one broker, put together. Only the start, connections and the table of APIs see all of them.
+
+use std::sync::Arc;
+
+use milena_config::BrokerConfig;
+use milena_control::ControlPlane;
+use milena_storage::LogDirs;
+
+use crate::{
+    advertised::Advertised,
+    coordinators::{Coordinators, Lags},
+    disks::Moves,
+    fetch::{CacheLimits, SessionCache},
+    login::Logins,
+    metrics::Metrics,
+    node::Node,
+    peers::{Identity, Peers},
+};
+
+/// A broker.
+pub struct Broker {
+    /// What all rooms share.
+    pub node: Arc<Node>,
+    /// The exchanges with other brokers.
+    pub peers: Arc<Peers>,
+    /// Groups and transactions whose coordinator this broker is.
+    pub coordinators: Arc<Coordinators>,
+    /// Finds out which user is at the other end of a connection.
+    pub logins: Arc<Logins>,
+    /// What clients fetch again and again.
+    pub fetch_sessions: Arc<SessionCache>,
+    /// Replicas on their way from one log directory to another.
+    pub moves: Arc<Moves>,
+    lags: Arc<Lags>,
+}
+
+impl Broker {
+    /// A broker that hosts nothing yet. `apis`: keys and names, for its metrics.
+    pub fn new(
+        id: i32,
+        advertised: Advertised,
+        config: Arc<BrokerConfig>,
+        control: Arc<dyn ControlPlane>,
+        dirs: Arc<LogDirs>,
+        identity: Identity,
+        apis: impl Iterator<Item = (i16, &'static str)>,
+    ) -> Broker {
+        let (mut metrics, lags) = (Metrics::new(apis), Arc::<Lags>::default());
+        lags.register(metrics.registry());
+        let limits =
+            CacheLimits { sessions: config.fetch_session_slots, partitions: config.fetch_session_partitions };
+        let fetch_sessions = Arc::new(SessionCache::new(limits, metrics.fetch_session_evictions.clone()));
+        let node = Arc::new(Node::new(id, advertised, config, control, dirs, metrics));
+        let peers = Arc::new(Peers::new(node.clone(), identity));
+        Broker {
+            coordinators: Arc::new(Coordinators::new(peers.clone())),
+            logins: Arc::new(Logins::new(node.clone())),
+            moves: Arc::new(Moves::new(node.throttles.directories.clone())),
+            fetch_sessions,
+            lags,
+            peers,
+            node,
+        }
+    }
+
+    /// All metrics in the Prometheus text format.
+    pub fn metrics_text(&self) -> String {
+        self.lags.refresh(&self.coordinators);
+        let (metrics, view) = (&self.node.metrics, self.node.view());
+        let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
+        metrics.connections.set(count(self.node.limits.connections.open()));
+        let (sessions, partitions) = self.fetch_sessions.size();
+        metrics.fetch_sessions.set(count(sessions));
+        metrics.fetch_session_partitions.set(count(partitions));
+        // Reads every partition: when the metrics are read, and not as time passes.
+        metrics.show_replicas(self.node.id, &view.hosted);
+        metrics.show_replication(&view.hosted);
+        metrics.text().unwrap_or_default()
+    }
+}

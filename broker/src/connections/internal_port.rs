@@ -1,0 +1,146 @@
+//! The port for brokers and the operator. Followers begin their exchanges there, brokers ask each other what Kafka's do, and the
+//! operator has its questions answered. Whoever cannot prove to be one of them gets nothing.
+
+use std::{io, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use milena_internal::{Member, Question};
+use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+use tracing::{debug, warn};
+
+use super::{invalid, stopped};
+use crate::{
+    api,
+    auth::Requester,
+    broker::Broker,
+    peers::{
+        frame::Frames,
+        identity::{Proven, receive, until_replaced},
+        session, wire,
+    },
+    reports,
+    write::write_frame,
+};
+
+/// Connections that have not proven anything yet: in all, and from one address. Those from addresses of brokers do not count.
+const STRANGERS: ConnectionLimits = ConnectionLimits { all: 256, per_ip: 64 };
+/// Out of file descriptors, most likely: then it is tried again after so long.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// Serves other brokers and the operator until `stop` turns true; returns once every connection has ended.
+pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: watch::Receiver<bool>) {
+    let strangers = Arc::new(Connections::new(usize::MAX));
+    let mut connections = JoinSet::new();
+    let mut asked = stop.clone();
+    loop {
+        tokio::select! {
+            () = stopped(&mut asked) => break,
+            accepted = listener.accept() => match accepted {
+                Ok(connection) => {
+                    let Some(slot) = admit(&strangers, &connection, &broker) else { continue };
+                    connections.spawn(serve(connection, slot, strangers.clone(), broker.clone(), stop.clone()));
+                }
+                Err(error) => {
+                    warn!(%error, "cannot accept a connection of a broker; trying again in {RETRY:?}");
+                    sleep(RETRY).await;
+                }
+            },
+            Some(_) = connections.join_next() => {}
+        }
+    }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+}
+
+/// The place of a connection among those that have proven nothing; `None`: there is no place for it.
+fn admit(strangers: &Arc<Connections>, connection: &Connection, broker: &Broker) -> Option<Option<Slot>> {
+    let from = connection.peer().remote.ip().to_canonical();
+    let is_brokers = |address: &Arc<str>| address.parse() == Ok(from);
+    let image = broker.node.control.image().borrow().clone();
+    if image.brokers.values().any(|broker| broker.pod_ip.as_ref().is_some_and(is_brokers)) {
+        return Some(None);
+    }
+    match strangers.admit(from, STRANGERS) {
+        Ok(slot) => Some(Some(slot)),
+        Err(_) => {
+            if strangers.news.is_due() {
+                warn!(%from, "refused at the port for brokers: too many connections there have not proven who they are");
+            }
+            None
+        }
+    }
+}
+
+async fn serve(
+    connection: Connection,
+    slot: Option<Slot>,
+    strangers: Arc<Connections>,
+    broker: Arc<Broker>,
+    stop: watch::Receiver<bool>,
+) {
+    let from = connection.peer().remote;
+    // Brokers are few, however many clients there are.
+    let proven = match connection.prepare(&broker.node.config(), 1) {
+        Ok(()) => receive(connection, &broker.peers).await,
+        Err(error) => Err(error),
+    };
+    drop(slot);
+    let Proven { connection, member, key } = match proven {
+        Ok(proven) => proven,
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && strangers.news.is_due() => {
+            return warn!(me = broker.node.id, %from, %error, "refused at the port for brokers");
+        }
+        Err(error) => {
+            return debug!(me = broker.node.id, %from, %error, "a connection to the port for brokers ended");
+        }
+    };
+    let ended = tokio::select! {
+        ended = serve_member(connection, member, broker.clone(), stop) => ended,
+        () = until_replaced(&broker.peers, member, key) => Err(io::Error::other("another process has taken its place")),
+    };
+    if let Err(error) = ended {
+        debug!(me = broker.node.id, %member, %error, "a connection of the cluster ended");
+    }
+}
+
+async fn serve_member(
+    connection: Connection,
+    member: Member,
+    broker: Arc<Broker>,
+    mut stop: watch::Receiver<bool>,
+) -> io::Result<()> {
+    let mut frames = Frames::new(broker.node.config().max_frame_bytes);
+    loop {
+        let frame = tokio::select! {
+            biased;
+            () = stopped(&mut stop) => return Ok(()),
+            frame = frames.next(&connection) => match frame {
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
+                frame => frame?,
+            },
+        };
+        match member {
+            Member::Broker(follower) if wire::is_exchange(&frame) => {
+                return session::serve(connection, frame, follower, broker.peers.clone(), stop).await;
+            }
+            Member::Broker(_) => answer_broker(&connection, frame, &broker).await?,
+            Member::Operator => answer_operator(&connection, &frame, &broker).await?,
+        }
+    }
+}
+
+async fn answer_broker(connection: &Connection, frame: Bytes, broker: &Arc<Broker>) -> io::Result<()> {
+    let answer =
+        api::answer(broker, &Requester::new(connection.peer().clone()), frame).await.map_err(invalid)?;
+    write_frame(connection, answer, &broker.node, &mut FairShare::default()).await
+}
+
+async fn answer_operator(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
+    let question = Question::decode(frame).ok_or_else(|| invalid("the operator asks what is no question"))?;
+    let answer = reports::answer(&broker.node, &question.map_err(invalid)?);
+    connection.write_all(&mut [io::IoSlice::new(&answer)]).await
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,269 @@
+use bytes::BufMut as _;
+use futures::future::join_all;
+use milena_control::{cluster::BrokerInfo, embedded::Embedded};
+use milena_crds::partition::Generation;
+use milena_internal::{
+    Endpoint, Introduction, KeyPair, PublicKey, Tls, introduce, known_states, log_ends, read_frame,
+};
+use milena_replicas::{
+    Partition,
+    testing::{PATIENCE, leads, until},
+};
+use milena_replication::{Source, Successor};
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    net::{TcpSocket, TcpStream},
+    time::timeout,
+};
+use tokio_rustls::client::TlsStream;
+
+use super::*;
+use crate::{
+    peers::{
+        probe::reach,
+        serve_first_release,
+        wire::{Ask, Asks, Hello},
+    },
+    testing,
+};
+
+const FOLLOWER: &str = "1.00000002-0";
+const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
+
+/// Broker 0, which leads a partition that brokers 1 and 2 may follow, and its port for brokers.
+struct Scene {
+    cluster: Arc<Embedded>,
+    broker: Arc<Broker>,
+    partition: Arc<Partition>,
+    port: u16,
+    keys: [KeyPair; 3],
+    stop: watch::Sender<bool>,
+    folder: TempDir,
+}
+
+impl Scene {
+    async fn new() -> Scene {
+        let folder = tempfile::tempdir().unwrap();
+        let keys = [(); 3].map(|()| KeyPair::generate().unwrap());
+        let cluster = testing::cluster(folder.path());
+        let broker = testing::broker_of(&cluster, 0, folder.path(), &keys[0]);
+        let partition = Arc::new(leads(4));
+        let listener = Listener::bind((LOOPBACK, 0).into(), "").await.unwrap();
+        let port = listener.address().port();
+        let (stop, stopped) = watch::channel(false);
+        tokio::spawn(serve_internal_port(listener, broker.clone(), stopped));
+        let scene = Scene { cluster, broker, partition, port, keys, stop, folder };
+        scene.register(0, info(Some((port, scene.keys[0].public()))));
+        scene.register(1, info(Some((1, scene.keys[1].public()))));
+        scene.register(2, info(Some((1, scene.keys[2].public()))));
+        scene.lead();
+        scene
+    }
+
+    fn register(&self, id: i32, info: BrokerInfo) {
+        self.cluster.register(id, info, Generation { disk: 7, unclean_starts: 0 }, false);
+        self.cluster.decide().unwrap();
+    }
+
+    /// It leads in an epoch of its own, whatever it was told before.
+    fn lead(&self) {
+        let epoch = self.partition.state().leader_epoch + 1;
+        let state = format!(
+            "replicas=0,1 leader=0 leaderEpoch={epoch} partitionEpoch={epoch}0 isr=0.00000001-0,{FOLLOWER} elr="
+        );
+        self.partition.act_on(&state.parse().unwrap(), Source::Store);
+        assert!(self.partition.is_leader());
+        testing::host(&self.broker.peers, &self.partition);
+    }
+
+    /// All that the protocol knows, as broker 1 says it: that it follows, and that another one leads. One such message stops a
+    /// partition.
+    fn forged(&self) -> Vec<u8> {
+        let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 };
+        let (topic, epoch) = (self.partition.topic_id, self.partition.state().leader_epoch);
+        let fetch = milena_replication::FollowerFetch {
+            replica: hello.follower,
+            leader_epoch: epoch,
+            offset: 1,
+            last_epoch: 2,
+        };
+        let mut asks = Asks::default();
+        asks.push(0, &Ask::Fetch { topic, partition: 0, fetch, log_start: 0 });
+        asks.push(0, &Ask::Replaced(Successor { leader: 1, epoch: epoch + 1 }));
+        [frame(&hello.encode()), frame(&asks.take_frame())].concat()
+    }
+
+    async fn connect(&self) -> TcpStream {
+        TcpStream::connect((std::net::Ipv4Addr::from(LOOPBACK), self.port)).await.unwrap()
+    }
+
+    /// A process with that key, which says that it is `from`, before anything is answered.
+    async fn present(&self, key: &KeyPair, from: Member) -> io::Result<TlsStream<TcpStream>> {
+        let connector = tokio_rustls::TlsConnector::from(Tls::new(key).unwrap().client);
+        let mut stream = connector.connect(Tls::server_name().unwrap(), self.connect().await).await?;
+        introduce(&mut stream, Introduction { from, to: 0, encrypt: true }).await?;
+        Ok(stream)
+    }
+}
+
+fn info(internal: Option<(u16, PublicKey)>) -> BrokerInfo {
+    let internal = internal.map(|(port, key)| Endpoint { port, key });
+    BrokerInfo { internal, ..testing::broker_info(true) }
+}
+
+fn frame(bytes: &[u8]) -> Vec<u8> {
+    let mut frame = Vec::new();
+    frame.put_u32(u32::try_from(bytes.len()).unwrap());
+    frame.put_slice(bytes);
+    frame
+}
+
+/// Says that, and answers what comes until the other side hangs up.
+async fn hear(mut stream: impl AsyncRead + AsyncWrite + Unpin, said: &[u8]) -> Vec<u8> {
+    let mut heard = Vec::new();
+    // The other side may have hung up already.
+    let _ = stream.write_all(said).await;
+    let _ = stream.flush().await;
+    let _ = timeout(PATIENCE, stream.read_to_end(&mut heard)).await.expect("it hangs up");
+    heard
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stranger_learns_nothing_and_changes_nothing() {
+    let scene = Scene::new().await;
+    let old = scene.keys[1].clone();
+    let new = KeyPair::generate().unwrap();
+    scene.register(1, info(Some((1, new.public()))));
+    let (unknown, other) = (KeyPair::generate().unwrap(), &scene.keys[2]);
+    let refused = [(&unknown, 1), (&unknown, 7), (other, 1), (&old, 1)].map(|(key, id)| {
+        let scene = &scene;
+        async move { scene.present(key, Member::Broker(id)).await.err().map(|error| error.kind()) }
+    });
+    let refused = async { assert_eq!(join_all(refused).await, [Some(io::ErrorKind::PermissionDenied); 4]) };
+    let operator = async {
+        let error = scene.present(&new, Member::Operator).await.err().unwrap();
+        assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "a broker's key is not the operator's");
+    };
+    // Without any key, in plain text.
+    let question = log_ends::Question::default().encode();
+    let plain = async {
+        for said in [scene.forged(), question.clone(), b"GET / HTTP/1.1\r\n\r\n".to_vec()] {
+            let heard = hear(scene.connect().await, &said).await;
+            assert!(heard.len() < 16, "more than an alert of TLS: {heard:?}");
+        }
+    };
+    tokio::join!(refused, operator, plain);
+    assert!(scene.partition.is_leader() && !scene.broker.peers.replication.has_session(1));
+    // Brokers ask no questions, and none speaks for another.
+    let broker_2 = scene.present(other, Member::Broker(2)).await.unwrap();
+    assert!(hear(broker_2, &scene.forged()).await.is_empty());
+    let broker_2 = scene.present(other, Member::Broker(2)).await.unwrap();
+    assert!(hear(broker_2, &question).await.is_empty());
+    assert!(scene.partition.is_leader() && !scene.broker.peers.replication.has_session(1));
+    // From broker 1 itself the same is believed.
+    let broker_1 = scene.present(&new, Member::Broker(1)).await.unwrap();
+    let follows = tokio::spawn({
+        let said = scene.forged();
+        async move { hear(broker_1, &said).await }
+    });
+    until("it has stepped down", || !scene.partition.is_leader());
+    scene.stop.send_replace(true);
+    follows.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_operator_asks_with_the_key_that_the_lease_names() {
+    let scene = Scene::new().await;
+    let key = KeyPair::generate().unwrap();
+    let is_told = async {
+        // It connects before its key is in the Lease.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let known = BrokerInfo { operator: Some(key.public()), ..info(Some((1, scene.keys[0].public()))) };
+        scene.register(0, known);
+    };
+    let (operator, ()) = tokio::join!(scene.present(&key, Member::Operator), is_told);
+    let mut operator = operator.unwrap();
+    operator.write_all(&known_states::Question::default().encode()).await.unwrap();
+    operator.flush().await.unwrap();
+    let answer = read_frame(&mut operator, 1024).await.unwrap();
+    assert_eq!(known_states::Answer::decode(&answer).unwrap().broker, 0);
+    // Another operator works by now.
+    let next = KeyPair::generate().unwrap().public();
+    scene.register(0, BrokerInfo { operator: Some(next), ..info(Some((1, scene.keys[0].public()))) });
+    assert!(hear(operator, &[]).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_ends_when_another_process_has_taken_the_place_of_its_end() {
+    let scene = Scene::new().await;
+    let folder = scene.folder.path().join("other");
+    let other = testing::broker_of(&scene.cluster, 1, &folder, &scene.keys[1]);
+    let connection = reach(&other.peers, 0).await.unwrap();
+    assert!(!connection.is_encrypted(), "records go without a copy");
+    scene.register(1, info(Some((1, KeyPair::generate().unwrap().public()))));
+    timeout(PATIENCE, connection.readable()).await.expect("it hangs up").unwrap();
+    assert!(connection.is_closed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_that_are_to_encrypt_do() {
+    let scene = Scene::new().await;
+    let folder = scene.folder.path().join("other");
+    let other = testing::broker_of(&scene.cluster, 1, &folder, &scene.keys[1]);
+    let config = [("security.inter.broker.protocol".to_owned(), "SSL".into())].into();
+    let config = milena_config::BrokerConfig::new(milena_config::Values::new(config).unwrap());
+    // One end that wants it is enough.
+    scene.broker.node.set_config(Arc::new(config));
+    assert!(reach(&other.peers, 0).await.unwrap().is_encrypted());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_encrypt_where_clients_do_unless_a_setting_says_otherwise() {
+    let scene = Scene::new().await;
+    let folder = scene.folder.path().join("other");
+    let other = testing::broker_of(&scene.cluster, 1, &folder, &scene.keys[1]);
+    assert!(!reach(&other.peers, 0).await.unwrap().is_encrypted());
+    let served = r#"{"listeners": [{"name": "tls", "port": 9093, "tls": {"certificate": "", "key": ""}}]}"#;
+    let served = Some(Arc::new(serde_json::from_str(served).unwrap()));
+    scene.cluster.set_listeners(0, milena_control::listeners::WantedListeners { served, refused: None });
+    assert!(reach(&other.peers, 0).await.unwrap().is_encrypted());
+    let config = [("security.inter.broker.protocol".to_owned(), "PLAINTEXT".into())].into();
+    let config = milena_config::BrokerConfig::new(milena_config::Values::new(config).unwrap());
+    scene.broker.node.set_config(Arc::new(config));
+    assert!(!reach(&other.peers, 0).await.unwrap().is_encrypted());
+}
+
+/// A follower on the port of clients, from that address of this machine.
+async fn calls_from(scene: &Scene, address: [u8; 4]) -> (TcpStream, tokio::task::JoinHandle<io::Result<()>>) {
+    let listener = Listener::bind((LOOPBACK, 0).into(), "").await.unwrap();
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((address, 0).into()).unwrap();
+    let stream = socket.connect(listener.address()).await.unwrap();
+    let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 }.encode().freeze();
+    let (served, stop) = (listener.accept().await.unwrap(), scene.stop.subscribe());
+    (stream, tokio::spawn(serve_first_release(served, hello, scene.broker.peers.clone(), stop)))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_of_the_first_release_is_served_from_its_address_while_it_runs_that() {
+    let scene = Scene::new().await;
+    let refused = |ended: io::Result<()>| ended.unwrap_err().kind() == io::ErrorKind::PermissionDenied;
+    let (stream, ended) = calls_from(&scene, LOOPBACK).await;
+    assert!(refused(ended.await.unwrap()), "there is no roll");
+    assert!(hear(stream, &[]).await.is_empty());
+
+    scene.register(1, BrokerInfo { pod_ip: Some("127.0.0.1".into()), ..info(None) });
+    let (stream, ended) = calls_from(&scene, [127, 0, 0, 2]).await;
+    assert!(refused(ended.await.unwrap()), "a stranger");
+    assert!(hear(stream, &[]).await.is_empty());
+    let (mut stream, ended) = calls_from(&scene, LOOPBACK).await;
+    assert!(!read_frame(&mut stream, 64).await.unwrap().is_empty(), "it is welcome");
+    until("it follows", || scene.broker.peers.replication.has_session(1));
+
+    // The next release has taken its place.
+    scene.register(1, info(Some((1, scene.keys[1].public()))));
+    ended.await.unwrap().unwrap();
+    let (_stream, ended) = calls_from(&scene, LOOPBACK).await;
+    assert!(refused(ended.await.unwrap()), "the roll is over");
+}

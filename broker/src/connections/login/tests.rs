@@ -1,0 +1,257 @@
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use kafka_protocol::{
+    messages::{
+        ApiKey, ApiVersionsRequest, MetadataRequest, RequestHeader, SaslAuthenticateRequest,
+        SaslAuthenticateResponse, SaslHandshakeRequest,
+    },
+    protocol::{Decodable, Encodable, Request, StrBytes},
+};
+use milena_auth::scram::user_credentials;
+use milena_config::{BrokerConfig, Values};
+use milena_control::cluster::{ClusterImage, Users};
+use milena_crds::listeners::ServedListener;
+use milena_net::{Addresses, testing::pair};
+use milena_replicas::View;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt},
+    sync::watch,
+};
+
+use super::*;
+use crate::{connections::client, testing};
+
+// Kafka's codes of UNSUPPORTED_SASL_MECHANISM, ILLEGAL_SASL_STATE and SASL_AUTHENTICATION_FAILED.
+const UNSUPPORTED: i16 = 33;
+const ILLEGAL: i16 = 34;
+const FAILED: i16 = 58;
+
+/// A broker that knows alice, whose password is `secret`, and bob, whose is `hidden`.
+struct Scene {
+    broker: Arc<Broker>,
+    _folder: TempDir,
+}
+
+/// A client of it.
+struct Client(Connection);
+
+impl Scene {
+    fn new(settings: &[(&str, &str)]) -> Scene {
+        let folder = tempfile::tempdir().unwrap();
+        let broker = testing::broker(folder.path());
+        let values = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
+        broker.node.set_config(Arc::new(BrokerConfig::new(Values::new(values).unwrap())));
+        let mut users = Users::default();
+        let known = [("alice", "secret"), ("bob", "hidden")];
+        users.set_credentials(
+            known.map(|(user, password)| user_credentials(user, password, [1; 17])).into_iter(),
+        );
+        let image = ClusterImage { users: Arc::new(users), ..ClusterImage::default() };
+        broker.peers.set_view(View { image: Arc::new(image), ..View::default() });
+        Scene { broker, _folder: folder }
+    }
+
+    /// A client of a listener with that `authentication`.
+    async fn connect(&self, authentication: Value) -> Client {
+        let listener: ServedListener =
+            serde_json::from_value(json!({"name": "test", "port": 9, "authentication": authentication}))
+                .unwrap();
+        let (client, server) = pair().await;
+        let server = server.came_by(&Arc::new(listener), &Addresses::default());
+        let (broker, stop) = (self.broker.clone(), watch::Sender::new(false));
+        tokio::spawn(async move {
+            let served = client::serve(server, broker, stop.subscribe()).await;
+            drop(stop);
+            served
+        });
+        Client(client)
+    }
+}
+
+impl Client {
+    async fn send(&mut self, frame: &[u8]) {
+        let length = i32::try_from(frame.len()).unwrap().to_be_bytes();
+        // The broker may have closed the connection already.
+        let _ = AsyncWriteExt::write_all(&mut self.0, &[&length, frame].concat()).await;
+    }
+
+    /// The next frame, or none where the broker has closed the connection.
+    async fn receive(&mut self) -> Option<Bytes> {
+        let mut frame = vec![0; usize::try_from(self.0.read_i32().await.ok()?).unwrap()];
+        self.0.read_exact(&mut frame).await.ok()?;
+        Some(frame.into())
+    }
+
+    async fn ask<R: Request + Encodable>(&mut self, version: i16, request: &R) -> Option<R::Response> {
+        let key = ApiKey::try_from(R::KEY).unwrap();
+        let header = RequestHeader::default()
+            .with_request_api_key(R::KEY)
+            .with_request_api_version(version)
+            .with_client_id(Some(StrBytes::from_static_str("test")));
+        let mut frame = BytesMut::new();
+        header.encode(&mut frame, key.request_header_version(version)).unwrap();
+        request.encode(&mut frame, version).unwrap();
+        self.send(&frame).await;
+        let mut answer = self.receive().await?;
+        answer.advance(if key.response_header_version(version) >= 1 { 5 } else { 4 });
+        Some(R::Response::decode(&mut answer, version).unwrap())
+    }
+
+    /// Names a mechanism; the error code and the mechanisms that there are.
+    async fn choose(&mut self, mechanism: &'static str) -> (i16, Vec<String>) {
+        let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
+        let answer = self.ask(1, &request).await.unwrap();
+        (answer.error_code, answer.mechanisms.iter().map(ToString::to_string).collect())
+    }
+
+    async fn prove(&mut self, message: &'static [u8]) -> SaslAuthenticateResponse {
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from_static(message));
+        self.ask(2, &request).await.unwrap()
+    }
+
+    async fn is_served(&mut self) -> bool {
+        self.ask(9, &MetadataRequest::default()).await.is_some()
+    }
+}
+
+fn plain() -> Value {
+    json!({"type": "plain", "allowPlainText": true})
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_knows_his_password_is_served() {
+    let scene = Scene::new(&[]);
+    let mut client = scene.connect(plain()).await;
+    assert!(client.ask(3, &versions()).await.is_some());
+    assert_eq!(client.choose("PLAIN").await, (0, vec!["PLAIN".to_owned()]));
+    let answer = client.prove(b"\0alice\0secret").await;
+    assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, 0));
+    assert!(client.is_served().await);
+    // The session does not end, so there is nothing to log in for again.
+    assert_eq!(client.choose("PLAIN").await.0, ILLEGAL);
+    assert!(client.is_served().await);
+}
+
+fn versions() -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str("test"))
+        .with_client_software_version(StrBytes::from_static_str("1"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_login_is_told_as_kafka_does_and_ends_the_connection() {
+    let scene = Scene::new(&[("connection.failed.authentication.delay.ms", "1")]);
+    let invalid = "Authentication failed: Invalid username or password";
+    for (message, told) in [
+        (&b"\0alice\0guess"[..], invalid),
+        (b"\0nobody\0secret", invalid),
+        (b"\0alice\0", "Authentication failed: password not specified"),
+    ] {
+        let mut client = scene.connect(plain()).await;
+        client.choose("PLAIN").await;
+        let answer = client.prove(message).await;
+        assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
+        assert!(!client.is_served().await);
+    }
+    let mut client = scene.connect(json!({"type": "scram-sha-512"})).await;
+    assert_eq!(client.choose("PLAIN").await, (UNSUPPORTED, vec!["SCRAM-SHA-512".to_owned()]));
+    assert!(!client.is_served().await);
+    let mut client = scene.connect(json!({"type": "scram-sha-512"})).await;
+    client.choose("SCRAM-SHA-512").await;
+    let answer = client.prove(b"n,,n=alice").await;
+    let told = "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512";
+    assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
+    assert_eq!(scene.broker.node.metrics.failed_logins.get(), 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn passwords_do_not_go_in_plain_text_unless_that_is_allowed() {
+    let scene = Scene::new(&[]);
+    let mut client = scene.connect(json!({"type": "plain"})).await;
+    assert_eq!(client.choose("PLAIN").await, (UNSUPPORTED, vec![]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_else_is_answered_before_the_login() {
+    let scene = Scene::new(&[("connection.failed.authentication.delay.ms", "0")]);
+    assert!(!scene.connect(plain()).await.is_served().await);
+    let mut client = scene.connect(plain()).await;
+    client.choose("PLAIN").await;
+    assert!(!client.is_served().await, "half a login");
+    for garbage in [&b""[..], b"\0", b"\x60\x82garbage", &[0xff; 300]] {
+        let mut client = scene.connect(plain()).await;
+        client.send(garbage).await;
+        assert_eq!(client.receive().await, None, "{garbage:?}");
+    }
+    let mut client = scene.connect(plain()).await;
+    AsyncWriteExt::write_all(&mut client.0, &i32::MAX.to_be_bytes()).await.unwrap();
+    assert_eq!(client.receive().await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_clients_send_their_tokens_bare() {
+    let scene = Scene::new(&[]);
+    for (password, is_right) in [(&b"\0alice\0secret"[..], true), (b"\0alice\0guess", false)] {
+        let mut client = scene.connect(plain()).await;
+        let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
+        assert_eq!(client.ask(0, &request).await.unwrap().error_code, 0);
+        client.send(password).await;
+        assert_eq!(client.receive().await, is_right.then(Bytes::new));
+        assert_eq!(client.is_served().await, is_right);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_ends_unless_its_client_logs_in_again() {
+    let scene = Scene::new(&[("connections.max.reauth.ms", "3600000")]);
+    let mut client = scene.connect(plain()).await;
+    client.choose("PLAIN").await;
+    assert_eq!(client.prove(b"\0alice\0secret").await.session_lifetime_ms, 3_600_000);
+    assert_eq!(client.choose("PLAIN").await.0, 0);
+    assert_eq!(client.prove(b"\0alice\0secret").await.error_code, 0);
+    assert!(client.is_served().await);
+    assert_eq!(client.choose("PLAIN").await.0, ILLEGAL, "not so often");
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    assert_eq!(client.choose("PLAIN").await.0, 0);
+    let answer = client.prove(b"\0bob\0hidden").await;
+    let told = "Cannot change principals during re-authentication from User.alice: User.bob";
+    assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
+
+    let short = json!({"type": "plain", "allowPlainText": true, "maxSecondsWithoutReauthentication": 1});
+    let mut client = scene.connect(short).await;
+    client.choose("PLAIN").await;
+    assert_eq!(client.prove(b"\0alice\0secret").await.session_lifetime_ms, 1000);
+    while client.is_served().await {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(scene.broker.node.metrics.expired_connections.get(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn strangers_have_little_time_and_few_places() {
+    let scene = Scene::new(&[("milena.login.timeout.ms", "50")]);
+    let mut client = scene.connect(plain()).await;
+    assert_eq!(client.receive().await, None);
+
+    let scene = Scene::new(&[("milena.login.max.connections", "1")]);
+    let mut first = scene.connect(plain()).await;
+    assert!(first.ask(3, &versions()).await.is_some());
+    let mut second = scene.connect(plain()).await;
+    assert_eq!(first.receive().await, None, "another one has its place");
+    second.choose("PLAIN").await;
+    assert_eq!(second.prove(b"\0alice\0secret").await.error_code, 0);
+    let _third = scene.connect(plain()).await;
+    assert!(second.is_served().await, "who has logged in needs none");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_authentication_nothing_changes() {
+    let scene = Scene::new(&[]);
+    let mut client = scene.connect(Value::Null).await;
+    assert!(client.is_served().await);
+    assert_eq!(client.choose("PLAIN").await.0, ILLEGAL);
+    assert!(client.is_served().await);
+}

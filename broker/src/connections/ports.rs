@@ -1,0 +1,215 @@
+//! The ports on which clients are served. They are opened, changed and closed as the control plane says, while the others and
+//! their connections go on.
+
+use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use milena_auth::Denied;
+use milena_control::listeners::WantedListeners;
+use milena_crds::listeners::{AuthenticationType, ServedListener};
+use milena_net::{Connection, ConnectionLimits, Entrance, Listener};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+use tracing::{debug, error, info, warn};
+
+use super::{client, stopped};
+use crate::broker::Broker;
+
+/// A port that cannot be opened is tried again after so long.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// A port that is open.
+struct Port {
+    entrance: Arc<ArcSwap<Entrance>>,
+    /// No more connections are taken.
+    close: watch::Sender<bool>,
+}
+
+/// The ports of a broker.
+struct Ports {
+    broker: Arc<Broker>,
+    /// Those that were opened before anybody was served, and are not used yet.
+    bound: Vec<Listener>,
+    /// Where others are opened; the port is that of the listener without which nothing is said.
+    first: SocketAddr,
+    open: BTreeMap<u16, Port>,
+    tasks: JoinSet<()>,
+}
+
+/// Serves clients and other brokers until `stop` turns true; returns once every connection has ended. The first of the
+/// ports that are open already is served in plain text, unless the control plane names others.
+pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
+    let Some(first) = bound.first().map(Listener::address) else { return };
+    let mut wanted = broker.node.control.listeners(broker.node.id);
+    let mut ports = Ports { broker, bound, first, open: BTreeMap::new(), tasks: JoinSet::new() };
+    loop {
+        let now = wanted.borrow_and_update().clone();
+        let is_done = ports.apply(&now).await;
+        tokio::select! {
+            () = stopped(&mut stop) => break,
+            changed = wanted.changed() => if changed.is_err() {
+                // Nobody is left to change it.
+                stopped(&mut stop).await;
+                break;
+            },
+            () = sleep(AGAIN), if !is_done => {}
+        }
+    }
+    ports.open.into_values().for_each(Port::close);
+    while ports.tasks.join_next().await.is_some() {}
+}
+
+impl Port {
+    fn close(self) {
+        self.close.send_replace(true);
+        self.entrance.load().close();
+    }
+}
+
+impl Ports {
+    /// Opens, changes and closes ports; whether all is as it is wanted.
+    async fn apply(&mut self, wanted: &WantedListeners) -> bool {
+        while self.tasks.try_join_next().is_some() {}
+        let listeners = match &wanted.served {
+            Some(served) => served.listeners.clone(),
+            None => vec![Entrance::plain(self.first.port())],
+        };
+        let ports: Vec<u16> = listeners.iter().map(|listener| listener.port).collect();
+        let mut failed = 0;
+        for listener in listeners {
+            let (name, port) = (listener.name.clone(), listener.port);
+            if let Err(reason) = self.change(listener).await {
+                failed += 1;
+                error!(
+                    broker = self.broker.node.id,
+                    listener = name,
+                    port,
+                    reason,
+                    "a listener cannot be served; trying again"
+                );
+            }
+        }
+        let unwanted = |port: &u16| !ports.contains(port);
+        let unwanted: Vec<u16> = self.open.keys().copied().filter(unwanted).collect();
+        for port in unwanted {
+            info!(broker = self.broker.node.id, port, "a listener is closed: it is not wanted any more");
+            self.open.remove(&port).into_iter().for_each(Port::close);
+        }
+        // Whoever waits there is told at once that nobody comes.
+        self.bound.clear();
+        let troubles = i64::from(wanted.refused.is_some()) + failed;
+        self.broker.node.metrics.refused_listeners.set(troubles);
+        failed == 0
+    }
+
+    async fn change(&mut self, listener: ServedListener) -> Result<(), String> {
+        let port = listener.port;
+        if let Some(open) = self.open.get(&port) {
+            let before = open.entrance.load_full();
+            if *before.listener != listener {
+                open.entrance.store(Arc::new(Entrance::new(listener)?.instead_of(&before)));
+            }
+            return Ok(());
+        }
+        let entrance = Entrance::new(listener)?;
+        let name = entrance.listener.name.clone();
+        let address = SocketAddr::new(self.first.ip(), port);
+        let socket = match self.bound.iter().position(|bound| bound.address().port() == port) {
+            Some(place) => self.bound.swap_remove(place),
+            None => Listener::bind(address, "spec.listeners of the KafkaCluster").await?,
+        };
+        debug!(broker = self.broker.node.id, listener = name, port, "a listener is open");
+        let entrance = Arc::new(ArcSwap::from_pointee(entrance));
+        let close = watch::Sender::new(false);
+        self.tasks.spawn(accept(socket, entrance.clone(), self.broker.clone(), close.subscribe()));
+        self.open.insert(port, Port { entrance, close });
+        Ok(())
+    }
+}
+
+/// Takes connections until the port is closed; returns once they have all ended.
+async fn accept(
+    listener: Listener,
+    entrance: Arc<ArcSwap<Entrance>>,
+    broker: Arc<Broker>,
+    mut close: watch::Receiver<bool>,
+) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            () = stopped(&mut close) => break,
+            accepted = listener.accept() => match accepted {
+                Ok(connection) => admit(&mut connections, connection, entrance.load_full(), &broker),
+                Err(error) => pause_after(&error).await,
+            },
+            Some(_) = connections.join_next() => {}
+        }
+    }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+}
+
+fn admit(
+    connections: &mut JoinSet<()>,
+    connection: Connection,
+    entrance: Arc<Entrance>,
+    broker: &Arc<Broker>,
+) {
+    let from = connection.peer().remote;
+    let config = broker.node.config();
+    let limits = ConnectionLimits { all: config.max_connections, per_ip: config.max_connections_per_ip };
+    let slot = match broker.node.limits.connections.admit(from.ip(), limits) {
+        Ok(slot) => slot,
+        Err(full) => {
+            broker.node.metrics.refused_connections.inc();
+            if broker.node.limits.connections.news.is_due() {
+                warn!(%from, "connection refused: {full}; milena_refused_connections_total counts them");
+            }
+            return;
+        }
+    };
+    let broker = broker.clone();
+    connections.spawn(async move {
+        let _slot = slot;
+        let mut closed = entrance.closed();
+        let admitted = tokio::select! {
+            admitted = entrance.admit(connection, &broker.node.limits.handshakes) => admitted,
+            () = stopped(&mut closed) => return,
+        };
+        let listener = entrance.listener.name.as_str();
+        match admitted {
+            Ok(connection) => {
+                if let Err(error) = client::serve(connection, broker.clone(), closed).await {
+                    // Something else than Kafka's protocol, for example TLS where plain text is spoken.
+                    if error.kind() == io::ErrorKind::InvalidData && broker.node.limits.misunderstood.is_due_for(&error.to_string()) {
+                        warn!(%from, listener, %error, "a client was not understood");
+                    } else {
+                        debug!(%from, listener, %error, "connection ended");
+                    }
+                }
+            }
+            // It has said nothing: somebody only looked whether the port is open.
+            Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
+            Err(error) => {
+                broker.node.metrics.failed_handshakes.inc();
+                let way = entrance.listener.authentication.as_ref();
+                if way.is_some_and(|way| way.kind == AuthenticationType::Tls) {
+                    broker.node.trail.login_refused(&Denied::silently(error.to_string()), from, listener, "TLS");
+                }
+                if broker.node.limits.handshakes.news.is_due_for(&error.to_string()) {
+                    warn!(%from, listener, %error, "no TLS connection; milena_failed_tls_handshakes_total counts them");
+                } else {
+                    debug!(%from, listener, %error, "no TLS connection");
+                }
+            }
+        }
+    });
+}
+
+/// Out of file descriptors, most likely: to try again at once would only burn a processor.
+async fn pause_after(error: &io::Error) {
+    warn!(%error, "cannot accept a connection; trying again in 100 ms");
+    sleep(Duration::from_millis(100)).await;
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,411 @@
+//! Logins: a client says who it is by the messages of a SASL mechanism, or has shown a certificate. What it sends meanwhile is
+//! read in [`milena_net`].
+
+mod exchange;
+mod https;
+mod issuer;
+mod passwords;
+mod reviews;
+pub mod token_endpoint;
+mod tokens;
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Once},
+    time::{Duration, Instant},
+};
+
+use arc_swap::ArcSwap;
+use bytes::{BufMut as _, Bytes};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+        SaslHandshakeResponse,
+    },
+    protocol::StrBytes,
+};
+use milena_auth::{
+    Denied, Principal,
+    certificate::{InvalidRule, MappingRules, subject_of},
+    scram::ScramMechanism,
+};
+use milena_crds::listeners::{AuthenticationType, ListenerAuthentication, ServedListener};
+use milena_net::{Limits, Peer, Places};
+use milena_protocol::{
+    ApiRequest, RequestHead, ResponseFrame, decode_request, gather::FrameWriter, response_frame,
+};
+use parking_lot::Mutex;
+use tracing::warn;
+
+use crate::node::Node;
+use exchange::{Exchange, Step};
+use passwords::Passwords;
+pub use tokens::Tokens;
+
+/// A client logs in again no more often.
+const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
+
+/// Memory for longer messages of all who have not logged in yet, in bytes. Passwords, and tokens of ServiceAccounts, do
+/// without.
+const MEMORY: usize = 16 << 20;
+
+/// So many listeners' rules for certificates are kept: more than a cluster has.
+const RULES: usize = 64;
+
+/// What the logins of all connections share.
+pub struct Logins {
+    node: Arc<Node>,
+    /// Connections whose clients have not logged in yet.
+    pub strangers: Places,
+    /// Tokens and their issuers.
+    pub tokens: Tokens,
+    passwords: Passwords,
+    memory: Limits,
+    /// Rules for subjects of certificates, as listeners have them. To read them takes longer than to apply them.
+    rules: Mutex<HashMap<String, Arc<MappingRules>>>,
+    /// It is told once that secrets can be read on their way.
+    readable: Once,
+}
+
+impl Logins {
+    /// No client has logged in yet.
+    pub fn new(node: Arc<Node>) -> Logins {
+        Logins {
+            node,
+            strangers: Places::default(),
+            tokens: Tokens::default(),
+            passwords: Passwords::default(),
+            memory: Limits::new(MEMORY, usize::MAX),
+            rules: Mutex::default(),
+            readable: Once::new(),
+        }
+    }
+
+    /// The memory for messages of clients that have not logged in yet.
+    pub fn memory(&self) -> &Limits {
+        &self.memory
+    }
+
+    /// Counts a client that has logged in.
+    pub fn admit(&self, peer: &Peer, mechanism: &str) {
+        self.node.metrics.successful_logins.inc();
+        self.node.trail.logged_in(&peer.principal.load(), peer.remote, &peer.listener.name, mechanism);
+    }
+
+    /// Counts a login that has failed, and tells why.
+    pub fn refuse(&self, peer: &Peer, mechanism: &str, reason: &Denied) {
+        self.node.metrics.failed_logins.inc();
+        self.node.trail.login_refused(reason, peer.remote, &peer.listener.name, mechanism);
+    }
+
+    fn rules(&self, text: &str) -> Result<Arc<MappingRules>, InvalidRule> {
+        let mut known = self.rules.lock();
+        if let Some(rules) = known.get(text) {
+            return Ok(rules.clone());
+        }
+        if known.len() >= RULES {
+            known.clear();
+        }
+        let rules = Arc::new(MappingRules::parse(text)?);
+        known.insert(text.to_owned(), rules.clone());
+        Ok(rules)
+    }
+}
+
+/// How a client says who it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mechanism {
+    /// A password as it is.
+    Plain,
+    /// A proof that it knows a password.
+    Scram(ScramMechanism),
+    /// A token.
+    OAuthBearer,
+}
+
+impl Mechanism {
+    /// Its name in SASL.
+    pub fn name(self) -> &'static str {
+        match self {
+            Mechanism::Plain => "PLAIN",
+            Mechanism::Scram(scram) => scram.name(),
+            Mechanism::OAuthBearer => "OAUTHBEARER",
+        }
+    }
+
+    /// That of a listener; none where it has none of SASL.
+    fn of(authentication: &ListenerAuthentication) -> Option<Mechanism> {
+        Some(match authentication.kind {
+            AuthenticationType::ServiceAccount | AuthenticationType::OAuth => Mechanism::OAuthBearer,
+            AuthenticationType::ScramSha512 => Mechanism::Scram(ScramMechanism::Sha512),
+            AuthenticationType::ScramSha256 => Mechanism::Scram(ScramMechanism::Sha256),
+            AuthenticationType::Plain => Mechanism::Plain,
+            AuthenticationType::Tls => return None,
+        })
+    }
+}
+
+/// How far a client has come with its login.
+pub struct Login {
+    listener: Arc<ServedListener>,
+    /// None where it does not log in by SASL.
+    mechanism: Option<Mechanism>,
+    stage: Stage,
+    /// When it has to have logged in again.
+    ends: Option<Instant>,
+    /// When it began to log in again last.
+    begun_again: Option<Instant>,
+}
+
+enum Stage {
+    /// The client may ask for versions, and has to name a mechanism.
+    Greeting,
+    /// The mechanism's messages are next; where the client named it in version 0, without Kafka's header.
+    Exchange { exchange: Exchange, is_raw: bool },
+    /// The client has logged in, or need not.
+    Done,
+}
+
+/// A login that has failed.
+pub struct Failure {
+    /// Why.
+    pub reason: Denied,
+    /// What the client is told.
+    pub answer: Option<ResponseFrame>,
+}
+
+impl From<Denied> for Failure {
+    fn from(reason: Denied) -> Failure {
+        Failure { reason, answer: None }
+    }
+}
+
+pub(crate) fn silent(reason: impl std::fmt::Display) -> Failure {
+    Denied::silently(reason.to_string()).into()
+}
+
+impl Login {
+    /// That of a new connection, whose certificate may say already who the client is.
+    ///
+    /// # Errors
+    /// Its certificate names nobody.
+    pub fn begin(logins: &Logins, peer: &Peer) -> Result<Login, Denied> {
+        let listener = peer.listener.clone();
+        let authentication = listener.authentication.as_ref();
+        let mechanism = authentication.and_then(Mechanism::of);
+        if let Some(authentication) = authentication.filter(|_| mechanism.is_none()) {
+            peer.principal.store(Arc::new(named_by_certificate(logins, peer, authentication)?));
+        }
+        let is_secret = matches!(mechanism, Some(Mechanism::Plain | Mechanism::OAuthBearer));
+        if is_secret && listener.tls.is_none() {
+            logins.readable.call_once(|| {
+                let listener = &listener.name;
+                warn!(listener, "passwords and tokens come in plain text: others can read them on their way");
+            });
+        }
+        let stage = if mechanism.is_some() { Stage::Greeting } else { Stage::Done };
+        Ok(Login { listener, mechanism, stage, ends: None, begun_again: None })
+    }
+
+    /// Whether the next message belongs to the login.
+    pub fn is_pending(&self) -> bool {
+        !matches!(self.stage, Stage::Done)
+    }
+
+    /// Whether a request is the one that is answered before a login as after it: ApiVersions.
+    pub fn lets_through(&self, frame: &[u8]) -> bool {
+        matches!(self.stage, Stage::Greeting)
+            && frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
+    }
+
+    /// Whether a request begins another login of a client whose first one ends some time.
+    pub fn begins_again(&self, frame: &[u8]) -> bool {
+        self.ends.is_some()
+            && frame.starts_with(&(ApiKey::SaslHandshake as i16).to_be_bytes())
+            && self.begun_again.is_none_or(|begun| begun.elapsed() >= BETWEEN_LOGINS)
+    }
+
+    /// Whether the client has to log in again before it asks for anything else.
+    pub fn has_ended(&self) -> bool {
+        self.ends.is_some_and(|ends| Instant::now() >= ends)
+    }
+
+    /// Whether it is tokens that clients log in with.
+    pub fn takes_tokens(&self) -> bool {
+        self.mechanism == Some(Mechanism::OAuthBearer)
+    }
+
+    /// The name of the way to log in.
+    pub fn mechanism(&self) -> &'static str {
+        self.mechanism.map_or("TLS", Mechanism::name)
+    }
+
+    /// Answers a message of the login.
+    ///
+    /// # Errors
+    /// It has failed: the connection is to be closed.
+    pub async fn answer(
+        &mut self,
+        logins: &Arc<Logins>,
+        peer: &Arc<Peer>,
+        mut frame: Bytes,
+    ) -> Result<ResponseFrame, Failure> {
+        let stage = std::mem::replace(&mut self.stage, Stage::Greeting);
+        if let Stage::Exchange { exchange, is_raw: true } = stage {
+            let (answer, _) = self.step(logins, peer, exchange, true, &frame).await?;
+            return raw(answer).map_err(silent);
+        }
+        let head = RequestHead::parse(&mut frame).map_err(silent)?;
+        match (stage, ApiKey::try_from(head.api_key)) {
+            (Stage::Greeting | Stage::Done, Ok(ApiKey::SaslHandshake)) => self.take_mechanism(&head, frame),
+            (Stage::Exchange { exchange, .. }, Ok(ApiKey::SaslAuthenticate)) => {
+                let request: SaslAuthenticateRequest = decode(&head, frame)?;
+                match self.step(logins, peer, exchange, false, &request.auth_bytes).await {
+                    Ok((answer, lifetime)) => {
+                        let response = SaslAuthenticateResponse::default()
+                            .with_auth_bytes(answer.into())
+                            .with_session_lifetime_ms(lifetime);
+                        respond::<SaslAuthenticateRequest>(&head, &response)
+                    }
+                    Err(reason) => {
+                        let response = SaslAuthenticateResponse::default()
+                            .with_error_code(ResponseError::SaslAuthenticationFailed.code())
+                            .with_error_message(Some(self.told(&reason)));
+                        let answer = respond::<SaslAuthenticateRequest>(&head, &response).ok();
+                        Err(Failure { reason, answer })
+                    }
+                }
+            }
+            (_, key) => {
+                let name = key.map_or_else(|_| format!("API {}", head.api_key), |key| format!("{key:?}"));
+                Err(silent(format!("{name} was asked for before a login by {}", self.mechanism())))
+            }
+        }
+    }
+
+    /// Answers SaslHandshake, which names a mechanism.
+    fn take_mechanism(&mut self, head: &RequestHead, body: Bytes) -> Result<ResponseFrame, Failure> {
+        let request: SaslHandshakeRequest = decode(head, body)?;
+        let served =
+            self.mechanism.filter(|served| matches!(served, Mechanism::Scram(_)) || self.may_send_secrets());
+        let names = served.map(|served| StrBytes::from_static_str(served.name())).into_iter().collect();
+        let response = SaslHandshakeResponse::default().with_mechanisms(names);
+        if let Some(served) = served.filter(|served| served.name() == &*request.mechanism) {
+            let is_raw = head.api_version == 0;
+            self.stage = Stage::Exchange { exchange: Exchange::begin(served), is_raw };
+            self.begun_again = self.ends.map(|_| Instant::now());
+            return respond::<SaslHandshakeRequest>(head, &response);
+        }
+        let response = response.with_error_code(ResponseError::UnsupportedSaslMechanism.code());
+        let reason = match (self.mechanism, served) {
+            (Some(_), None) => "passwords and tokens would be sent in plain text: set tls: true".to_owned(),
+            _ => {
+                format!("the client asks for {:?}, the listener has {}", request.mechanism, self.mechanism())
+            }
+        };
+        let answer = respond::<SaslHandshakeRequest>(head, &response).ok();
+        Err(Failure { reason: Denied::silently(reason), answer })
+    }
+
+    fn may_send_secrets(&self) -> bool {
+        let allows = self.listener.authentication.as_ref().is_some_and(|way| way.allow_plain_text);
+        self.listener.tls.is_some() || allows
+    }
+
+    /// Answers a message of the mechanism; also says for how many milliseconds the login holds, 0 for ever.
+    async fn step(
+        &mut self,
+        logins: &Arc<Logins>,
+        peer: &Peer,
+        exchange: Exchange,
+        is_raw: bool,
+        message: &[u8],
+    ) -> Result<(Vec<u8>, i64), Denied> {
+        match exchange.answer(logins, &self.listener, message).await? {
+            Step::Next(exchange, answer) => {
+                self.stage = Stage::Exchange { exchange, is_raw };
+                Ok((answer, 0))
+            }
+            Step::Done(proven, answer) => {
+                let lifetime = proven.lifetime;
+                if self.ends.is_some() {
+                    check_same(&peer.principal, &proven.principal)?;
+                }
+                peer.principal.store(Arc::new(proven.principal));
+                let longest = self.longest_session(logins);
+                let lifetime = longest.into_iter().chain(lifetime).min();
+                self.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
+                self.stage = Stage::Done;
+                let millis = lifetime.map_or(0, |lifetime| lifetime.as_millis());
+                Ok((answer, i64::try_from(millis).unwrap_or(i64::MAX)))
+            }
+        }
+    }
+
+    /// For how long a login holds at most.
+    fn longest_session(&self, logins: &Logins) -> Option<Duration> {
+        let way = self.listener.authentication.as_ref()?;
+        let own = way.max_seconds_without_reauthentication.and_then(|seconds| u64::try_from(seconds).ok());
+        own.map(Duration::from_secs)
+            .or(Some(logins.node.config().max_reauth))
+            .filter(|longest| !longest.is_zero())
+    }
+
+    /// What a client is told whose login has failed, in Kafka's words.
+    fn told(&self, reason: &Denied) -> StrBytes {
+        let what = if self.ends.is_some() { "re-authentication" } else { "authentication" };
+        let usual = || {
+            let mechanism = self.mechanism();
+            format!(
+                "Authentication failed during {what} due to invalid credentials with SASL mechanism {mechanism}"
+            )
+        };
+        StrBytes::from_string(reason.told().map_or_else(usual, str::to_owned))
+    }
+}
+
+/// A client that logs in again stays the same user: what it does on this connection was allowed to that one.
+fn check_same(before: &ArcSwap<Principal>, now: &Principal) -> Result<(), Denied> {
+    let before = before.load();
+    if before.name() == now.name() {
+        return Ok(());
+    }
+    Err(Denied::openly(format!(
+        "Cannot change principals during re-authentication from User.{}: User.{}",
+        before.name(),
+        now.name()
+    )))
+}
+
+/// The user whom the client's certificate names.
+fn named_by_certificate(
+    logins: &Logins,
+    peer: &Peer,
+    authentication: &ListenerAuthentication,
+) -> Result<Principal, Denied> {
+    let certificate = peer.certificates.get().and_then(|chain| chain.first());
+    let subject = certificate.and_then(|certificate| subject_of(certificate));
+    let subject = subject.ok_or_else(|| Denied::silently("the client has shown no certificate"))?;
+    let Some(rules) = &authentication.principal_mapping_rules else { return Ok(Principal::user(subject)) };
+    let rules =
+        logins.rules(rules).map_err(|error| Denied::silently(format!("principalMappingRules: {error}")))?;
+    let user = rules.user(&subject);
+    user.map(Principal::user)
+        .ok_or_else(|| Denied::silently(format!("no rule of principalMappingRules fits {subject:?}")))
+}
+
+fn decode<R: ApiRequest>(head: &RequestHead, mut body: Bytes) -> Result<R, Failure> {
+    decode_request(head.api_version, &mut body).map_err(silent)
+}
+
+fn respond<R: ApiRequest>(head: &RequestHead, response: &R::Response) -> Result<ResponseFrame, Failure> {
+    response_frame::<R>(head.api_version, head.correlation_id, response).map_err(silent)
+}
+
+/// An answer without Kafka's header.
+fn raw(answer: Vec<u8>) -> Result<ResponseFrame, milena_protocol::EncodeError> {
+    let mut frame = FrameWriter::default();
+    frame.tail().put_slice(&answer);
+    frame.into_frame()
+}

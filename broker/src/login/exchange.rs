@@ -1,0 +1,127 @@
+//! The messages of each mechanism.
+
+use std::{sync::Arc, time::Duration};
+
+use milena_auth::{
+    Denied, Principal,
+    oauth_bearer::{ACKNOWLEDGED, BearerLogin, INVALID_TOKEN},
+    plain::PlainLogin,
+    scram::{Challenged, Decoys, ScramMechanism, salt_from},
+};
+use milena_crds::{credentials::UserCredentials, listeners::ServedListener};
+
+use super::{Logins, Mechanism};
+
+/// What is expected of the client.
+pub enum Exchange {
+    /// Name and password.
+    Plain,
+    /// The user's name.
+    ScramFirst(ScramMechanism),
+    /// The client's proof.
+    ScramLast(Box<Challenged>),
+    /// A token.
+    Bearer,
+    /// That it has heard of the refusal of its token.
+    BearerRefused(Denied),
+}
+
+/// What a message leads to.
+pub enum Step {
+    /// An answer, and another message.
+    Next(Exchange, Vec<u8>),
+    /// The end of the login, with the last answer.
+    Done(Proven, Vec<u8>),
+}
+
+/// Who has logged in.
+#[derive(Clone, Debug)]
+pub struct Proven {
+    /// The user.
+    pub principal: Principal,
+    /// For how long that holds, where it ends by itself.
+    pub lifetime: Option<Duration>,
+}
+
+impl Exchange {
+    /// The beginning of a mechanism.
+    pub fn begin(mechanism: Mechanism) -> Exchange {
+        match mechanism {
+            Mechanism::Plain => Exchange::Plain,
+            Mechanism::Scram(scram) => Exchange::ScramFirst(scram),
+            Mechanism::OAuthBearer => Exchange::Bearer,
+        }
+    }
+
+    /// Answers the client's message.
+    ///
+    /// # Errors
+    /// Why the client is not let in.
+    pub async fn answer(
+        self,
+        logins: &Arc<Logins>,
+        listener: &ServedListener,
+        message: &[u8],
+    ) -> Result<Step, Denied> {
+        match self {
+            Exchange::Plain => {
+                let login = PlainLogin::parse(message)?;
+                let principal = Principal::user(login.user.as_str());
+                let credentials = credentials(logins, &login.user);
+                if !logins.passwords.is_right(credentials, login, decoys(logins)).await {
+                    return Err(PlainLogin::wrong_password().of(principal.name()));
+                }
+                Ok(Step::Done(Proven { principal, lifetime: None }, Vec::new()))
+            }
+            Exchange::ScramFirst(mechanism) => {
+                let find = |user: &str| mechanism.of_user(credentials(logins, user)?.as_ref()).cloned();
+                let nonce = salt_from(rand::random());
+                let (challenged, answer) =
+                    Challenged::begin(mechanism, message, &nonce, &decoys(logins), find)?;
+                Ok(Step::Next(Exchange::ScramLast(Box::new(challenged)), answer))
+            }
+            Exchange::ScramLast(challenged) => {
+                let (user, answer) = challenged.finish(message)?;
+                Ok(Step::Done(Proven { principal: Principal::user(user), lifetime: None }, answer))
+            }
+            Exchange::Bearer => {
+                let login = BearerLogin::parse(message)?;
+                match logins.tokens.check(listener, &login.token).await {
+                    Ok(proven) => {
+                        check_authorization_id(login.authorization_id.as_deref(), proven.principal.name())?;
+                        Ok(Step::Done(proven, Vec::new()))
+                    }
+                    Err(refused) => Ok(Step::Next(Exchange::BearerRefused(refused), INVALID_TOKEN.into())),
+                }
+            }
+            Exchange::BearerRefused(refused) if message == ACKNOWLEDGED => {
+                Err(refused.telling(INVALID_TOKEN))
+            }
+            Exchange::BearerRefused(refused) => Err(refused),
+        }
+    }
+}
+
+/// A client acts for nobody but the user whom its token names.
+fn check_authorization_id(asked: Option<&str>, user: &str) -> Result<(), Denied> {
+    match asked {
+        Some(other) if other != user => Err(Denied::openly(format!(
+            "Authentication failed: Client requested an authorization id ({other}) that is different from the token's \
+             principal name ({user})"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// What a user's passwords are checked against.
+fn credentials(logins: &Logins, user: &str) -> Option<Arc<UserCredentials>> {
+    logins.node.view().image.users.credentials.get(user).cloned()
+}
+
+/// Made of a secret that all brokers have and no client: what one user's password is checked against.
+fn decoys(logins: &Logins) -> Decoys {
+    let view = logins.node.view();
+    let first = view.image.users.credentials.values().next();
+    let secret = first.and_then(|user| user.sha256.as_ref().or(user.sha512.as_ref()));
+    Decoys::new(secret.map_or(&[], |secret| secret.server_key.as_bytes()))
+}

@@ -1,0 +1,121 @@
+//! The small endpoint by which librdkafka gets on with settings alone: it wants to have its token from an OAuth server
+//! (RFC 7523), and gets back the one that it brings, once that is found valid.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::{Bytes, Incoming},
+    header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
+    server::conn::http1,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_net::Peer;
+use serde_json::json;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::sleep,
+};
+
+use super::{Logins, exchange::Proven};
+
+/// Where it is.
+const PATH: &str = "/token";
+/// What is asked for.
+const GRANT: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
+/// Longest question, in bytes: a token in a form.
+const MAX_FORM: usize = 128 * 1024;
+/// Most that is kept of a question's head.
+const MAX_HEAD: usize = 16 * 1024;
+
+/// Answers the questions of one connection.
+///
+/// # Errors
+/// What ended it.
+pub async fn serve(
+    connection: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    logins: Arc<Logins>,
+    peer: Arc<Peer>,
+) -> Result<(), hyper::Error> {
+    let answer = service_fn(move |request| {
+        let (logins, peer) = (logins.clone(), peer.clone());
+        async move { Ok::<_, Infallible>(answer(&logins, &peer, request).await) }
+    });
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).max_buf_size(MAX_HEAD).keep_alive(false);
+    http.serve_connection(TokioIo::new(connection), answer).await
+}
+
+async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    if request.uri().path() != PATH {
+        return refused(StatusCode::NOT_FOUND, "invalid_request", "tokens are at /token");
+    }
+    if request.method() != Method::POST {
+        return refused(StatusCode::METHOD_NOT_ALLOWED, "invalid_request", "POST is served here");
+    }
+    let Ok(form) = Limited::new(request.into_body(), MAX_FORM).collect().await else {
+        return refused(StatusCode::PAYLOAD_TOO_LARGE, "invalid_request", "the form is too long");
+    };
+    let token = match asserted(&form.to_bytes()) {
+        Ok(token) => token,
+        Err((error, why)) => return refused(StatusCode::BAD_REQUEST, error, why),
+    };
+    match logins.tokens.check(&peer.listener, &token).await {
+        Ok(Proven { lifetime, .. }) => {
+            let seconds = lifetime.unwrap_or(Duration::MAX).as_secs();
+            let body = json!({"access_token": token, "token_type": "Bearer", "expires_in": seconds});
+            json_answer(StatusCode::OK, &body)
+        }
+        Err(reason) => {
+            logins.refuse(peer, "the token endpoint", &reason);
+            sleep(logins.node.config().failed_login_delay).await;
+            refused(
+                StatusCode::BAD_REQUEST,
+                "invalid_grant",
+                "the assertion is no valid token for this listener",
+            )
+        }
+    }
+}
+
+/// The token that a form brings, or the error code and why there is none.
+fn asserted(form: &[u8]) -> Result<String, (&'static str, &'static str)> {
+    let field = |name: &str| {
+        let mut fields = form_urlencoded::parse(form);
+        fields.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+    };
+    if field("grant_type").as_deref() != Some(GRANT) {
+        return Err(("unsupported_grant_type", GRANT));
+    }
+    field("assertion").ok_or(("invalid_request", "the form has no assertion"))
+}
+
+fn refused(status: StatusCode, error: &str, why: &str) -> Response<Full<Bytes>> {
+    json_answer(status, &json!({"error": error, "error_description": why}))
+}
+
+fn json_answer(status: StatusCode, body: &serde_json::Value) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(Bytes::from(body.to_string())));
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_assertion_is_found() {
+        let grant = "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer";
+        assert_eq!(asserted(format!("{grant}&assertion=a.b.c").as_bytes()), Ok("a.b.c".to_owned()));
+        assert_eq!(asserted(format!("assertion=a%2Eb.c&{grant}&scope=x").as_bytes()), Ok("a.b.c".to_owned()));
+        assert_eq!(asserted(grant.as_bytes()).unwrap_err().0, "invalid_request");
+        assert_eq!(asserted(b"grant_type=client_credentials").unwrap_err().0, "unsupported_grant_type");
+        assert!(asserted(b"\xff&&=%").is_err());
+    }
+}

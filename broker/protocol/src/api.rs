@@ -73,41 +73,78 @@ pub fn response_header_version(api_key: i16, api_version: i16) -> i16 {
     }
 }
 
-/// Gives every request type to a macro: those of their schema's versions alone, then those that
-/// have others and implement [`ApiRequest`] themselves: older ones in `legacy`, newer ones in `later`.
+/// Gives a macro every request that can be decoded, with its shape. Those marked `own` have versions beyond their schema's
+/// and implement [`ApiRequest`] themselves: older ones in `legacy`, newer ones in `later`.
 macro_rules! for_each_request {
     ($visit:ident) => {
         $visit! {
-            current:
-                AddOffsetsToTxnRequest AddPartitionsToTxnRequest AlterClientQuotasRequest
-                AlterConfigsRequest AlterPartitionReassignmentsRequest
-                AlterUserScramCredentialsRequest ApiVersionsRequest
-                ConsumerGroupDescribeRequest ConsumerGroupHeartbeatRequest CreatePartitionsRequest
-                DeleteGroupsRequest DeleteRecordsRequest DescribeClientQuotasRequest
-                DescribeClusterRequest DescribeGroupsRequest DescribeProducersRequest
-                DescribeQuorumRequest DescribeTopicPartitionsRequest DescribeTransactionsRequest
-                DescribeUserScramCredentialsRequest ElectLeadersRequest EndTxnRequest
-                FindCoordinatorRequest GetTelemetrySubscriptionsRequest HeartbeatRequest
-                IncrementalAlterConfigsRequest JoinGroupRequest
-                LeaveGroupRequest ListConfigResourcesRequest ListGroupsRequest
-                ListPartitionReassignmentsRequest ListTransactionsRequest MetadataRequest
-                OffsetDeleteRequest PushTelemetryRequest SaslAuthenticateRequest SaslHandshakeRequest
-                SyncGroupRequest TxnOffsetCommitRequest UpdateFeaturesRequest WriteTxnMarkersRequest;
-            own:
-                AlterReplicaLogDirsRequest CreateAclsRequest CreateTopicsRequest DeleteAclsRequest
-                DeleteTopicsRequest DescribeAclsRequest DescribeConfigsRequest
-                DescribeLogDirsRequest FetchRequest InitProducerIdRequest ListOffsetsRequest OffsetCommitRequest
-                OffsetFetchRequest OffsetForLeaderEpochRequest ProduceRequest;
+            ProduceRequest data::PRODUCE, own;
+            FetchRequest data::FETCH, own;
+            ListOffsetsRequest data::LIST_OFFSETS, own;
+            OffsetForLeaderEpochRequest data::OFFSET_FOR_LEADER_EPOCH, own;
+            DeleteRecordsRequest data::DELETE_RECORDS;
+            ApiVersionsRequest cluster::API_VERSIONS;
+            SaslAuthenticateRequest cluster::SASL_AUTHENTICATE;
+            SaslHandshakeRequest cluster::SASL_HANDSHAKE;
+            MetadataRequest cluster::METADATA;
+            DescribeClusterRequest cluster::DESCRIBE_CLUSTER;
+            DescribeTopicPartitionsRequest cluster::DESCRIBE_TOPIC_PARTITIONS;
+            DescribeQuorumRequest cluster::DESCRIBE_QUORUM;
+            UpdateFeaturesRequest cluster::UPDATE_FEATURES;
+            GetTelemetrySubscriptionsRequest cluster::GET_TELEMETRY_SUBSCRIPTIONS;
+            PushTelemetryRequest cluster::PUSH_TELEMETRY;
+            FindCoordinatorRequest groups::FIND_COORDINATOR;
+            JoinGroupRequest groups::JOIN_GROUP;
+            SyncGroupRequest groups::SYNC_GROUP;
+            HeartbeatRequest groups::HEARTBEAT;
+            LeaveGroupRequest groups::LEAVE_GROUP;
+            DescribeGroupsRequest groups::DESCRIBE_GROUPS;
+            ListGroupsRequest groups::LIST_GROUPS;
+            DeleteGroupsRequest groups::DELETE_GROUPS;
+            OffsetCommitRequest groups::OFFSET_COMMIT, own;
+            OffsetFetchRequest groups::OFFSET_FETCH, own;
+            OffsetDeleteRequest groups::OFFSET_DELETE;
+            ConsumerGroupHeartbeatRequest groups::CONSUMER_GROUP_HEARTBEAT;
+            ConsumerGroupDescribeRequest groups::CONSUMER_GROUP_DESCRIBE;
+            InitProducerIdRequest transactions::INIT_PRODUCER_ID, own;
+            AddPartitionsToTxnRequest transactions::ADD_PARTITIONS_TO_TXN;
+            AddOffsetsToTxnRequest transactions::ADD_OFFSETS_TO_TXN;
+            EndTxnRequest transactions::END_TXN;
+            WriteTxnMarkersRequest transactions::WRITE_TXN_MARKERS;
+            TxnOffsetCommitRequest transactions::TXN_OFFSET_COMMIT;
+            DescribeProducersRequest transactions::DESCRIBE_PRODUCERS;
+            DescribeTransactionsRequest transactions::DESCRIBE_TRANSACTIONS;
+            ListTransactionsRequest transactions::LIST_TRANSACTIONS;
+            CreateTopicsRequest topics::CREATE_TOPICS, own;
+            DeleteTopicsRequest topics::DELETE_TOPICS, own;
+            CreatePartitionsRequest topics::CREATE_PARTITIONS;
+            ElectLeadersRequest topics::ELECT_LEADERS;
+            AlterPartitionReassignmentsRequest topics::ALTER_PARTITION_REASSIGNMENTS;
+            ListPartitionReassignmentsRequest topics::LIST_PARTITION_REASSIGNMENTS;
+            AlterReplicaLogDirsRequest topics::ALTER_REPLICA_LOG_DIRS, own;
+            DescribeLogDirsRequest topics::DESCRIBE_LOG_DIRS, own;
+            DescribeConfigsRequest settings::DESCRIBE_CONFIGS, own;
+            AlterConfigsRequest settings::ALTER_CONFIGS;
+            IncrementalAlterConfigsRequest settings::INCREMENTAL_ALTER_CONFIGS;
+            ListConfigResourcesRequest settings::LIST_CONFIG_RESOURCES;
+            DescribeAclsRequest settings::DESCRIBE_ACLS, own;
+            CreateAclsRequest settings::CREATE_ACLS, own;
+            DeleteAclsRequest settings::DELETE_ACLS, own;
+            DescribeClientQuotasRequest settings::DESCRIBE_CLIENT_QUOTAS;
+            AlterClientQuotasRequest settings::ALTER_CLIENT_QUOTAS;
+            DescribeUserScramCredentialsRequest settings::DESCRIBE_USER_SCRAM_CREDENTIALS;
+            AlterUserScramCredentialsRequest settings::ALTER_USER_SCRAM_CREDENTIALS;
         }
     };
 }
-#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use for_each_request;
 
 macro_rules! api_requests {
-    (current: $($current:ident)*; own: $($own:ident)*;) => {
-        $(impl ApiRequest for $current {})*
-        const ROWS: &[(i16, VersionRange)] = &[$(row::<$current>(),)* $(row::<$own>(),)*];
+    (@codec $request:ident) => { impl ApiRequest for $request {} };
+    (@codec $request:ident own) => {};
+    ($($request:ident $shape:path $(, $own:ident)?;)*) => {
+        $(api_requests!(@codec $request $($own)?);)*
+        const ROWS: &[(i16, VersionRange)] = &[$(row::<$request>(),)*];
     };
 }
 for_each_request!(api_requests);

@@ -46,8 +46,8 @@ fn example<R: ApiRequest + Default>(version: i16) -> Option<Vec<u8>> {
 }
 
 macro_rules! rows {
-    (current: $($current:ident)*; own: $($own:ident)*;) => {
-        const ROWS: &[Row] = &[$(row::<$current>(),)* $(row::<$own>(),)*];
+    ($($request:ident $shape:path $(, $own:ident)?;)*) => {
+        const ROWS: &[Row] = &[$(row::<$request>(),)*];
     };
 }
 for_each_request!(rows);

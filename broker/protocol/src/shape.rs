@@ -19,8 +19,10 @@ mod transactions;
 mod walk;
 
 use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::Request;
 use thiserror::Error;
 
+use crate::api::for_each_request;
 use notation::Shape;
 use walk::Walk;
 
@@ -86,68 +88,18 @@ pub(crate) fn check(api_key: i16, version: i16, body: &[u8]) -> Option<Result<()
     Some(Walk::new(shape, version, body).run(shape))
 }
 
-/// The table: one row for each API.
-fn shape_of(api_key: ApiKey) -> Option<&'static Shape> {
-    Some(match api_key {
-        ApiKey::Produce => &data::PRODUCE,
-        ApiKey::Fetch => &data::FETCH,
-        ApiKey::ListOffsets => &data::LIST_OFFSETS,
-        ApiKey::OffsetForLeaderEpoch => &data::OFFSET_FOR_LEADER_EPOCH,
-        ApiKey::DeleteRecords => &data::DELETE_RECORDS,
-        ApiKey::ApiVersions => &cluster::API_VERSIONS,
-        ApiKey::SaslAuthenticate => &cluster::SASL_AUTHENTICATE,
-        ApiKey::SaslHandshake => &cluster::SASL_HANDSHAKE,
-        ApiKey::Metadata => &cluster::METADATA,
-        ApiKey::DescribeCluster => &cluster::DESCRIBE_CLUSTER,
-        ApiKey::DescribeTopicPartitions => &cluster::DESCRIBE_TOPIC_PARTITIONS,
-        ApiKey::DescribeQuorum => &cluster::DESCRIBE_QUORUM,
-        ApiKey::UpdateFeatures => &cluster::UPDATE_FEATURES,
-        ApiKey::GetTelemetrySubscriptions => &cluster::GET_TELEMETRY_SUBSCRIPTIONS,
-        ApiKey::PushTelemetry => &cluster::PUSH_TELEMETRY,
-        ApiKey::FindCoordinator => &groups::FIND_COORDINATOR,
-        ApiKey::JoinGroup => &groups::JOIN_GROUP,
-        ApiKey::SyncGroup => &groups::SYNC_GROUP,
-        ApiKey::Heartbeat => &groups::HEARTBEAT,
-        ApiKey::LeaveGroup => &groups::LEAVE_GROUP,
-        ApiKey::DescribeGroups => &groups::DESCRIBE_GROUPS,
-        ApiKey::ListGroups => &groups::LIST_GROUPS,
-        ApiKey::DeleteGroups => &groups::DELETE_GROUPS,
-        ApiKey::OffsetCommit => &groups::OFFSET_COMMIT,
-        ApiKey::OffsetFetch => &groups::OFFSET_FETCH,
-        ApiKey::OffsetDelete => &groups::OFFSET_DELETE,
-        ApiKey::ConsumerGroupHeartbeat => &groups::CONSUMER_GROUP_HEARTBEAT,
-        ApiKey::ConsumerGroupDescribe => &groups::CONSUMER_GROUP_DESCRIBE,
-        ApiKey::InitProducerId => &transactions::INIT_PRODUCER_ID,
-        ApiKey::AddPartitionsToTxn => &transactions::ADD_PARTITIONS_TO_TXN,
-        ApiKey::AddOffsetsToTxn => &transactions::ADD_OFFSETS_TO_TXN,
-        ApiKey::EndTxn => &transactions::END_TXN,
-        ApiKey::WriteTxnMarkers => &transactions::WRITE_TXN_MARKERS,
-        ApiKey::TxnOffsetCommit => &transactions::TXN_OFFSET_COMMIT,
-        ApiKey::DescribeProducers => &transactions::DESCRIBE_PRODUCERS,
-        ApiKey::DescribeTransactions => &transactions::DESCRIBE_TRANSACTIONS,
-        ApiKey::ListTransactions => &transactions::LIST_TRANSACTIONS,
-        ApiKey::CreateTopics => &topics::CREATE_TOPICS,
-        ApiKey::DeleteTopics => &topics::DELETE_TOPICS,
-        ApiKey::CreatePartitions => &topics::CREATE_PARTITIONS,
-        ApiKey::ElectLeaders => &topics::ELECT_LEADERS,
-        ApiKey::AlterPartitionReassignments => &topics::ALTER_PARTITION_REASSIGNMENTS,
-        ApiKey::ListPartitionReassignments => &topics::LIST_PARTITION_REASSIGNMENTS,
-        ApiKey::AlterReplicaLogDirs => &topics::ALTER_REPLICA_LOG_DIRS,
-        ApiKey::DescribeLogDirs => &topics::DESCRIBE_LOG_DIRS,
-        ApiKey::DescribeConfigs => &settings::DESCRIBE_CONFIGS,
-        ApiKey::AlterConfigs => &settings::ALTER_CONFIGS,
-        ApiKey::IncrementalAlterConfigs => &settings::INCREMENTAL_ALTER_CONFIGS,
-        ApiKey::ListConfigResources => &settings::LIST_CONFIG_RESOURCES,
-        ApiKey::DescribeAcls => &settings::DESCRIBE_ACLS,
-        ApiKey::CreateAcls => &settings::CREATE_ACLS,
-        ApiKey::DeleteAcls => &settings::DELETE_ACLS,
-        ApiKey::DescribeClientQuotas => &settings::DESCRIBE_CLIENT_QUOTAS,
-        ApiKey::AlterClientQuotas => &settings::ALTER_CLIENT_QUOTAS,
-        ApiKey::DescribeUserScramCredentials => &settings::DESCRIBE_USER_SCRAM_CREDENTIALS,
-        ApiKey::AlterUserScramCredentials => &settings::ALTER_USER_SCRAM_CREDENTIALS,
-        _ => return None,
-    })
+macro_rules! shapes {
+    ($($request:ident $shape:path $(, $own:ident)?;)*) => {
+        /// The shape of an API's requests.
+        fn shape_of(api_key: ApiKey) -> Option<&'static Shape> {
+            match api_key as i16 {
+                $(<kafka_protocol::messages::$request as Request>::KEY => Some(&$shape),)*
+                _ => None,
+            }
+        }
+    };
 }
+for_each_request!(shapes);
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -20,9 +20,8 @@ trait Visit {
 
 fn for_each_api(visitor: &impl Visit) {
     macro_rules! visit {
-        (current: $($current:ident)*; own: $($own:ident)*;) => {
-            $(visitor.visit::<$current>(ApiKey::try_from($current::key()).unwrap());)*
-            $(visitor.visit::<$own>(ApiKey::try_from($own::key()).unwrap());)*
+        ($($request:ident $shape:path $(, $own:ident)?;)*) => {
+            $(visitor.visit::<$request>(ApiKey::try_from($request::key()).unwrap());)*
         };
     }
     for_each_request!(visit);

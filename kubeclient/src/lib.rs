@@ -6,6 +6,7 @@
 
 mod access;
 mod annotation;
+mod backoff;
 mod client;
 mod guarded;
 mod kubeconfig;
@@ -17,6 +18,7 @@ use std::{io, path::PathBuf};
 
 pub use access::{Access, Identity, Secret, Token, Trust};
 pub use annotation::Annotation;
+pub use backoff::WatchBackoff;
 pub use client::{builder, client, never_connected};
 pub use guarded::Guarded;
 

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use kube::ResourceExt as _;
 use kube::core::DynamicObject;
 use milena_crds::{KafkaCluster, names};
@@ -40,8 +41,10 @@ pub use validate::Defaults;
 /// Shortest time between two rounds: what changes meanwhile is one round.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Wait after a round that failed, doubled up to the longest.
-const RETRY: Duration = Duration::from_millis(250);
-const LONGEST_RETRY: Duration = Duration::from_secs(30);
+const FAILED_RECONCILE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(250))
+    .with_max_delay(Duration::from_secs(30))
+    .without_max_times();
 /// Wait before a cluster is looked at again that something unwatched stands in the way of.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
@@ -68,7 +71,7 @@ struct Memory {
 /// Looks after one cluster's objects for as long as the operator runs.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     let mut memory = Memory::default();
-    let mut failures = 0u32;
+    let mut waits = FAILED_RECONCILE_WAITS.build();
     loop {
         if !context.working().await {
             return;
@@ -84,7 +87,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
             context.metrics.reconciled("cluster", result.as_ref().err().is_none_or(Error::is_harmless));
             match result {
                 Ok(settled) => {
-                    failures = 0;
+                    waits = FAILED_RECONCILE_WAITS.build();
                     if !settled {
                         // What stands in the way is nothing that is watched: a volume's class, an object of others.
                         let _ = timeout(LOOK_AGAIN, handle.wake_objects.notified()).await;
@@ -93,8 +96,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
                 }
                 Err(error) => {
                     log(&handle, &error);
-                    wait(failures).await;
-                    failures = failures.saturating_add(1);
+                    tokio::time::sleep(waits.next().unwrap_or_default()).await;
                     // Conflicts go away by themselves; all else is tried again.
                     if !matches!(error, Error::Terminating) {
                         continue;
@@ -114,10 +116,6 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
         }
         tokio::time::sleep(PAUSE).await;
     }
-}
-
-async fn wait(failures: u32) {
-    tokio::time::sleep(RETRY.saturating_mul(1 << failures.min(10)).min(LONGEST_RETRY)).await;
 }
 
 fn log(handle: &Handle, error: &Error) {

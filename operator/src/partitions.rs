@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::StreamExt as _;
 use k8s_openapi::jiff::Timestamp;
 use milena_controller::lease::Instant;
@@ -47,9 +48,12 @@ const AT_ONCE: usize = 4;
 const MOMENT: Duration = Duration::from_millis(20);
 /// Wait after a write that failed.
 const RETRY: Duration = Duration::from_millis(250);
-/// Wait in a namespace that is being deleted, at first and at most: each object that goes there asks for it to be put back,
+/// Wait in a namespace that is being deleted: each object that goes there asks for it to be put back,
 /// and nothing can be made any more.
-const GOING: (Duration, Duration) = (RETRY, Duration::from_secs(4));
+const TERMINATING_NAMESPACE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(250))
+    .with_max_delay(Duration::from_secs(4))
+    .without_max_times();
 /// Shortest wait for a time to come.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 /// Longest wait for something to happen: deadlines are looked at again.
@@ -77,7 +81,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         questions,
         shown: Brokers::new(),
         told: Told::default(),
-        going: GOING.0,
+        terminating_waits: TERMINATING_NAMESPACE_WAITS.build(),
     };
     loop {
         if task.context.may_write().is_err() {
@@ -119,7 +123,7 @@ struct Task {
     /// What the task that looks after the cluster's objects knows.
     told: Told,
     /// The next wait in a namespace that is being deleted.
-    going: Duration,
+    terminating_waits: backon::ExponentialBackoff,
 }
 
 /// What a plan was made for: the KafkaCluster, if there is one, and the versions of the objects that it changes.
@@ -171,8 +175,7 @@ impl Task {
             match error {
                 // Until the namespace is gone there is nothing to do.
                 Error::Terminating => {
-                    sleep(self.going).await;
-                    self.going = GOING.1.min(self.going * 2);
+                    sleep(self.terminating_waits.next().unwrap_or_default()).await;
                     return true;
                 }
                 // What is there now has been handed in.
@@ -188,7 +191,7 @@ impl Task {
             wait = wait.max(RETRY);
         }
         if !is_calm {
-            self.going = GOING.0;
+            self.terminating_waits = TERMINATING_NAMESPACE_WAITS.build();
         }
         sleep(wait).await;
         is_calm && all_marked

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::StreamExt as _;
 use futures::stream;
 use kube::{Resource as _, ResourceExt as _};
@@ -36,8 +37,11 @@ use entries::Entries;
 const AT_ONCE: usize = 16;
 /// So many users log in before the next ones are begun with.
 const TOGETHER: usize = 64;
-/// Wait after something has failed, doubled up to the next.
-const RETRY: Duration = Duration::from_millis(250);
+/// Wait after something has failed, doubled each time.
+const FAILED_USERS_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(500))
+    .with_max_delay(Duration::from_secs(32))
+    .without_max_times();
 /// How soon something is noticed that is not watched, where it stands in the way of a user.
 const SOON: Duration = Duration::from_secs(15);
 /// The same for passwords that users have brought, and certificates that are to be renewed.
@@ -63,7 +67,7 @@ struct Observed {
 /// Looks after the users of one cluster for as long as the operator runs.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     let mut memory = Memory::default();
-    let mut failures = 0u32;
+    let mut waits = FAILED_USERS_WAITS.build();
     loop {
         if !context.working().await || !context.knows_users().await || handle.is_closed() {
             return;
@@ -71,7 +75,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
         let observed = observe(&handle);
         let next = match round(&handle, &context, &observed, &mut memory).await {
             Ok(next) => {
-                failures = 0;
+                waits = FAILED_USERS_WAITS.build();
                 next
             }
             Err(error) => {
@@ -79,8 +83,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
                 if !error.is_harmless() {
                     tracing::warn!(namespace, name, %error, "users could not be looked after; trying again");
                 }
-                failures = failures.saturating_add(1);
-                tokio::time::sleep(RETRY.saturating_mul(1 << failures.min(7))).await;
+                tokio::time::sleep(waits.next().unwrap_or_default()).await;
                 continue;
             }
         };

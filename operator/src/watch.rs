@@ -1,16 +1,22 @@
 //! Watches: each change of an object once, trimmed to what is of use, and told apart where it matters: an object that
 //! was seen to go, and one that is only found missing.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
+use std::collections::HashSet;
 use std::fmt::Debug;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use std::time::Instant;
 
 use futures::StreamExt as _;
-use kube::runtime::utils::Backoff;
-use kube::runtime::watcher::{Config, Event};
-use kube::runtime::{WatchStreamExt as _, watcher};
-use kube::{Api, Resource, ResourceExt as _};
+use kube::Api;
+use kube::Resource;
+use kube::ResourceExt as _;
+use kube::runtime::WatchStreamExt as _;
+use kube::runtime::watcher;
+use kube::runtime::watcher::Config;
+use kube::runtime::watcher::Event;
 use milena_kubeclient::Guarded;
+use milena_kubeclient::WatchBackoff;
 use serde::de::DeserializeOwned;
 
 use crate::definitions::Definition;
@@ -77,7 +83,7 @@ where
 {
     let mut index = Index::default();
     let mut stream = watcher(watch.api, watch.config.timeout(WATCH_SECONDS))
-        .backoff(Patience::default())
+        .backoff(WatchBackoff::default())
         .ready_chunks(BATCH)
         .boxed();
     let (mut is_refused, mut definition) = (false, watch.definition);
@@ -230,35 +236,6 @@ pub fn trim<K: Resource>(mut object: K) -> K {
     object.managed_fields_mut().clear();
     object.annotations_mut().remove(LAST_APPLIED);
     object
-}
-
-/// After so long without a failure the next one is the first again.
-const CALM: Duration = Duration::from_secs(30);
-
-/// Waits from 100 ms to 5 s between attempts: an API server that is back is wanted soon.
-#[derive(Debug, Default)]
-struct Patience {
-    failures: u32,
-    last: Option<Instant>,
-}
-
-impl Iterator for Patience {
-    type Item = Duration;
-
-    fn next(&mut self) -> Option<Duration> {
-        let calm = self.last.replace(Instant::now()).is_some_and(|last| last.elapsed() > CALM);
-        if calm {
-            self.failures = 0;
-        }
-        let wait = Duration::from_millis(100).saturating_mul(1 << self.failures.min(6));
-        self.failures = self.failures.saturating_add(1);
-        Some(wait.min(Duration::from_secs(5)))
-    }
-}
-
-impl Backoff for Patience {
-    /// Called at each event, the first of which comes before anything is asked: only calm starts over.
-    fn reset(&mut self) {}
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
 use futures::future::OptionFuture;
 use milena_internal::Member;
@@ -32,7 +33,10 @@ use super::{
 /// A leader that says nothing for so long is called anew; it gives signs of life every half second.
 const SILENCE: Duration = Duration::from_secs(5);
 /// Between two tries to reach a leader: at first, and at most.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+const RECONNECT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(20))
+    .with_max_delay(Duration::from_millis(500))
+    .without_max_times();
 /// What failed is tried again after so long.
 const RETRY: Duration = Duration::from_secs(1);
 /// A leader hears from a follower this often at least: it answers signs of life, too.
@@ -114,12 +118,12 @@ impl Fetcher {
 
     /// Follows until the broker stops.
     pub async fn run(mut self, mut commands: UnboundedReceiver<Command>) {
-        let mut pause = PAUSES.0;
+        let mut waits = RECONNECT_WAITS.build();
         loop {
             if self.followed.is_empty() {
                 let Some(command) = commands.recv().await else { return };
                 self.apply_command(command);
-                pause = PAUSES.0;
+                waits = RECONNECT_WAITS.build();
                 continue;
             }
             let begun = Instant::now();
@@ -132,9 +136,9 @@ impl Fetcher {
                 }
             }
             if begun.elapsed() > RETRY {
-                pause = PAUSES.0;
+                waits = RECONNECT_WAITS.build();
             }
-            if !self.pause(&mut pause, &mut commands).await {
+            if !self.pause(waits.next().unwrap_or_default(), &mut commands).await {
                 return;
             }
         }
@@ -142,12 +146,11 @@ impl Fetcher {
 
     /// Waits before the leader is called again, or until another partition is to be followed from it, or none any more. One
     /// that leaves is no reason to call at once: thousands leave a leader that is gone. False: the broker stops.
-    async fn pause(&mut self, pause: &mut Duration, commands: &mut UnboundedReceiver<Command>) -> bool {
-        let until = Instant::now() + *pause;
+    async fn pause(&mut self, pause: Duration, commands: &mut UnboundedReceiver<Command>) -> bool {
+        let until = Instant::now() + pause;
         while !self.followed.is_empty() {
             tokio::select! {
                 () = sleep_until(until) => {
-                    *pause = (*pause * 2).min(PAUSES.1);
                     break;
                 }
                 command = commands.recv() => {

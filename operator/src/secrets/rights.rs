@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
@@ -20,8 +21,11 @@ use crate::error::Error;
 /// A new right counts a moment later: it is looked so often whether it does, with this pause.
 const LOOKS: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(100);
-/// Longest pause between two looks whether another replica has obtained it.
-const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+/// Waits between two looks whether another replica has obtained it.
+const MISSING_RIGHT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(100))
+    .with_max_delay(Duration::from_secs(15))
+    .without_max_times();
 
 /// Obtains the right for a KafkaCluster, unless it is there. Where the operator may not, what it does with Secrets is refused, and says so.
 pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
@@ -70,10 +74,9 @@ pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
 
 /// Waits until the right is there, whoever has obtained it.
 pub async fn await_it(client: &Client, namespace: &str) {
-    let mut pause = PAUSE;
+    let mut waits = MISSING_RIGHT_WAITS.build();
     while !matches!(is_there(client, namespace).await, Ok(true)) {
-        sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        sleep(waits.next().unwrap_or_default()).await;
     }
 }
 

@@ -7,10 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{
-    Stream, StreamExt as _,
-    stream::{self, BoxStream},
-};
+use futures::{Stream, StreamExt as _, stream, stream::BoxStream};
 use k8s_openapi::{
     NamespaceResourceScope,
     api::{coordination::v1::Lease, core::v1::Secret},
@@ -18,13 +15,12 @@ use k8s_openapi::{
 use kube::{
     Api, Client, Resource, ResourceExt as _,
     runtime::{
-        WatchStreamExt as _,
-        utils::Backoff,
-        watcher::{self, Config, Event, watcher},
+        WatchStreamExt as _, watcher,
+        watcher::{Config, Event, watcher},
     },
 };
 use milena_crds::{GROUP, KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser, names};
-use milena_kubeclient::Guarded;
+use milena_kubeclient::{Guarded, WatchBackoff};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
@@ -130,7 +126,7 @@ where
                 std::future::pending::<()>().await;
             }
         };
-        let watch = watcher(api.clone(), config.clone()).backoff(Patience::default());
+        let watch = watcher(api.clone(), config.clone()).backoff(WatchBackoff::default());
         watch.take_until(Box::pin(restored))
     });
     let watch = Watch {
@@ -310,46 +306,6 @@ fn code(error: &watcher::Error) -> Option<u16> {
         | watcher::Error::WatchFailed(kube::Error::Api(status)) => Some(status.code),
         _ => None,
     }
-}
-
-/// Waits between attempts: 0.1 s at first, for an API server that is back is wanted soon, and up to 3 s. Brokers spread
-/// over the last half of each wait, so that they do not come back all at once.
-#[derive(Default)]
-struct Patience {
-    failures: u32,
-    last: Option<Instant>,
-    random: RandomState,
-}
-
-impl Patience {
-    const FIRST: Duration = Duration::from_millis(100);
-    const LONGEST: Duration = Duration::from_secs(3);
-    /// After so long without a failure the next one is the first again.
-    const QUIET: Duration = Duration::from_secs(10);
-
-    fn wait(&mut self, now: Instant) -> Duration {
-        if self.last.replace(now).is_some_and(|last| now.saturating_duration_since(last) > Self::QUIET) {
-            self.failures = 0;
-        }
-        let wait = Self::FIRST.saturating_mul(1 << self.failures.min(6)).min(Self::LONGEST);
-        let spread = u32::try_from(self.random.hash_one(self.failures) % 50).unwrap_or(0);
-        self.failures = self.failures.saturating_add(1);
-        wait * (100 - spread) / 100
-    }
-}
-
-impl Iterator for Patience {
-    type Item = Duration;
-
-    fn next(&mut self) -> Option<Duration> {
-        Some(self.wait(Instant::now()))
-    }
-}
-
-impl Backoff for Patience {
-    /// Called for every item, also for [`Event::Init`], which comes before the API server was asked anything: no sign
-    /// that it works.
-    fn reset(&mut self) {}
 }
 
 #[cfg(test)]

@@ -79,20 +79,3 @@ fn an_object_that_cannot_be_read_is_left_out_alone() {
     assert!(seen(&mut objects, vec![Event::Apply(unreadable("b"))]).is_empty());
     assert_eq!(seen(&mut objects, vec![Event::Delete(unreadable("b"))]), ["gone b"]);
 }
-
-#[test]
-fn patience_grows_to_its_limit_and_comes_back_after_a_quiet_time() {
-    let (mut patience, now) = (Patience::default(), Instant::now());
-    let waits: Vec<Duration> = (0..10)
-        .map(|_| {
-            // An item between two failures is no success.
-            patience.reset();
-            patience.wait(now)
-        })
-        .collect();
-    assert!(waits[0] <= Patience::FIRST && waits[0] >= Patience::FIRST / 2);
-    assert!(waits.iter().all(|wait| *wait <= Patience::LONGEST));
-    assert!(waits[9] >= Patience::LONGEST / 2);
-    assert!(patience.wait(now + Patience::QUIET) >= Patience::LONGEST / 2);
-    assert!(patience.wait(now + 3 * Patience::QUIET) <= Patience::FIRST);
-}

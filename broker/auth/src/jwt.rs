@@ -1,11 +1,11 @@
-//! Tokens that their issuer has signed (RFC 7519, in the compact form of RFC 7515): read, verified and judged here.
-//! The crate `jsonwebtoken` checks signatures by `aws-lc-rs` or RustCrypto, which would be all their weight for what ring does,
-//! and that is here anyway.
+//! Tokens that their issuer has signed (RFC 7519, in the compact form of RFC 7515). `jsonwebtoken` reads claims and keys;
+//! ring, which is here for TLS anyway, checks signatures.
 
 mod claims;
 mod keys;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use jsonwebtoken::dangerous::insecure_decode_claims;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use thiserror::Error;
@@ -26,6 +26,7 @@ pub struct Jwt<'a> {
     signature: Vec<u8>,
 }
 
+/// That of `jsonwebtoken` refuses the algorithm `Ed25519` (RFC 9864), which issuers sign with.
 #[derive(Debug, Deserialize)]
 struct Header {
     alg: String,
@@ -84,9 +85,9 @@ impl<'a> Jwt<'a> {
 
     fn read(token: &'a str) -> Option<Jwt<'a>> {
         let (signed, signature) = token.rsplit_once('.').filter(|_| token.len() <= MAX_TOKEN)?;
-        let (header, claims) = signed.split_once('.')?;
+        let (header, _) = signed.split_once('.')?;
         let header: Header = serde_json::from_slice(&decode(header)?).ok()?;
-        let claims = serde_json::from_slice(&decode(claims)?).ok()?;
+        let claims = insecure_decode_claims(token).ok()?;
         let signature = decode(signature)?;
         header.crit.is_none().then_some(Jwt { header, claims, signed, signature })
     }
@@ -98,7 +99,7 @@ impl<'a> Jwt<'a> {
     }
 }
 
-/// Base64 as tokens and their keys have it.
+/// Base64 as tokens have it.
 fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text).ok()
 }

@@ -1,12 +1,16 @@
 //! An issuer's keys (RFC 7517), and signatures by them.
 
+use jsonwebtoken::{
+    AlgorithmFamily, DecodingKey, DecodingKeyKind,
+    jwk::{CommonParameters, Jwk},
+};
 use ring::signature::{
     self, ED25519, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Jwt, TokenError, decode};
+use super::{Jwt, TokenError};
 
 /// Most keys of an issuer that are looked at.
 const MAX_KEYS: usize = 64;
@@ -20,23 +24,13 @@ struct Key {
     id: Option<String>,
     /// The only algorithm that it is for, where it says so.
     algorithm: Option<String>,
-    public: PublicKey,
+    public: DecodingKey,
 }
 
-#[derive(Clone, Debug)]
-enum PublicKey {
-    Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
-    P256(Vec<u8>),
-    P384(Vec<u8>),
-    Ed25519(Vec<u8>),
-}
-
-/// How a signature is checked, by the kind of key.
+/// How a signature is checked, by the kind of key. The length of a point tells its curve, and ring refuses that of another.
 enum Scheme {
     Rsa(&'static RsaParameters),
-    P256,
-    P384,
-    Ed25519,
+    Curve(&'static dyn VerificationAlgorithm),
 }
 
 /// Algorithms that prove who signed. Whoever can check `HS256` can sign with it, too; `none` is no signature.
@@ -47,10 +41,10 @@ const ALGORITHMS: &[(&str, Scheme)] = &[
     ("PS256", Scheme::Rsa(&signature::RSA_PSS_2048_8192_SHA256)),
     ("PS384", Scheme::Rsa(&signature::RSA_PSS_2048_8192_SHA384)),
     ("PS512", Scheme::Rsa(&signature::RSA_PSS_2048_8192_SHA512)),
-    ("ES256", Scheme::P256),
-    ("ES384", Scheme::P384),
-    ("EdDSA", Scheme::Ed25519),
-    ("Ed25519", Scheme::Ed25519),
+    ("ES256", Scheme::Curve(&signature::ECDSA_P256_SHA256_FIXED)),
+    ("ES384", Scheme::Curve(&signature::ECDSA_P384_SHA384_FIXED)),
+    ("EdDSA", Scheme::Curve(&ED25519)),
+    ("Ed25519", Scheme::Curve(&ED25519)),
 ];
 
 impl Jwks {
@@ -87,7 +81,7 @@ impl Jwks {
         }
         let signed = |key: &Key| {
             key.algorithm.as_ref().is_none_or(|only| only == name)
-                && key.public.has_signed(scheme, token.signed.as_bytes(), &token.signature)
+                && key.has_signed(scheme, token.signed.as_bytes(), &token.signature)
         };
         if named.any(signed) { Ok(()) } else { Err(TokenError::Signature) }
     }
@@ -97,42 +91,26 @@ impl Key {
     /// None where it is of another kind, or for encryption.
     fn read(key: &Value) -> Option<Key> {
         let text = |name: &str| key.get(name).and_then(Value::as_str);
-        let bytes = |name: &str| decode(text(name)?);
-        // Both coordinates, as ring has a point.
-        let point = |len: usize| {
-            let (x, y) = (bytes("x")?, bytes("y")?);
-            (x.len() == len && y.len() == len).then(|| [&[4][..], &x, &y].concat())
-        };
-        let public = match (text("kty")?, text("crv")) {
-            ("RSA", _) => PublicKey::Rsa { modulus: bytes("n")?, exponent: bytes("e")? },
-            ("EC", Some("P-256")) => PublicKey::P256(point(32)?),
-            ("EC", Some("P-384")) => PublicKey::P384(point(48)?),
-            ("OKP", Some("Ed25519")) => PublicKey::Ed25519(bytes("x")?),
-            _ => return None,
-        };
+        let jwk = Jwk { common: CommonParameters::default(), algorithm: Deserialize::deserialize(key).ok()? };
+        let public = DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
         let is_for_signatures = text("use").is_none_or(|purpose| purpose == "sig");
         let (id, algorithm) = (text("kid").map(str::to_owned), text("alg").map(str::to_owned));
         is_for_signatures.then_some(Key { id, algorithm, public })
     }
-}
 
-impl PublicKey {
     fn has_signed(&self, scheme: &Scheme, message: &[u8], signature: &[u8]) -> bool {
-        let by = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(algorithm, key).verify(message, signature).is_ok()
-        };
-        match (self, scheme) {
-            (PublicKey::Rsa { modulus, exponent }, Scheme::Rsa(parameters)) => {
+        match (self.public.kind(), scheme) {
+            (DecodingKeyKind::RsaModulusExponent { n, e }, Scheme::Rsa(parameters)) => {
                 // Some issuers write a leading zero, which ring does not take.
-                let [n, e] = [modulus, exponent].map(|number| {
+                let [n, e] = [n, e].map(|number| {
                     let zeros = number.iter().take_while(|byte| **byte == 0).count();
                     number.get(zeros..).unwrap_or_default()
                 });
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).is_ok()
             }
-            (PublicKey::P256(key), Scheme::P256) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
-            (PublicKey::P384(key), Scheme::P384) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
-            (PublicKey::Ed25519(key), Scheme::Ed25519) => by(&ED25519, key),
+            (DecodingKeyKind::SecretOrDer(point), Scheme::Curve(algorithm)) => {
+                UnparsedPublicKey::new(*algorithm, point).verify(message, signature).is_ok()
+            }
             _ => false,
         }
     }

@@ -36,5 +36,6 @@ pub use error::StorageError;
 pub use garbage::Garbage;
 pub use log::{AppendInfo, FlushTask, Log, LogStart, OpenMode, RecoveryReport};
 pub use producer::{Check, Origin, ProducerError, ProducerState};
-pub use reader::{FileSlice, LogReader, ReadSlice, TimestampOffset};
+pub use reader::{FileSlice, LogReader, ReadSlice, RemoteSegment, TimestampOffset};
+pub use segment::SegmentSource;
 pub use transactions::AbortedTransaction;

@@ -18,7 +18,7 @@ mod wipe;
 
 pub(crate) use end::reaches;
 pub(crate) use replay::marker_of;
-pub(crate) use shared::Shared;
+pub(crate) use shared::{Offsets, Shared};
 
 pub use append::AppendInfo;
 pub use flush::FlushTask;

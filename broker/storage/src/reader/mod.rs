@@ -2,10 +2,12 @@
 
 mod lookup;
 mod read;
+mod remote;
 mod timestamp;
 
 use lookup::Place;
 pub use read::{FileSlice, ReadSlice};
+pub use remote::RemoteSegment;
 pub use timestamp::TimestampOffset;
 #[cfg(test)]
 pub(crate) use timestamp::first_readable;

@@ -106,8 +106,8 @@ impl LogReader {
         let wanted = max_bytes.max(first_len).min(available);
         let mut bytes = Vec::new();
         let path = place.segment.path();
-        let file = place.segment.file()?;
-        fs::read_at(&file, place.batch.position, wanted, &mut bytes).map_err(failed("read", &path))?;
+        let source = place.segment.source()?;
+        source.read_range(place.batch.position, wanted, &mut bytes).map_err(failed("read", &path))?;
         let whole = whole_batches(&place, &bytes, up_to)?;
         bytes.truncate(whole);
         Ok(ReadSlice { first_batch_base_offset: first.base_offset, bytes: bytes.into() })

@@ -1,16 +1,18 @@
-//! One segment: a file of batches and its indexes.
+//! One segment: batches, in a file or [elsewhere](SegmentSource), and their indexes.
 
 mod aborted;
 mod handle;
 mod names;
 mod rebuild;
 mod scan;
+mod source;
 mod times;
 
 pub(crate) use names::{SegmentFile, file_name, parse_file_name};
 pub(crate) use rebuild::{IndexBuilder, clear_index_files, indexed_batch, rebuild_index};
 use scan::Name;
 pub(crate) use scan::{Scan, ScanEnd, Scanned};
+pub use source::SegmentSource;
 use times::LookedAt;
 
 use std::{
@@ -46,6 +48,8 @@ pub(crate) struct Segment {
     verified: AtomicU64,
     /// Opened at first use and closed when idle, so that 10,000 logs do not need 10,000 descriptors.
     file: Mutex<Handle>,
+    /// Where the batches are, if not in a file of the log's directory.
+    remote: Option<Arc<dyn SegmentSource>>,
     used: AtomicBool,
     removed: AtomicBool,
     /// Whether there may be index files. A new segment gets them when it is sealed or closed.
@@ -79,6 +83,16 @@ impl Segment {
         Segment::with(dir, base_offset, size, None)
     }
 
+    /// A sealed segment whose batches are read from `source`, and whose indexes are kept in `dir`.
+    pub(crate) fn remote(
+        dir: &Arc<Path>,
+        base_offset: i64,
+        size: u64,
+        source: Arc<dyn SegmentSource>,
+    ) -> Segment {
+        Segment { remote: Some(source), ..Segment::existing(dir, base_offset, size) }
+    }
+
     /// A segment that this process has just written under another name.
     pub(crate) fn adopt(dir: &Arc<Path>, base_offset: i64, size: u64, index: SegmentIndex) -> Segment {
         let segment = Segment::with(dir, base_offset, size, Some(index));
@@ -93,6 +107,7 @@ impl Segment {
             size: AtomicU64::new(size),
             verified: AtomicU64::new(0),
             file: Mutex::default(),
+            remote: None,
             used: AtomicBool::new(true),
             removed: AtomicBool::new(false),
             has_index_files: AtomicBool::new(true),
@@ -169,7 +184,15 @@ impl Segment {
         }
     }
 
-    /// The open `.log` file.
+    /// What readers take batches from.
+    pub(crate) fn source(&self) -> Result<Arc<dyn SegmentSource>, StorageError> {
+        match &self.remote {
+            Some(source) => Ok(source.clone()),
+            None => Ok(self.file()?),
+        }
+    }
+
+    /// The open `.log` file, for writes, syncs and `sendfile`. A remote segment has none.
     pub(crate) fn file(&self) -> Result<Arc<File>, StorageError> {
         self.used.store(true, Ordering::Relaxed);
         let mut handle = self.file.lock();
@@ -373,7 +396,7 @@ impl Segment {
     pub(crate) fn read_batch(&self, batch: &Scanned) -> Result<Vec<u8>, StorageError> {
         let mut bytes = Vec::new();
         let len = batch.header.size_in_bytes();
-        fs::read_at(&*self.file()?, batch.position, len, &mut bytes).map_err(failed("read", &self.path()))?;
+        self.source()?.read_range(batch.position, len, &mut bytes).map_err(failed("read", &self.path()))?;
         Ok(bytes)
     }
 
@@ -391,6 +414,6 @@ impl Segment {
     /// Goes over the batches of `from..to`.
     pub(crate) fn scan(&self, from: u64, to: u64) -> Result<Scan, StorageError> {
         let name = Name::Segment { dir: self.dir.clone(), base_offset: self.base_offset };
-        Ok(Scan::new(self.file()?, name, self.base_offset, from, to))
+        Ok(Scan::new(self.source()?, name, self.base_offset, from, to))
     }
 }

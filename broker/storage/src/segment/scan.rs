@@ -1,17 +1,16 @@
 //! Going over the batches of a segment file, by headers alone or with checksums.
 
 use std::{
-    fs::File,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use milena_records::{Batch, BatchHeader, Frame, HEADER_LEN, MAGIC_V2, PREFIX_LEN, RecordsError};
 
-use super::file_name;
+use super::{SegmentSource, file_name};
 use crate::{
     error::StorageError,
-    fs::{self, failed},
+    fs::failed,
     num::{to_u64, to_usize},
 };
 
@@ -67,7 +66,7 @@ impl Name {
 /// A scan of a range of a segment file.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    file: Arc<File>,
+    source: Arc<dyn SegmentSource>,
     name: Name,
     position: u64,
     end: u64,
@@ -84,9 +83,15 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    pub(crate) fn new(file: Arc<File>, name: Name, base_offset: i64, from: u64, to: u64) -> Scan {
+    pub(crate) fn new(
+        source: Arc<dyn SegmentSource>,
+        name: Name,
+        base_offset: i64,
+        from: u64,
+        to: u64,
+    ) -> Scan {
         Scan {
-            file,
+            source,
             name,
             position: from,
             end: to,
@@ -271,7 +276,8 @@ impl Scan {
         self.buffer.clear();
         self.buffer_at = self.position;
         let read = usize::try_from(left).unwrap_or(usize::MAX).min(len.max(to_usize(self.chunk)));
-        fs::read_at(&self.file, self.position, read, &mut self.buffer)
+        self.source
+            .read_range(self.position, read, &mut self.buffer)
             .map_err(|error| failed("read", &self.name.path())(error))?;
         Ok(())
     }

@@ -29,6 +29,7 @@ mod model;
 mod moves;
 mod newer_format;
 mod old_formats;
+mod remote;
 mod set_aside;
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,20 +1,12 @@
 //! Logs: one line an event, to standard error. The trail may go elsewhere.
 
-use std::{
-    fs::OpenOptions,
-    io::{self, IsTerminal},
-    path::Path,
-};
+use std::{fs::OpenOptions, io, io::IsTerminal, path::Path};
 
+use milena_telemetry::levels::{self, Levels};
 use tracing::Subscriber;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
-    Layer,
-    filter::{Targets, filter_fn},
-    fmt,
-    layer::SubscriberExt,
-    registry::LookupSpan,
-    util::SubscriberInitExt,
+    Layer, filter::filter_fn, fmt, layer::SubscriberExt, registry::LookupSpan, util::SubscriberInitExt,
 };
 
 use crate::{
@@ -22,8 +14,17 @@ use crate::{
     trail::TARGET,
 };
 
-/// The client of the API server tells every failed attempt; its caller says what matters of it, once.
-const QUIET: &str = "kube_client=off,kube_runtime=off";
+/// Modules as `--log` has always taken them, and where their code is.
+const MODULE_ALIASES: [(&str, &str); 8] = [
+    ("milena_broker::auth::login", "milena_broker::login"),
+    ("milena_broker::config", "milena_config"),
+    ("milena_broker::lag", "milena_broker::coordinators::lag"),
+    ("milena_broker::net", "milena_broker::connections"),
+    ("milena_broker::net", "milena_net"),
+    ("milena_broker::partitions", "milena_replicas"),
+    ("milena_broker::peers::port", "milena_broker::connections::internal_port"),
+    ("milena_broker::stalls", "milena_replicas::stalls"),
+];
 
 /// Most lines that wait for standard error to take them; a slower reader misses the others.
 const LINES: usize = 4096;
@@ -36,8 +37,7 @@ const LINES: usize = 4096;
 /// Levels that cannot be read, or a file that cannot be written.
 pub fn start(cli: &Cli) -> Result<Vec<WorkerGuard>, String> {
     let (levels, format) = (&cli.log, cli.log_format);
-    let filter = format!("{QUIET},{TARGET}=info,{levels}")
-        .parse::<Targets>()
+    let levels = levels::parse(&format!("{TARGET}=info,{levels}"))
         .map_err(|error| format!("--log {levels}: {error}; allowed: error, warn, info, debug, trace"))?;
     let (errors, until_dropped) = writer(io::stderr());
     let (trail, trail_until_dropped) = match &cli.audit_log {
@@ -51,8 +51,24 @@ pub fn start(cli: &Cli) -> Result<Vec<WorkerGuard>, String> {
     let all = lines(errors, format, false, colours).with_filter(filter_fn(|event| event.target() != TARGET));
     let trail = lines(trail, format, true, colours && cli.audit_log.is_none())
         .with_filter(filter_fn(|event| event.target() == TARGET));
-    tracing_subscriber::registry().with(filter).with(all.and_then(trail)).init();
+    tracing_subscriber::registry()
+        .with(levels::filter(with_aliases(levels)))
+        .with(all.and_then(trail))
+        .init();
     Ok([until_dropped].into_iter().chain(trail_until_dropped).collect())
+}
+
+/// The same levels, also for the modules that go by another name.
+fn with_aliases(given: Levels) -> Levels {
+    let mut levels = Levels::new();
+    for (module, level) in given.iter().filter(|(module, _)| !module.is_empty()) {
+        for (alias, path) in MODULE_ALIASES {
+            let inner = module.strip_prefix(alias).or(alias.starts_with(module).then_some(""));
+            levels.extend(inner.map(|inner| (format!("{path}{inner}"), *level)));
+        }
+    }
+    levels.extend(given);
+    levels
 }
 
 fn writer(to: impl io::Write + Send + 'static) -> (NonBlocking, WorkerGuard) {
@@ -81,5 +97,23 @@ where
     match format {
         LogFormat::Text => lines.with_target(has_target).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn modules_are_found_by_the_names_of_earlier_releases() {
+        for (given, module, level) in [
+            ("info,milena_broker=debug", "milena_replicas::read", "debug"),
+            ("info,milena_broker::partitions::read=trace", "milena_replicas::read", "trace"),
+            ("info,milena_broker::partitions::read=trace", "milena_replicas::role", "info"),
+            ("milena_broker::net=debug,milena_net=warn", "milena_net::tls", "warn"),
+        ] {
+            let levels = with_aliases(levels::parse(given).unwrap());
+            assert_eq!(levels::level_of(&levels, module).to_string(), level, "{given}");
+        }
     }
 }

@@ -102,6 +102,8 @@ pub const BROKER_VERSION: &str = "milena.dev/version";
 /// Annotation of a broker's Lease: what it has of that which clients may use only once every broker has it, for example
 /// `group.version=1`.
 pub const FEATURES: &str = "milena.dev/features";
+/// Annotation of the operator's Lease: what its replicas log beyond `--log`, for example `milena_operator::cluster=debug`.
+pub const LOG_LEVELS: &str = "milena.dev/log-levels";
 
 /// Port of Kafka clients.
 pub const KAFKA_PORT: u16 = 9092;

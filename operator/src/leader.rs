@@ -12,10 +12,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client};
+use milena_crds::names;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at};
 
 use crate::error::Error;
+use crate::logging;
 use crate::metrics::Metrics;
 use claim::{Claim, Seen};
 
@@ -42,6 +44,8 @@ pub struct Candidate {
     version: u64,
     /// A lower one came after it: etcd was restored.
     restored: bool,
+    /// What the Lease said of log levels when it was read last.
+    log_levels: Option<String>,
 }
 
 impl Candidate {
@@ -66,6 +70,7 @@ impl Candidate {
             seen: None,
             version: 0,
             restored: false,
+            log_levels: None,
         }
     }
 
@@ -134,6 +139,11 @@ impl Candidate {
         let Some(lease) = self.api.get_opt(&self.name).await? else { return self.create().await };
         if self.is_behind(&lease) {
             return Ok(false);
+        }
+        let log_levels = lease.metadata.annotations.as_ref().and_then(|all| all.get(names::LOG_LEVELS));
+        if log_levels != self.log_levels.as_ref() {
+            self.log_levels = log_levels.cloned();
+            logging::follow_annotation(self.log_levels.as_deref());
         }
         let spec = lease.spec.clone().unwrap_or_default();
         let claim =

@@ -3,6 +3,8 @@
 import os
 import signal
 import subprocess
+import socket
+import struct
 
 import pytest
 
@@ -77,8 +79,25 @@ Default configs for brokers in the cluster are:
     assert tool("--describe", *brokers) == shown
     for kind in ("clients", "users", "groups"):
         assert tool("--describe", "--entity-type", kind) == "", kind
-    loggers = tool("--describe", "--entity-type", "broker-loggers", "--entity-name", 0)
-    assert loggers.splitlines() == ["Dynamic configs for broker-logger 0 are:"]
+
+
+@pytest.mark.own_broker
+def test_the_log_level_of_one_module_changes_while_the_broker_runs(start_broker):
+    broker = start_broker()
+
+    def loggers(*arguments):
+        return tools.must("configs", "--bootstrap-server", broker.bootstrap, "--entity-type", "broker-loggers",
+                          "--entity-name", 0, *arguments)
+
+    loggers("--alter", "--add-config", "milena_broker.api=DEBUG")
+    described = loggers("--describe")
+    assert "milena_broker.api=DEBUG" in described and "milena_storage=INFO" in described
+    host, port = broker.bootstrap.rsplit(":", 1)
+    with socket.create_connection((host, int(port))) as client:
+        client.sendall(struct.pack(">ihhih", 10, 12, -1, 1, -1))  # Heartbeat, in no version that there is
+        broker.says("DEBUG", "request for an API or version that is not served")
+    loggers("--alter", "--delete-config", "milena_broker.api")
+    assert "milena_broker.api=INFO" in loggers("--describe")
 
 
 def test_configs_of_groups(tool, name):

@@ -5,7 +5,7 @@ import re
 import yaml
 from harness import client, prometheus
 from harness.kube import helm, topic
-from harness.operators import CHART
+from harness.operators import CHART, holder
 from harness.wait import until
 
 
@@ -32,3 +32,16 @@ def test_every_query_finds_what_it_is_about(demo, operator):
         found[query] for query in shown + figures if "elections_total" not in query) and found)
     assert not [rule for rule in rules if found[rule]], "no alert while nothing is wrong"
     demo.delete("kafkatopic", "watched")
+
+
+def test_the_log_level_of_one_module_changes_while_the_operator_runs(operator):
+    def debugged():
+        lines = map(json.loads, operator.run("logs", holder(operator)).splitlines())
+        return {line["target"].partition("::")[0] for line in lines if line["level"] in ("DEBUG", "TRACE")}
+
+    assert not debugged()
+    operator.run("annotate", "lease", "milena", "milena.dev/log-levels=hyper_util=trace")
+    try:
+        assert until("the module says more", debugged) == {"hyper_util"}
+    finally:
+        operator.run("annotate", "lease", "milena", "milena.dev/log-levels-")

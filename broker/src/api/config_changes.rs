@@ -13,7 +13,7 @@ use milena_crds::{
 };
 
 use super::{
-    Call,
+    Call, broker_loggers,
     describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_broker_name, check_rights},
 };
 use crate::trail::{object_of_brokers, shown};
@@ -43,7 +43,19 @@ pub async fn apply(
         TOPIC => apply_to_topic(call, name, validate_only, changes).await,
         BROKER => apply_to_brokers(call, name, validate_only, changes).await,
         GROUP => apply_to_group(call, name, validate_only, changes).await,
-        BROKER_LOGGER => refused("What a broker logs is said at its start: --log, or MILENA_LOG.".to_owned()),
+        BROKER_LOGGER => {
+            check_broker_name(call, name)?;
+            let changes = changes(&Subject { set: &Config::new(), find: |_| None })?;
+            broker_loggers::alter(&changes, validate_only)?;
+            if !validate_only {
+                call.changed(
+                    AclOperation::AlterConfigs,
+                    format_args!("broker-logger/{}", call.node.id),
+                    Some(shown(&changes)),
+                );
+            }
+            Ok(())
+        }
         other => refused(format!(
             "Settings of resource type {other} are not kept here: topics (2), brokers (4) and groups (32) are."
         )),

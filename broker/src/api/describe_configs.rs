@@ -29,7 +29,7 @@ use milena_crds::{
     },
 };
 
-use super::{Call, broker_identity};
+use super::{Call, broker_identity, broker_loggers};
 use crate::{auth::rights::unauthorized, coordinators::Coordinators};
 
 /// Resource types (KIP-133).
@@ -154,8 +154,7 @@ fn describe(
         BROKER_LOGGER | CLIENT_METRICS | GROUP if name.is_empty() => {
             Err(Refusal::new(ResponseError::InvalidRequest, "The name must not be empty."))
         }
-        // There is one log, whose level is given at the start.
-        BROKER_LOGGER => check_broker_name(call, name).map(|()| Vec::new()),
+        BROKER_LOGGER => check_broker_name(call, name).map(|()| broker_loggers::describe()),
         CLIENT_METRICS => Ok(Vec::new()),
         GROUP => Ok(group_settings(&call.node.config(), name)),
         other => {

@@ -24,6 +24,7 @@ mod alter_replica_log_dirs;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod broker_identity;
+mod broker_loggers;
 mod config_changes;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;

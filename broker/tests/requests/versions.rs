@@ -245,7 +245,7 @@ fn settings_apis_answer_in_every_version() {
                 .with_include_documentation(version >= 3);
             let result = &client.ask(version, &request).results[0];
             assert_eq!(result.error_code == 0, known, "version {version}, {kind} {resource}");
-            assert_eq!(result.configs.is_empty(), !known || kind == 8, "loggers have none");
+            assert_eq!(result.configs.is_empty(), !known);
         }
     });
     each_version::<ListConfigResourcesRequest>(&served, |version| {

@@ -1,5 +1,7 @@
 //! What a broker counts, in the Prometheus text format.
 
+mod requests;
+
 use std::{
     fmt,
     sync::{Arc, atomic::AtomicU64},
@@ -8,6 +10,7 @@ use std::{
 use milena_replicas::Hosted;
 use milena_replication::{Change, Outcome};
 use milena_storage::CleanStats;
+use milena_telemetry::TimeHistogram;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
@@ -17,11 +20,15 @@ use tracing::info;
 
 use crate::trail::Trail;
 
+pub use requests::{RequestMetrics, RequestStage, RequestTimer};
+
 /// Counters and gauges of one broker. Each is an atomic: counting costs a record's path nanoseconds.
 pub struct Metrics {
     registry: Registry,
     /// Requests by API.
-    pub requests: RequestCounters,
+    pub requests: RequestMetrics,
+    /// How long syncs of logs take.
+    pub flush_time: TimeHistogram,
     /// Bytes of record batches taken from producers.
     pub bytes_in: Counter,
     /// Bytes of record batches given to consumers.
@@ -146,32 +153,13 @@ impl CleanerMetrics {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Api {
-    api: &'static str,
-}
-
-/// One counter for each row of the API table, found by key.
-pub struct RequestCounters {
-    by_key: Vec<(i16, Counter)>,
-}
-
-impl RequestCounters {
-    /// One more request of that API.
-    pub fn count(&self, key: i16) {
-        if let Some((_, counter)) = self.by_key.iter().find(|(row, _)| *row == key) {
-            counter.inc();
-        }
-    }
-}
-
 impl Metrics {
     /// All at zero, for the APIs of these keys and names.
     pub fn new(apis: impl Iterator<Item = (i16, &'static str)>) -> Metrics {
         let mut registry = Registry::with_prefix("milena");
-        let family = Family::<Api, Counter>::default();
-        registry.register("requests", "Requests, by API", family.clone());
-        let by_key = apis.map(|(key, api)| (key, family.get_or_create_owned(&Api { api }))).collect();
+        let requests = RequestMetrics::register(apis, &mut registry);
+        let flush_time = TimeHistogram::default();
+        registry.register("flush_duration_seconds", "Time of one round of syncs of logs", flush_time.clone());
         let mut counter = |name: &str, help: &str| {
             let counter = Counter::default();
             registry.register(name, help, counter.clone());
@@ -261,7 +249,8 @@ impl Metrics {
         Metrics {
             registry,
             cleaner,
-            requests: RequestCounters { by_key },
+            requests,
+            flush_time,
             bytes_in,
             bytes_out,
             batches_in,

@@ -17,7 +17,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use kube::ResourceExt as _;
@@ -83,8 +83,10 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
         }
         let observed = observe(&handle);
         if let Some(observed) = observed {
+            let begun = Instant::now();
             let result = round(&handle, &context, &observed, &mut memory).await;
-            context.metrics.reconciled("cluster", result.as_ref().err().is_none_or(Error::is_harmless));
+            let is_ok = result.as_ref().err().is_none_or(Error::is_harmless);
+            context.metrics.reconciled("cluster", is_ok, begun.elapsed());
             match result {
                 Ok(settled) => {
                     waits = FAILED_RECONCILE_WAITS.build();

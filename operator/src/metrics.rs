@@ -1,7 +1,9 @@
 //! What the operator counts, and the text of /metrics.
 
 use std::fmt;
+use std::time::Duration;
 
+use milena_telemetry::TimeHistogram;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, text};
 use prometheus_client::metrics::counter::Counter;
@@ -73,6 +75,9 @@ struct Partitions {
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     reconciles: Family<Reconcile, Counter>,
+    reconcile_times: Family<[(&'static str, &'static str); 1], TimeHistogram>,
+    /// From the news that calls for an election until the API server has the new leaders.
+    pub election_time: TimeHistogram,
     writes: Family<Write, Counter>,
     watched: Family<Watched, Counter>,
     notes: Family<Noted, Counter>,
@@ -86,7 +91,8 @@ pub struct Metrics {
 
 impl Metrics {
     /// Counts one reconcile of `controller`.
-    pub fn reconciled(&self, controller: &'static str, ok: bool) {
+    pub fn reconciled(&self, controller: &'static str, ok: bool, took: Duration) {
+        self.reconcile_times.get_or_create(&[("controller", controller)]).observe(took);
         let result = if ok { "ok" } else { "error" };
         self.reconciles.get_or_create(&Reconcile { controller, result }).inc();
     }
@@ -151,6 +157,13 @@ impl Metrics {
     pub fn encode(&self) -> Result<String, fmt::Error> {
         let mut registry = Registry::with_prefix("milena_operator");
         registry.register("reconciles", "Reconciles, by controller and result", self.reconciles.clone());
+        registry.register(
+            "reconcile_duration_seconds",
+            "Time of reconciles, by controller",
+            self.reconcile_times.clone(),
+        );
+        let help = "Time from the news that calls for elections until the new leaders are written";
+        registry.register("election_duration_seconds", help, self.election_time.clone());
         registry.register("api_writes", "Writes sent to the API server", self.writes.clone());
         registry.register("watch_events", "Events of watches, by resource", self.watched.clone());
         registry.register("notes", "What was told of topics and partitions, by reason", self.notes.clone());
@@ -213,7 +226,7 @@ mod tests {
     #[test]
     fn what_is_counted_is_shown() {
         let metrics = Metrics::default();
-        metrics.reconciled("cluster", true);
+        metrics.reconciled("cluster", true, Duration::ZERO);
         metrics.wrote("PATCH", "kafkatopics/status");
         metrics.saw("kafkatopics");
         metrics.noted("LeadersElected");

@@ -143,6 +143,7 @@ impl Task {
 
     /// Plans, writes, and hands back. `false`: there is more to do at once.
     async fn round(&mut self) -> bool {
+        let begun = std::time::Instant::now();
         let (processes, brokers) = {
             let state = self.handle.state();
             (state.brokers.processes(), state.brokers.judge(self.clock.now()))
@@ -170,7 +171,10 @@ impl Task {
         let (results, all_marked): (Vec<Result<(), Error>>, bool) =
             futures::join!(writes, self.liveness.mark_dead_brokers());
         let mut errors = results.into_iter().filter_map(Result::err).peekable();
-        context.metrics.reconciled("partitions", errors.peek().is_none());
+        context.metrics.reconciled("partitions", errors.peek().is_none(), begun.elapsed());
+        if !plan.elections.is_empty() && errors.peek().is_none() {
+            context.metrics.election_time.observe(begun.elapsed());
+        }
         for error in errors {
             match error {
                 // Until the namespace is gone there is nothing to do.

@@ -15,8 +15,9 @@ use tokio::{
 use super::{invalid, login, pipeline::Pipeline};
 use crate::{
     api,
-    auth::Requester,
+    auth::{Requester, quotas::Timed},
     broker::Broker,
+    metrics::{RequestStage, RequestTimer},
     peers, reports,
     write::{idle, write_bytes, write_frame},
 };
@@ -135,12 +136,16 @@ pub async fn serve(
 impl Client {
     /// Answers a request, or has it wait while the next one is read.
     async fn serve_request(&mut self, frame: Frame) -> io::Result<()> {
+        let mut timer = RequestTimer::start(&frame.bytes);
         if api::is_produce(&frame.bytes) {
+            let metrics = &self.broker.node.metrics.requests;
+            metrics.end_stage(&mut timer, RequestStage::Queue);
             let request =
                 api::append(&self.broker.node, &self.requester, frame.bytes, self.pipeline.outcomes());
             let mut request = request.map_err(invalid)?;
             request.join_transaction(&self.broker.coordinators).await;
-            self.pipeline.push(request, frame.memory);
+            metrics.end_stage(&mut timer, RequestStage::Log);
+            self.pipeline.push(request, timer, frame.memory);
             // Before the next one is read, and before others go on.
             while self.pipeline.ready().now_or_never().is_some() {
                 self.answer_oldest().await?;
@@ -152,12 +157,17 @@ impl Client {
             let answer = reports::answer(&self.broker.node, &question?);
             return write_bytes(&self.connection, &self.broker.node, &answer).await;
         }
-        self.answer_request(frame).await
+        self.answer_request(frame, timer).await
     }
 
     /// Answers the oldest Produce request.
     async fn answer_oldest(&mut self) -> io::Result<()> {
-        write_bytes(&self.connection, &self.broker.node, self.pipeline.take_answer().map_err(invalid)?).await
+        let Some((answer, mut timer)) = self.pipeline.take_answer().map_err(invalid)? else { return Ok(()) };
+        let metrics = &self.broker.node.metrics.requests;
+        metrics.end_stage(&mut timer, RequestStage::Replication);
+        write_bytes(&self.connection, &self.broker.node, answer).await?;
+        metrics.end_request(timer);
+        Ok(())
     }
 
     /// Answers all Produce requests that wait.
@@ -173,20 +183,26 @@ impl Client {
     }
 
     /// Answers one request.
-    async fn answer_request(&mut self, frame: Frame) -> io::Result<()> {
+    async fn answer_request(&mut self, frame: Frame, mut timer: RequestTimer) -> io::Result<()> {
         let _memory = frame.memory;
         if api::may_be_large(&frame.bytes) {
             // While answers that wait take all the memory there is for them, no other large one is made.
             self.broker.node.limits.responses.room().await;
         }
-        let mut answer = api::answer(&self.broker, &self.requester, frame.bytes);
-        let answer = loop {
+        let metrics = &self.broker.node.metrics.requests;
+        metrics.end_stage(&mut timer, RequestStage::Queue);
+        let mut answer = Timed::new(api::answer(&self.broker, &self.requester, frame.bytes));
+        let (answer, worked) = loop {
             tokio::select! {
                 biased;
                 answer = &mut answer => break answer,
                 () = sleep(STILL_THERE) => self.connection.check_open()?,
             }
         };
-        write_frame(&self.connection, answer.map_err(invalid)?, &self.broker.node, &mut self.share).await
+        metrics.add_stage(&mut timer, RequestStage::Log, worked);
+        metrics.end_stage(&mut timer, RequestStage::Wait);
+        write_frame(&self.connection, answer.map_err(invalid)?, &self.broker.node, &mut self.share).await?;
+        metrics.end_request(timer);
+        Ok(())
     }
 }

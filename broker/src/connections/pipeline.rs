@@ -6,7 +6,10 @@ use std::{collections::VecDeque, future::pending, sync::Arc};
 use milena_replicas::Waiter;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::api::{Appended, CallError, Outcomes};
+use crate::{
+    api::{Appended, CallError, Outcomes},
+    metrics::RequestTimer,
+};
 
 /// Most requests of a connection that wait; then it is read no further.
 const MOST: usize = 16;
@@ -25,6 +28,7 @@ pub struct Pipeline {
 
 struct Waiting {
     request: Appended,
+    timer: RequestTimer,
     /// The share of the memory for requests, which is held until the answer.
     _memory: Option<OwnedSemaphorePermit>,
 }
@@ -46,8 +50,8 @@ impl Pipeline {
     }
 
     /// One more waits, behind the others.
-    pub fn push(&mut self, request: Appended, memory: Option<OwnedSemaphorePermit>) {
-        self.waiting.push_back(Waiting { request, _memory: memory });
+    pub fn push(&mut self, request: Appended, timer: RequestTimer, memory: Option<OwnedSemaphorePermit>) {
+        self.waiting.push_back(Waiting { request, timer, _memory: memory });
     }
 
     /// Ends once the oldest one can be answered; without any that wait this never ends. Dropped before its end, it has taken
@@ -59,16 +63,15 @@ impl Pipeline {
         }
     }
 
-    /// The frame of the oldest one's answer, once it is [`Pipeline::ready`]; empty where its client wants none.
+    /// The frame of the oldest one's answer and its timer, once it is [`Pipeline::ready`]; empty where its client wants none.
     ///
     /// # Errors
     /// The connection is to be closed instead.
-    pub fn take_answer(&mut self) -> Result<&[u8], CallError> {
+    pub fn take_answer(&mut self) -> Result<Option<(&[u8], RequestTimer)>, CallError> {
         self.frame.clear();
         self.frame.shrink_to(KEPT_FRAME);
-        if let Some(first) = self.waiting.pop_front() {
-            self.outcomes = first.request.answer(&mut self.frame)?;
-        }
-        Ok(&self.frame)
+        let Some(first) = self.waiting.pop_front() else { return Ok(None) };
+        self.outcomes = first.request.answer(&mut self.frame)?;
+        Ok(Some((&self.frame, first.timer)))
     }
 }

@@ -80,6 +80,8 @@ impl Manager {
         for dir in dirs.opened() {
             let notify = failure.clone();
             dir.on_failure(move || notify.notify_one());
+            let flush_time = node.metrics.flush_time.clone();
+            dir.on_flush(move |took| flush_time.observe(took));
         }
         let interrupted = interrupted_moves(&dirs);
         Manager {

@@ -6,7 +6,7 @@ mod costs;
 use std::{
     cmp::Reverse,
     collections::BinaryHeap,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -27,6 +27,8 @@ const IDLE: Duration = Duration::from_secs(10);
 pub(crate) struct Flusher {
     queue: Mutex<Queue>,
     wake: Condvar,
+    /// Told how long each round took.
+    pub(crate) listener: OnceLock<Box<dyn Fn(Duration) + Send + Sync>>,
 }
 
 #[derive(Default)]
@@ -155,6 +157,7 @@ impl Queue {
 
 fn work(disk: &Arc<Disk>) {
     while let Some(round) = disk.flusher().next() {
+        let begun = Instant::now();
         match round {
             Round::Due(logs, costs) => sync(disk, &logs, costs),
             Round::Sealed(log) => {
@@ -162,6 +165,9 @@ fn work(disk: &Arc<Disk>) {
                 each_file(FlushTask::of_sealed(&log));
                 log.flush.announce_end();
             }
+        }
+        if let Some(listener) = disk.flusher().listener.get() {
+            listener(begun.elapsed());
         }
     }
 }

@@ -21,6 +21,7 @@ mod fetch_from_follower;
 mod fetch_sessions;
 mod full_disk;
 mod group_settings;
+mod histograms;
 mod hostile;
 mod list_offsets;
 mod log_dirs;

@@ -31,6 +31,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -38,7 +39,6 @@ use rustix::io::Errno;
 use uuid::Uuid;
 
 use crate::{error::StorageError, fs, log::OpenMode};
-
 use checkpoints::Checkpoints;
 use generation::{Boot, Seen};
 use lock::DirLock;
@@ -305,6 +305,11 @@ impl LogDir {
     /// descriptors or memory is nothing to it.
     pub fn file_failed(&self, action: &'static str, file: &Path, source: io::Error) {
         self.fail(&StorageError::io(action, file, source));
+    }
+
+    /// Tells `listener` how long each round of syncs took. The first listener stays.
+    pub fn on_flush(&self, listener: impl Fn(Duration) + Send + Sync + 'static) {
+        let _ = self.disk.flusher().listener.set(Box::new(listener));
     }
 
     /// Calls `listener` once, from any thread, when the directory goes out of service. The first listener stays.

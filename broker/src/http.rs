@@ -16,7 +16,7 @@ use milena_page::Page;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use crate::{page::Served, process::Probed, traffic::Recorder};
+use crate::{page::Served, process::BrokerProcess, traffic::Recorder};
 
 /// Connections at a time: kubelet, a scraper or two, and browsers, which keep six each. One more takes the place of another: a
 /// probe is answered at once, however many others are open.
@@ -28,7 +28,7 @@ const MAX_PAGE_CHANGES: usize = 4;
 
 /// Everything that is served.
 struct Site {
-    probed: Arc<dyn Probed>,
+    process: Arc<dyn BrokerProcess>,
     traffic: Arc<Recorder>,
     page: Page,
     page_requests: Semaphore,
@@ -36,11 +36,11 @@ struct Site {
 }
 
 /// Serves `/livez`, `/readyz`, `/metrics` and the page for as long as the process lives.
-pub async fn serve(listener: Listener, probed: Arc<dyn Probed>) {
-    let traffic = Recorder::start(probed.clone());
-    let page = Served::page(probed.clone(), traffic.clone());
+pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
+    let traffic = Recorder::start(process.clone());
+    let page = Served::page(process.clone(), traffic.clone());
     let site = Arc::new(Site {
-        probed,
+        process,
         traffic,
         page,
         page_requests: Semaphore::new(MAX_PAGE_REQUESTS),
@@ -88,7 +88,7 @@ impl Site {
 
 /// Answers what programs ask; all else is the page's.
 fn answer(site: &Site, request: &Request<Incoming>) -> Option<Response<Full<Bytes>>> {
-    let probed = &site.probed;
+    let process = &site.process;
     let response = match request.uri().path() {
         "/livez" | "/readyz" | "/metrics" | "/traffic"
             if request.method() != Method::GET && request.method() != Method::HEAD =>
@@ -96,12 +96,12 @@ fn answer(site: &Site, request: &Request<Incoming>) -> Option<Response<Full<Byte
             text(StatusCode::METHOD_NOT_ALLOWED, "GET is served here\n".to_owned())
         }
         "/livez" => text(StatusCode::OK, "ok\n".to_owned()),
-        "/readyz" => match probed.not_ready() {
+        "/readyz" => match process.not_ready() {
             None => text(StatusCode::OK, "ok\n".to_owned()),
             Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
         "/metrics" => {
-            let mut response = text(StatusCode::OK, probed.metrics());
+            let mut response = text(StatusCode::OK, process.metrics());
             let openmetrics = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             response.headers_mut().insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(openmetrics));
             response

@@ -57,7 +57,7 @@ const RULES: usize = 64;
 pub struct Logins {
     node: Arc<Node>,
     /// Connections whose clients have not logged in yet.
-    pub strangers: Places,
+    pub pending: Places,
     /// Tokens and their issuers.
     pub tokens: Tokens,
     passwords: Passwords,
@@ -73,7 +73,7 @@ impl Logins {
     pub fn new(node: Arc<Node>) -> Logins {
         Logins {
             node,
-            strangers: Places::default(),
+            pending: Places::default(),
             tokens: Tokens::default(),
             passwords: Passwords::default(),
             memory: Limits::new(MEMORY, usize::MAX),

@@ -16,7 +16,7 @@ use milena_crds::names;
 use milena_page::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::{node::Node, process::Probed, traffic::Recorder};
+use crate::{node::Node, process::BrokerProcess, traffic::Recorder};
 use reach::{SameCluster, choose, login_ways, sasl_for};
 
 /// What another broker counted is waited for so long.
@@ -26,20 +26,20 @@ const MAX_TRAFFIC_BYTES: usize = 64 * 1024;
 
 /// The brokers of this process, as the page sees them.
 pub struct Served {
-    probed: Arc<dyn Probed>,
+    process: Arc<dyn BrokerProcess>,
     recorder: Arc<Recorder>,
 }
 
 impl Served {
     /// The page of these brokers.
-    pub fn page(probed: Arc<dyn Probed>, recorder: Arc<Recorder>) -> Page {
-        Page::new(Arc::new(Served { probed, recorder }))
+    pub fn page(process: Arc<dyn BrokerProcess>, recorder: Arc<Recorder>) -> Page {
+        Page::new(Arc::new(Served { process, recorder }))
     }
 }
 
 impl Host for Served {
     fn client(&self, credentials: Option<&Credentials>) -> Result<Config, LogIn> {
-        let brokers = self.probed.brokers();
+        let brokers = self.process.brokers();
         let mut addresses = Vec::new();
         let mut config = Config::new("");
         for broker in &brokers {
@@ -65,18 +65,18 @@ impl Host for Served {
     }
 
     fn login_ways(&self) -> LoginWays {
-        let Some(broker) = self.probed.brokers().pop() else { return LoginWays::default() };
+        let Some(broker) = self.process.brokers().pop() else { return LoginWays::default() };
         let wanted = broker.control.listeners(broker.id).borrow().clone();
         wanted.served.map(|served| login_ways(&served.listeners)).unwrap_or_default()
     }
 
     fn allows_changes(&self) -> bool {
-        self.probed.brokers().iter().any(|broker| broker.config().page_changes)
+        self.process.brokers().iter().any(|broker| broker.config().page_changes)
     }
 
     fn names(&self) -> Vec<String> {
-        let mut all = self.probed.names();
-        for broker in self.probed.brokers() {
+        let mut all = self.process.names();
+        for broker in self.process.brokers() {
             let config = broker.config();
             all.extend(
                 config
@@ -105,7 +105,7 @@ impl Host for Served {
 impl Served {
     /// Addresses of brokers in other processes.
     fn other_pods(&self) -> Vec<Arc<str>> {
-        let own = self.probed.brokers();
+        let own = self.process.brokers();
         let Some(broker) = own.first() else { return Vec::new() };
         let view = broker.view();
         let others =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::node::Node;
 
 /// What is asked over HTTP.
-pub trait Probed: Send + Sync + 'static {
+pub trait BrokerProcess: Send + Sync + 'static {
     /// Why this process does not serve yet, or no longer; none where it does.
     fn not_ready(&self) -> Option<String>;
     /// All metrics in the Prometheus text format.

@@ -27,7 +27,7 @@ use crate::{
     coordinators,
     disks::Manager,
     http,
-    process::Probed,
+    process::BrokerProcess,
 };
 
 mod control;
@@ -186,9 +186,9 @@ async fn listen_zookeeper(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
-fn serve_http(listener: Option<Listener>, probed: Arc<dyn Probed>) {
+fn serve_http(listener: Option<Listener>, process: Arc<dyn BrokerProcess>) {
     if let Some(listener) = listener {
-        tokio::spawn(http::serve(listener, probed));
+        tokio::spawn(http::serve(listener, process));
     }
 }
 

@@ -11,7 +11,7 @@ use milena_page::Traffic;
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::process::Probed;
+use crate::process::BrokerProcess;
 
 /// Between two samples.
 const STEP: Duration = Duration::from_secs(5);
@@ -24,9 +24,9 @@ pub struct Recorder(Mutex<VecDeque<(u64, u64)>>);
 
 impl Recorder {
     /// Begins to count what the brokers of this process do, for as long as somebody holds the recorder.
-    pub fn start(probed: Arc<dyn Probed>) -> Arc<Recorder> {
+    pub fn start(process: Arc<dyn BrokerProcess>) -> Arc<Recorder> {
         let recorder = Arc::new(Recorder::default());
-        tokio::spawn(record(Arc::downgrade(&recorder), probed));
+        tokio::spawn(record(Arc::downgrade(&recorder), process));
         recorder
     }
 
@@ -47,12 +47,12 @@ impl Recorder {
     }
 }
 
-async fn record(recorder: Weak<Recorder>, probed: Arc<dyn Probed>) {
+async fn record(recorder: Weak<Recorder>, process: Arc<dyn BrokerProcess>) {
     let mut ticks = interval(STEP);
     // A process that was paused has no samples of the time between.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let count = || {
-        let brokers = probed.brokers();
+        let brokers = process.brokers();
         let sum = |count: fn(&crate::metrics::Metrics) -> u64| {
             brokers.iter().map(|broker| count(&broker.metrics)).sum()
         };

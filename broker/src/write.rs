@@ -13,9 +13,9 @@ use tokio::{
 use crate::node::Node;
 
 /// How often a client that reads nothing is thought of.
-const PAUSE: Duration = Duration::from_secs(1);
+const STALLED_READER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a client may read nothing of its answer while memory for answers is short.
-const PATIENCE: Duration = Duration::from_secs(2);
+const STALLED_READER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes a few bytes.
 pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8]) -> io::Result<()> {
@@ -80,13 +80,13 @@ async fn until_writable(connection: &Connection, node: &Node) -> io::Result<()> 
     let max_idle = node.config().max_idle;
     let begun = Instant::now();
     loop {
-        if let Ok(writable) = timeout(PAUSE, connection.writable()).await {
+        if let Ok(writable) = timeout(STALLED_READER_CHECK_INTERVAL, connection.writable()).await {
             return writable;
         }
         if begun.elapsed() >= max_idle {
             return Err(idle(max_idle));
         }
-        if begun.elapsed() >= PATIENCE && node.limits.responses.is_full() {
+        if begun.elapsed() >= STALLED_READER_TIMEOUT && node.limits.responses.is_full() {
             let message = "memory for answers is short (milena.queued.max.response.bytes), and the client reads nothing";
             return Err(io::Error::new(io::ErrorKind::TimedOut, message));
         }

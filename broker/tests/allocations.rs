@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 };
 use milena_broker::{cli::Cli, run};
 use milena_records::Batches;
-use support::{Client, PATIENCE_MS, batch, create, frame, free_ports, name, wait_for};
+use support::{Client, TEST_TIMEOUT_MS, batch, create, frame, free_ports, name, wait_for};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -76,7 +76,7 @@ fn produce(topic: Uuid, acks: i16, partitions: i32, records: &Bytes) -> Vec<u8> 
     let topic = TopicProduceData::default()
         .with_topic_id(topic)
         .with_partition_data((0..partitions).map(data).collect());
-    let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(PATIENCE_MS);
+    let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(TEST_TIMEOUT_MS);
     frame(13, 1, &request.with_topic_data(vec![topic]))
 }
 
@@ -147,7 +147,7 @@ fn create_others(client: &mut Client, count: usize) {
         topic.with_num_partitions(1).with_replication_factor(1)
     };
     let topics = (0..count).map(other).collect();
-    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(PATIENCE_MS);
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TEST_TIMEOUT_MS);
     assert!(client.ask(7, &request).topics.iter().all(|topic| topic.error_code == 0));
 }
 

@@ -12,7 +12,7 @@ use kafka_protocol::{
     messages::{ProduceRequest, ProduceResponse, produce_request::*},
     protocol::Decodable as _,
 };
-use support::{Client, PATIENCE_MS, Process, batch, create, frame, left_out};
+use support::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, left_out};
 use uuid::Uuid;
 
 /// Bytes of each request of the one that sends much: a turn has one of them.
@@ -30,7 +30,7 @@ fn signal(broker: &Process, signal: &str) {
 fn request(topic: Uuid, size: usize) -> Vec<u8> {
     let data = PartitionProduceData::default().with_records(Some(batch(size)));
     let data = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
-    let request = ProduceRequest::default().with_acks(1).with_timeout_ms(PATIENCE_MS);
+    let request = ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS);
     frame(13, 1, &request.with_topic_data(vec![data]))
 }
 

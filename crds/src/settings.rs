@@ -30,7 +30,7 @@ pub use group::{
     GROUP_SETTINGS, check_group, check_group_config, check_group_id, check_groups_fit, group_setting,
     group_times,
 };
-pub use kind::{Kind, Range};
+pub use kind::{Range, SettingType};
 pub use refused::{REFUSED, REFUSED_OF_GROUPS, Refusal};
 pub(crate) use schema::{broker_config_schema, groups_config_schema, own_config_schema, topic_config_schema};
 pub use topic::TOPIC_SETTINGS;
@@ -45,7 +45,7 @@ pub struct Setting {
     /// Kafka's name.
     pub name: &'static str,
     /// What values it takes.
-    pub kind: Kind,
+    pub kind: SettingType,
     /// Kafka's default, as text; `None` where Kafka has none (null).
     pub default: Option<&'static str>,
     /// What it does, in one or two sentences.

@@ -35,7 +35,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
         if !context.working().await || handle.is_closed() {
             return;
         }
-        match look(&handle, &context).await {
+        match check_shared_nodes(&handle, &context).await {
             Ok(shared) => tell(&handle, shared),
             Err(error) if error.is_harmless() => {}
             Err(error) => tracing::debug!(%error, "it is not known whether brokers share a node"),
@@ -57,7 +57,7 @@ fn tell(handle: &Handle, shared: Option<String>) {
 }
 
 /// Which brokers share a node, and what is done about it; none where none do.
-async fn look(handle: &Handle, context: &Context) -> Result<Option<String>, Error> {
+async fn check_shared_nodes(handle: &Handle, context: &Context) -> Result<Option<String>, Error> {
     let Some(cluster) = handle.state().cluster.clone() else { return Ok(None) };
     if is_paused(&cluster) || cluster.metadata.deletion_timestamp.is_some() {
         return Ok(None);
@@ -88,7 +88,7 @@ async fn look(handle: &Handle, context: &Context) -> Result<Option<String>, Erro
     if options.affinity.is_some() || options.topology_spread_constraints.is_some() {
         return Ok(Some(format!("{text}. spec.pod says where they run, and the operator leaves it at that")));
     }
-    let why = part(handle, context, &cluster, &pods, &shared, (set, tried)).await?;
+    let why = separate_brokers(handle, context, &cluster, &pods, &shared, (set, tried)).await?;
     Ok(Some(format!("{text}; {why}")))
 }
 
@@ -110,7 +110,7 @@ fn list(brokers: &BTreeSet<i32>) -> String {
 }
 
 /// Restarts a broker that another node is free for; answers what is done, or what stands in the way.
-async fn part(
+async fn separate_brokers(
     handle: &Handle,
     context: &Context,
     cluster: &KafkaCluster,

@@ -39,7 +39,7 @@ pub use status::Summary;
 pub use validate::Defaults;
 
 /// Shortest time between two rounds: what changes meanwhile is one round.
-const PAUSE: Duration = Duration::from_millis(100);
+const MIN_RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
 /// Wait after a round that failed, doubled up to the longest.
 const FAILED_RECONCILE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(250))
@@ -116,7 +116,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
             Some(next) => drop(timeout(next, handle.wake_objects.notified()).await),
             None => handle.wake_objects.notified().await,
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(MIN_RECONCILE_INTERVAL).await;
     }
 }
 

@@ -24,11 +24,11 @@ pub use back::lead_once_all_is_back;
 pub use ledger::Ledger;
 
 /// What comes together is written together.
-const GATHER: Duration = Duration::from_secs(1);
+const MIN_COPY_INTERVAL: Duration = Duration::from_secs(1);
 /// A KafkaCluster that tools delete and make anew at once is the same to its brokers.
 const MADE_ANEW: Duration = Duration::from_secs(5);
 /// Wait after something failed.
-const RETRY: Duration = Duration::from_secs(1);
+const COPY_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Wait where the operator may not do it.
 const REFUSED: Duration = Duration::from_secs(300);
 
@@ -61,12 +61,12 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
                 if !error.is_harmless() {
                     tracing::debug!(%error, "copies of objects could not be written; trying again");
                 }
-                sleep(RETRY).await;
+                sleep(COPY_RETRY_DELAY).await;
                 continue;
             }
         }
         tokio::select! {
-            () = handle.wake_copies.notified() => sleep(GATHER).await,
+            () = handle.wake_copies.notified() => sleep(MIN_COPY_INTERVAL).await,
             () = context.deposed() => handle.state().copies.close(),
         }
     }

@@ -20,7 +20,7 @@ pub const KINDS: [&str; 4] = ["kafkaclusters", "kafkausers", "kafkatopics", "kaf
 const USERS: &str = "kafkausers";
 
 /// Wait before an API server is asked again that did not answer.
-const RETRY: Duration = Duration::from_millis(250);
+const DEFINITION_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The definition of one kind, as a watch has to know it.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ impl Definition {
     /// Notes which one it is that the objects belong to.
     pub async fn note(&mut self) {
         if self.uid.is_none() {
-            self.uid = self.look().await.flatten();
+            self.uid = self.read_uid().await.flatten();
         }
     }
 
@@ -49,7 +49,7 @@ impl Definition {
     /// went, and answered past every cache.
     pub async fn stands(&self) -> bool {
         let Some(known) = &self.uid else { return true };
-        self.look().await.is_none_or(|uid| uid.as_ref() == Some(known))
+        self.read_uid().await.is_none_or(|uid| uid.as_ref() == Some(known))
     }
 
     /// Says that it ended.
@@ -62,7 +62,7 @@ impl Definition {
     }
 
     /// The uid of one that stands. `None`: the operator may not know, and takes each deletion for a wish.
-    async fn look(&self) -> Option<Option<String>> {
+    async fn read_uid(&self) -> Option<Option<String>> {
         loop {
             match uid(&self.client, self.plural).await {
                 Ok(uid) => return Some(uid),
@@ -75,7 +75,7 @@ impl Definition {
                     );
                     return None;
                 }
-                Err(_) => tokio::time::sleep(RETRY).await,
+                Err(_) => tokio::time::sleep(DEFINITION_READ_RETRY_DELAY).await,
             }
         }
     }

@@ -26,7 +26,7 @@ use crate::context::Context;
 use crate::world::Handle;
 
 pub use brokers::{Brokers, Process};
-pub use connections::{Gone, Probed, probe};
+pub use connections::{Gone, ProbeOutcome, probe};
 pub use identity::Identity;
 
 use connections::Connections;

@@ -43,11 +43,11 @@ pub use objects::{Objects, Versions};
 pub use summary::summarize;
 
 /// Objects written at once.
-const AT_ONCE: usize = 4;
+const CONCURRENT_PARTITIONS_WRITES: usize = 4;
 /// Wait after a write that another one came before.
 const MOMENT: Duration = Duration::from_millis(20);
 /// Wait after a write that failed.
-const RETRY: Duration = Duration::from_millis(250);
+const PARTITIONS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Wait in a namespace that is being deleted: each object that goes there asks for it to be put back,
 /// and nothing can be made any more.
 const TERMINATING_NAMESPACE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
@@ -95,7 +95,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         task.liveness.tell_key();
         task.liveness.keep_members();
         if !task.liveness.confirm_expired_leases().await {
-            sleep(RETRY).await;
+            sleep(PARTITIONS_WRITE_RETRY_DELAY).await;
             continue;
         }
         let is_calm = task.round().await;
@@ -167,7 +167,7 @@ impl Task {
         let writes = plan.chunks.into_iter().zip(versions);
         let writes = writes
             .map(|(write, version)| objects::write_and_apply(context, handle, &cluster, write, version));
-        let writes = futures::stream::iter(writes).buffer_unordered(AT_ONCE).collect();
+        let writes = futures::stream::iter(writes).buffer_unordered(CONCURRENT_PARTITIONS_WRITES).collect();
         let (results, all_marked): (Vec<Result<(), Error>>, bool) =
             futures::join!(writes, self.liveness.mark_dead_brokers());
         let mut errors = results.into_iter().filter_map(Result::err).peekable();
@@ -185,14 +185,14 @@ impl Task {
                 // What is there now has been handed in.
                 error if error.is_harmless() => wait = wait.max(MOMENT),
                 error => {
-                    wait = RETRY;
+                    wait = PARTITIONS_WRITE_RETRY_DELAY;
                     let (namespace, name) = &handle.name;
                     tracing::warn!(namespace, name, %error, "partition state could not be written; trying again");
                 }
             }
         }
         if !all_marked {
-            wait = wait.max(RETRY);
+            wait = wait.max(PARTITIONS_WRITE_RETRY_DELAY);
         }
         if !is_calm {
             self.terminating_waits = TERMINATING_NAMESPACE_WAITS.build();
@@ -206,7 +206,7 @@ impl Task {
         let mut wait = Duration::ZERO;
         for answer in answers {
             if let Err(error) = annotations::take_out_answered(&self.context, &self.handle, &answer).await {
-                wait = RETRY;
+                wait = PARTITIONS_WRITE_RETRY_DELAY;
                 if !error.is_harmless() {
                     let topic = answer.topic;
                     tracing::warn!(topic, %error, "an annotation that is carried out cannot be taken out; trying again");
@@ -226,7 +226,7 @@ impl Task {
         }
         // It is looked at again after the wait.
         self.handle.wake_partitions.notify_one();
-        RETRY
+        PARTITIONS_WRITE_RETRY_DELAY
     }
 
     /// What to write now, and what that was decided on. `None`: the cluster is to be left alone. `confirmed`: brokers that

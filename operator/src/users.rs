@@ -34,7 +34,7 @@ use decide::{Step, Trouble};
 use entries::Entries;
 
 /// Users that are looked after side by side.
-const AT_ONCE: usize = 16;
+const CONCURRENT_USERS: usize = 16;
 /// So many users log in before the next ones are begun with.
 const TOGETHER: usize = 64;
 /// Wait after something has failed, doubled each time.
@@ -181,7 +181,7 @@ async fn carry_out(
     let authority = memory.authority.as_ref().map(|(_, _, authority)| authority.clone());
     let work = stream::iter(some.to_vec())
         .map(|(user, step)| look_after(handle, context, cluster, user, step, authority.clone()));
-    let answers: Vec<Result<Done, Error>> = work.buffer_unordered(AT_ONCE).collect().await;
+    let answers: Vec<Result<Done, Error>> = work.buffer_unordered(CONCURRENT_USERS).collect().await;
     let (mut done, mut failed) = (Vec::new(), Ok(()));
     for answer in answers {
         match answer {
@@ -282,7 +282,8 @@ async fn write_statuses(
     verdicts: Vec<(Arc<KafkaUser>, Result<(), Trouble>)>,
 ) -> Result<(), Error> {
     let writes = stream::iter(verdicts).map(|(user, verdict)| status::write(context, user, verdict));
-    let answers: Vec<Result<Option<KafkaUser>, Error>> = writes.buffer_unordered(AT_ONCE).collect().await;
+    let answers: Vec<Result<Option<KafkaUser>, Error>> =
+        writes.buffer_unordered(CONCURRENT_USERS).collect().await;
     let mut failed = Ok(());
     for answer in answers {
         match answer {

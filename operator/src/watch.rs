@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::collections::HashSet;
 use std::fmt::Debug;
 use std::time::Duration;
-use std::time::Instant;
 
 use futures::StreamExt as _;
 use kube::Api;

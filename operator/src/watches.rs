@@ -131,7 +131,7 @@ async fn watch_secrets(
         let (context, world, listed) = (context.clone(), Arc::clone(&world), listed.clone());
         let config = Config::default().labels(&made);
         tokio::spawn(async move {
-            rights::await_it(&context.client, &namespace).await;
+            rights::wait_until_granted(&context.client, &namespace).await;
             let api: Api<Guarded<PartialObjectMeta<Secret>>> =
                 Api::namespaced(context.client.clone(), &namespace);
             let resource = "secrets".to_owned();

@@ -70,7 +70,7 @@ broker_config! {
     /// How long a login may take.
     login_time: Duration = "milena.login.timeout.ms";
     /// Connections at a time whose clients have not logged in yet.
-    max_strangers: usize = "milena.login.max.connections";
+    max_pending_logins: usize = "milena.login.max.connections";
     /// Longest message of a login in bytes.
     max_login_bytes: usize = "sasl.server.max.receive.size";
     /// After which time a login is refused.

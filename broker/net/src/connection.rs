@@ -1,5 +1,5 @@
 //! A connection to a client, to another broker, or of a program that asks over HTTP. All bytes of a connection pass through
-//! here, and nobody else knows whether they are encrypted.
+//! here, and no other code knows whether they are encrypted.
 
 use std::{
     io,
@@ -77,7 +77,7 @@ pub struct Peer {
     pub client_id: OnceLock<String>,
     /// Client software and version, where it told (KIP-511).
     pub software: Mutex<Option<(String, String)>>,
-    /// Who it is, as far as it has proven that.
+    /// The user, as far as it has proven that.
     pub principal: ArcSwap<Principal>,
     /// Which process of this cluster it is, where it has proven to be one.
     pub member: OnceLock<Member>,

@@ -1,5 +1,5 @@
-//! TLS handshakes under way. They cost much more than a request, and are for strangers: so many are held at a time, and only
-//! some of them with one address. Others wait for their turn, and nobody waits for long.
+//! TLS handshakes under way. They cost much more than a request, and any host may ask for one: so many are held at a time, and only
+//! some of them with one address. Others wait for their turn, and no client waits for long.
 
 use std::{collections::HashMap, io, net::IpAddr, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ const AT_A_TIME: usize = 256;
 /// Of these with one address: many clients may come by one, from behind a gateway.
 const WITH_ONE_ADDRESS: usize = 64;
 /// A client has so long from its connection to the end of the handshake.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Those of a broker.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub struct Handshakes {
     pub news: News,
 }
 
-/// Forgets an address when nobody needs it any more.
+/// Forgets an address when no handshake needs it any more.
 struct Turn<'a> {
     handshakes: &'a Handshakes,
     ip: IpAddr,
@@ -48,12 +48,13 @@ impl Handshakes {
     /// # Errors
     /// It fails, or takes too long; `NotConnected` where the client has left without a word.
     pub async fn accept(&self, connection: Connection, config: &Arc<ServerConfig>) -> io::Result<Connection> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TLS_HANDSHAKE_TIMEOUT;
         let late = |_| {
-            let message = format!("the client has not ended its TLS handshake within {PATIENCE:?}");
+            let message =
+                format!("the client has not ended its TLS handshake within {TLS_HANDSHAKE_TIMEOUT:?}");
             io::Error::new(io::ErrorKind::TimedOut, message)
         };
-        // A load balancer that only looks whether somebody is there takes no turn.
+        // A load balancer that only looks whether the port is open takes no turn.
         timeout_at(end, connection.readable()).await.map_err(late)??;
         if connection.is_closed() && connection.unread()? == 0 {
             return Err(io::ErrorKind::NotConnected.into());

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 
 /// The same thing is told no more often.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
-/// Most different things within that time: strangers may think of many.
-const MOST: usize = 8;
+/// Most different things within that time: clients may cause many.
+const MAX_DISTINCT_WARNINGS: usize = 8;
 
 /// What was told lately.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl News {
         if since.elapsed() >= TOLD_EVERY {
             (*since, *all) = (Instant::now(), Vec::new());
         }
-        let is_due = all.len() < MOST && !all.iter().any(|known| known == what);
+        let is_due = all.len() < MAX_DISTINCT_WARNINGS && !all.iter().any(|known| known == what);
         if is_due {
             all.push(what.to_owned());
         }
@@ -42,6 +42,9 @@ mod tests {
     fn what_was_just_told_is_not_told_again() {
         let news = News::default();
         assert!(news.is_due() && !news.is_due());
-        assert_eq!((0..20).filter(|number| news.is_due_for(&number.to_string())).count(), MOST - 1);
+        assert_eq!(
+            (0..20).filter(|number| news.is_due_for(&number.to_string())).count(),
+            MAX_DISTINCT_WARNINGS - 1
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Places for connections of which nobody knows yet who is there: so many at a time. One more takes the place of another, the
-//! oldest from the address that has most of them, so that strangers who say nothing keep nobody out.
+//! Places for connections whose user is not known yet: so many at a time. One more takes the place of another, the
+//! oldest from the address that has most of them, so that silent connections keep no client out.
 
 use std::{
     collections::{BTreeMap, HashMap},

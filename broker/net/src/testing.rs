@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use crate::{Connection, Listener};
 
 /// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
-pub const PATIENCE: Duration = Duration::from_secs(240);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Both ends of a connection, for tests: the one that was accepted comes second.
 pub async fn pair() -> (Connection, Connection) {
@@ -30,6 +30,6 @@ pub async fn encrypted_pair() -> (Connection, Connection) {
     let server = milena_tls::config::server_config(cert.as_bytes(), key.as_bytes(), None).unwrap();
     let client = milena_tls::config::client_config(cert.as_bytes()).unwrap();
     let (patience, name) =
-        (PATIENCE, milena_tls::rustls::pki_types::ServerName::try_from("localhost").unwrap());
+        (TEST_TIMEOUT, milena_tls::rustls::pki_types::ServerName::try_from("localhost").unwrap());
     tokio::try_join!(one.connect_tls(client, name, patience), other.accept_tls(server, patience)).unwrap()
 }

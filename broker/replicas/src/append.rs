@@ -58,7 +58,7 @@ impl Partition {
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, what is wrong with the records, what the log says, or that `guard` does
     /// not admit them.
-    pub fn append(
+    pub fn produce(
         &self,
         records: Bytes,
         all: bool,
@@ -73,38 +73,38 @@ impl Partition {
         let config = self.config.load();
         let accepted = aside(records.len() > LONG_CHECK, || accept(records, &config, version, now_ms))
             .map_err(|error| PartitionError::records(self.index, &error))?;
-        watched(|| self.append_batch(&accepted.batch(), Origin::Client, guard, all, now_ms))
+        watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms))
     }
 
     /// Appends a batch of a coordinator on this broker.
     ///
     /// # Errors
-    /// As [`Partition::append`].
-    pub fn append_own(&self, batch: &[u8]) -> Result<Produced, PartitionError> {
-        self.append_guarded(batch, Guard::Epoch)
+    /// As [`Partition::produce`].
+    pub fn write_coordinator_batch(&self, batch: &[u8]) -> Result<Produced, PartitionError> {
+        self.write_guarded_batch(batch, Guard::Epoch)
     }
 
-    /// The same for one that may come after the end of its transaction.
+    /// As [`Partition::write_coordinator_batch`], for a batch that may come after the end of its transaction.
     ///
     /// # Errors
-    /// As [`Partition::append`].
-    pub fn append_guarded(&self, batch: &[u8], guard: Guard) -> Result<Produced, PartitionError> {
+    /// As [`Partition::produce`].
+    pub fn write_guarded_batch(&self, batch: &[u8], guard: Guard) -> Result<Produced, PartitionError> {
         let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
-        watched(|| self.append_batch(&batch, Origin::Coordinator, guard, true, clock::now_ms()))
+        watched(|| self.write_as_leader(&batch, Origin::Coordinator, guard, true, clock::now_ms()))
     }
 
     /// Appends the marker that ends a producer's transaction here.
     ///
     /// # Errors
-    /// As [`Partition::append`]; INVALID_PRODUCER_EPOCH and TRANSACTION_COORDINATOR_FENCED where it comes too late.
-    pub fn append_marker(&self, marker: Marker) -> Result<Produced, PartitionError> {
+    /// As [`Partition::produce`]; INVALID_PRODUCER_EPOCH and TRANSACTION_COORDINATOR_FENCED where it comes too late.
+    pub fn write_marker(&self, marker: Marker) -> Result<Produced, PartitionError> {
         let Marker { producer, .. } = marker;
         let mut batch =
             BatchBuilder::new(0).producer(producer.id, producer.epoch, -1).transactional().control();
         let LogRecord { key, value } = marker.record();
         let built =
             batch.append(clock::now_ms(), Some(&key), value.as_deref(), &[]).and_then(|()| batch.build());
-        self.append_own(&built.map_err(|error| PartitionError::records(self.index, &error))?)
+        self.write_coordinator_batch(&built.map_err(|error| PartitionError::records(self.index, &error))?)
     }
 
     /// What a transaction's first records here rest on if its coordinator is asked now; none if it is open here already, or
@@ -132,7 +132,7 @@ impl Partition {
         checked.map_err(|error| self.storage_error(&error.into()))
     }
 
-    fn append_batch(
+    fn write_as_leader(
         &self,
         batch: &Batch<'_>,
         origin: Origin,
@@ -225,7 +225,7 @@ impl Partition {
     pub fn committed_end(&self, leader_epoch: i32) -> Option<i64> {
         let high_watermark = self.high_watermark();
         // Looked at after the offset: that may be another leader's by now, and only without a break it says something.
-        self.reign.covers(leader_epoch).then_some(high_watermark)
+        self.leadership.covers(leader_epoch).then_some(high_watermark)
     }
 
     /// Whether an append is where `acks` wants it, or never will be acknowledged from here; none while that is open.
@@ -239,7 +239,7 @@ impl Partition {
             return Some(Ok(()));
         }
         // Looked at after the offset: that may be another leader's by now, and only without a break it says something.
-        if !self.reign.covers(produced.leader_epoch) {
+        if !self.leadership.covers(produced.leader_epoch) {
             return Some(Err(self.not_leader()));
         }
         if is_reached {

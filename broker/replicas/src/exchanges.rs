@@ -108,7 +108,7 @@ impl FollowerSlot {
     }
 }
 
-/// Those that follow one partition.
+/// The followers of one partition.
 #[derive(Debug, Default)]
 pub struct Exchanges {
     any: AtomicBool,

@@ -25,9 +25,9 @@ const FOLLOWERS_IN_MEMORY: usize = 32 * 1024;
 pub enum Taken {
     /// Nothing that changes what it asks for.
     Nothing,
-    /// Its log changed: it asks for more.
+    /// The follower's log changed: it asks for more.
     Again,
-    /// It could not: to be tried again later.
+    /// The follower could not append: to be tried again later.
     Failed,
 }
 
@@ -46,13 +46,13 @@ impl Partition {
     pub fn serve_follower(&self, fetch: &FollowerFetch) -> Served {
         let reader = self.reader();
         let mut replica = self.replica.lock();
-        // It may have what an append is about to tell of.
+        // The follower may have what an append is about to tell of.
         let moved = self.note_ends(&mut replica, &reader);
         let served = replica.fetch(fetch, &Seen(&reader), clock::now_ms());
         self.publish(&replica, moved || served.moved);
         if matches!(served.answer, LeaderAnswer::Refused(Refusal::HigherEpoch { .. })) {
             warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower knows a newer leader epoch: no longer led from here");
-            self.reign.end();
+            self.leadership.end();
             drop(replica);
             self.announce_change();
         }
@@ -69,7 +69,7 @@ impl Partition {
                 self.successor.store(Some(Arc::new(successor)));
             }
             replica.saw_epoch(successor.epoch);
-            replica.leader().is_none() && self.reign.end()
+            replica.leader().is_none() && self.leadership.end()
         };
         if led {
             self.announce_change();
@@ -172,10 +172,12 @@ impl Partition {
                 info!(partition = %self.name(), offset, "begun anew: the leader's log begins later");
                 log.truncate_fully_and_start_at(offset, now_ms)
             }
-            FollowerStep::Append => aside(log.has_cold_end(now_ms), || append(log, answer, records, now_ms)),
+            FollowerStep::Append => {
+                aside(log.has_cold_end(now_ms), || copy_from_leader(log, answer, records, now_ms))
+            }
         };
         let (end, begins_later) = (log.log_end_offset(), log.log_start_offset() != began);
-        // It may have stood down meanwhile, but follows no other: that takes the log's lock, too.
+        // This replica may have stood down meanwhile, but follows no other: that takes the log's lock, too.
         let mut replica = self.replica.lock();
         let Some(follower) = replica.follower_mut() else { return Taken::Nothing };
         let watermark = match *answer {
@@ -228,7 +230,7 @@ impl Partition {
         self.is_leader() && self.replica.lock().leader().is_some_and(|leader| leader.needs_isr_check())
     }
 
-    /// Whether it has to be queued for a look at its ISR; it counts as queued then, until [`Partition::propose`].
+    /// Whether the partition has to be queued for an ISR check; it counts as queued then, until [`Partition::propose`].
     pub fn queue_for_isr(&self) -> bool {
         !self.isr_queued.swap(true, Ordering::AcqRel)
     }
@@ -266,7 +268,12 @@ impl Partition {
 }
 
 /// Appends what a leader sent, and lets go of what the leader has let go of.
-fn append(log: &mut Log, answer: &LeaderAnswer, records: &[u8], now_ms: i64) -> Result<(), StorageError> {
+fn copy_from_leader(
+    log: &mut Log,
+    answer: &LeaderAnswer,
+    records: &[u8],
+    now_ms: i64,
+) -> Result<(), StorageError> {
     if !records.is_empty() {
         match log.append_as_follower(records, now_ms) {
             // The leader's log begins within a batch: an empty log takes the whole of it.

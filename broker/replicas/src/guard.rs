@@ -39,7 +39,7 @@ mod tests {
         let mut batch = BatchBuilder::new(0).producer(PRODUCER.id, PRODUCER.epoch, sequence).transactional();
         batch.append(0, None, Some(b"one"), &[]).unwrap();
         let records: Bytes = batch.build().unwrap();
-        partition.append(records, false, ProduceVersion(9), guard).map_err(|error| error.code)
+        partition.produce(records, false, ProduceVersion(9), guard).map_err(|error| error.code)
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::Partition;
 #[derive(Clone, Default)]
 pub struct Hosted {
     topics: HashMap<Uuid, Arc<HostedTopic>>,
-    /// Those of which some partition is not served. They are asked for with each new picture, however many topics there are.
+    /// Topics of which some partition is not served. They are asked for with each new picture, however many topics there are.
     lacking: HashSet<Uuid>,
 }
 

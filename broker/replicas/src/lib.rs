@@ -8,11 +8,11 @@ mod exchanges;
 mod follow;
 mod guard;
 mod hosted;
+mod leadership;
 mod log_view;
 mod overtaking;
 mod partition;
 mod read;
-mod reign;
 mod role;
 pub mod stalls;
 #[cfg(any(test, feature = "testing"))]

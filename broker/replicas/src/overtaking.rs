@@ -7,13 +7,13 @@ use milena_records::BatchHeader;
 use parking_lot::Mutex;
 
 /// So many producers are remembered.
-const MOST: usize = 1000;
+const MAX_EARLY_PRODUCERS: usize = 1000;
 
 /// What was refused for coming too early: epoch and sequence by producer id.
 #[derive(Default)]
-pub struct Early(Mutex<HashMap<i64, (i16, i32)>>);
+pub struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
 
-impl Early {
+impl EarlyBatches {
     /// Whether a batch in the midst of what a producer sends, which the log does not know, is to be sent again. Clients do
     /// that in order: one that comes twice overtakes nothing. The log has forgotten what lies before it.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
@@ -28,7 +28,7 @@ impl Early {
             Some(first) if first.0 == sent.0 && first.1 < sent.1 => return true,
             _ => {}
         }
-        if early.len() >= MOST {
+        if early.len() >= MAX_EARLY_PRODUCERS {
             early.clear();
         }
         early.insert(batch.producer_id, sent);
@@ -47,7 +47,7 @@ mod tests {
     fn append(partition: &Partition, producer_id: i64, sequence: i32) -> Result<i64, ResponseError> {
         let mut batch = BatchBuilder::new(0).producer(producer_id, 0, sequence);
         batch.append(0, None, Some(b"one"), &[]).unwrap();
-        let appended = partition.append(batch.build().unwrap(), true, ProduceVersion(9), Guard::Epoch);
+        let appended = partition.produce(batch.build().unwrap(), true, ProduceVersion(9), Guard::Epoch);
         appended.map(|produced| produced.base_offset).map_err(|error| error.code)
     }
 

@@ -21,9 +21,9 @@ use uuid::Uuid;
 use super::{
     PartitionError, Waiter,
     exchanges::{Exchanges, FollowerSlot},
+    leadership::LeadershipEpochs,
     log_view::Seen,
-    overtaking::Early,
-    reign::Reign,
+    overtaking::EarlyBatches,
     waiters::Waiters,
     watch::{Mailbox, Watchers},
 };
@@ -53,11 +53,11 @@ pub struct Partition {
     myself: OnceLock<Weak<Partition>>,
     /// There until this replica is closed or deleted.
     pub(super) log: Mutex<Option<Log>>,
-    /// Its part in replication. Where both are needed the log comes first; only a new leader does I/O meanwhile.
+    /// The replica's part in replication. Where both are needed the log comes first; only a new leader does I/O meanwhile.
     pub(super) replica: Mutex<Replica>,
     pub(super) high_watermark: AtomicI64,
     /// Changes with the lock of `replica`.
-    pub(super) reign: Reign,
+    pub(super) leadership: LeadershipEpochs,
     /// Records below are as durable as the topic asks for.
     pub(super) durable_end: AtomicI64,
     /// When the log's trouble was told last: clients try again many times a second.
@@ -65,16 +65,16 @@ pub struct Partition {
     /// Whether records were found that cannot be served because what is on disk is not what was written.
     damaged: AtomicBool,
     pub(super) waiters: Waiters,
-    /// Those that wait for the disk.
+    /// Requests that wait for the disk.
     pub(super) flush_waiters: Waiters,
     /// Fetches of consumers, which read up to the high watermark.
     pub(super) watchers: Watchers,
     /// Exchanges with followers.
     pub(super) exchanges: Exchanges,
-    /// Its ISR is about to be looked at.
+    /// The partition is queued for an ISR check.
     pub(super) isr_queued: AtomicBool,
     /// Batches of producers that the log does not know.
-    pub(super) early: Early,
+    pub(super) early: EarlyBatches,
 }
 
 impl Partition {
@@ -105,13 +105,13 @@ impl Partition {
             myself: OnceLock::new(),
             log: Mutex::new(Some(log)),
             replica: Mutex::new(Replica::new(me, remembered, false)),
-            reign: Reign::default(),
+            leadership: LeadershipEpochs::default(),
             complained_at_ms: AtomicI64::new(0),
             damaged: AtomicBool::new(false),
             waiters: Waiters::default(),
             exchanges: Exchanges::default(),
             isr_queued: AtomicBool::new(false),
-            early: Early::default(),
+            early: EarlyBatches::default(),
             flush_waiters: Waiters::default(),
             watchers: Watchers::default(),
         }
@@ -122,7 +122,7 @@ impl Partition {
         self.with_log(|log| log.config().cleanup_compact.then(|| log.first_dirty_offset())).flatten()
     }
 
-    /// It was known to be committed up to `offset` when that was written down last.
+    /// The log was known to be committed up to `offset` when that was written down last.
     #[must_use]
     pub fn committed_to(self, offset: i64) -> Partition {
         let known = offset.min(self.reader().log_end_offset());
@@ -210,7 +210,7 @@ impl Partition {
 
     /// Whether this broker leads.
     pub fn is_leader(&self) -> bool {
-        self.reign.is_on()
+        self.leadership.is_leader()
     }
 
     /// The newest state that this replica acts on.
@@ -277,7 +277,7 @@ impl Partition {
         self.reader.store(Arc::new(new.reader()));
         let old = std::mem::replace(log, new);
         drop(guard);
-        // What it has is on disk.
+        // What the log has is on disk.
         self.flushed();
         self.announce_change();
         Ok(Some(old))
@@ -298,7 +298,7 @@ impl Partition {
             let _log = self.log.lock();
             let mut replica = self.replica.lock();
             replica.suspend();
-            self.reign.end()
+            self.leadership.end()
         };
         if led {
             warn!(partition = %self.name(), "no longer led from here: its state is not known any more");
@@ -311,7 +311,7 @@ impl Partition {
         let refuses = {
             let _log = self.log.lock();
             let mut replica = self.replica.lock();
-            self.reign.end();
+            self.leadership.end();
             replica.freeze(known)
         };
         self.announce_change();
@@ -323,7 +323,7 @@ impl Partition {
         let mut log = self.log.lock();
         {
             let mut replica = self.replica.lock();
-            self.reign.end();
+            self.leadership.end();
             replica.stand_down();
         }
         let taken = log.take();

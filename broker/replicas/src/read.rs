@@ -170,7 +170,7 @@ impl Partition {
     fn locate(&self, offset: i64, up_to: i64, limits: ReadLimits) -> Result<Records, PartitionError> {
         let locate = |reader: &LogReader| reader.locate(offset, limits.max_bytes, up_to, limits.whole_batch);
         let located = match locate(&self.reader()) {
-            // It moved to another directory this moment: what it had is there.
+            // The log moved to another directory this moment: what it had is there.
             Err(StorageError::Deleted { .. }) => locate(&self.reader()),
             found => found,
         };
@@ -286,7 +286,7 @@ impl Partition {
         let reader = self.reader();
         let read = |reader: &LogReader| reader.read(offset, limits.max_bytes, up_to, limits.whole_batch);
         let found = match read(&reader) {
-            // It moved to another directory this moment: what it had is there.
+            // The log moved to another directory this moment: what it had is there.
             Err(StorageError::Deleted { .. }) => read(&self.reader()),
             found => found,
         };
@@ -320,7 +320,7 @@ impl Partition {
         Ok(FoundOffset { offset: self.end_of(reach), timestamp: -1, leader_epoch })
     }
 
-    /// Whether it may be told how far a client of that reach can read (rule 4); where the log ends is known always.
+    /// Whether this leader may tell how far a client of that reach can read (rule 4); where the log ends is known always.
     fn tells_latest(&self, reach: Reach) -> Result<bool, PartitionError> {
         if reach == Reach::LogEnd {
             return Ok(true);

@@ -39,7 +39,7 @@ impl Partition {
             }
             Learned::Leads => {
                 // Each change of leader raises the epoch by one at least.
-                self.reign.end_before(state.leader_epoch);
+                self.leadership.end_before(state.leader_epoch);
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
             }
@@ -55,8 +55,8 @@ impl Partition {
         }
         self.state.store(Arc::new(state.clone()));
         match replica.leader() {
-            Some(leader) => self.reign.begin(leader.epoch()),
-            None => drop(self.reign.end()),
+            Some(leader) => self.leadership.begin(leader.epoch()),
+            None => drop(self.leadership.end()),
         }
         // Requests that wait here have to look elsewhere, and those that waited for this broker to lead may be served.
         self.announce_change();
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
     use crate::{
         Acks, Reach, stalls,
-        testing::{ME, PATIENCE, leads, one_record},
+        testing::{ME, TEST_TIMEOUT, leads, one_record},
     };
 
     #[test]
@@ -139,7 +139,7 @@ mod tests {
     fn nobody_but_who_appends_waits_for_the_disk() {
         let partition = Arc::new(leads(4));
         partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
-        let produced = partition.append_own(&one_record()).unwrap();
+        let produced = partition.write_coordinator_batch(&one_record()).unwrap();
         let writes = partition.log.lock();
         let (others, (done, all_done)) = (partition.clone(), mpsc::channel());
         thread::spawn(move || {
@@ -149,7 +149,7 @@ mod tests {
             others.latest_offset(Reach::HighWatermark).unwrap();
             done.send((before, others.acknowledgement(&produced, Acks::All))).unwrap();
         });
-        let outcome = all_done.recv_timeout(PATIENCE).expect("an append that is waited for");
+        let outcome = all_done.recv_timeout(TEST_TIMEOUT).expect("an append that is waited for");
         drop(writes);
         assert_eq!(outcome, (None, Some(Ok(()))));
     }
@@ -161,12 +161,12 @@ mod tests {
         let writes = partition.log.lock();
         for _ in 0..4 {
             let partition = partition.clone();
-            runtime.spawn(async move { partition.append_own(&one_record()) });
+            runtime.spawn(async move { partition.write_coordinator_batch(&one_record()) });
             stalls::tests::until_noticed();
         }
         let (done, all_done) = mpsc::channel();
         runtime.spawn(async move { done.send(()) });
-        all_done.recv_timeout(PATIENCE).expect("no thread is left");
+        all_done.recv_timeout(TEST_TIMEOUT).expect("no thread is left");
         drop(writes);
     }
 
@@ -175,7 +175,7 @@ mod tests {
         for (next, outcome) in [(7, Ok(())), (8, Err(ResponseError::NotLeaderOrFollower))] {
             let partition = leads(4);
             partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
-            let produced = partition.append_own(&one_record()).unwrap();
+            let produced = partition.write_coordinator_batch(&one_record()).unwrap();
             let mut waits = Box::pin(partition.replicated(&produced));
             assert!(poll!(&mut waits).is_pending());
             partition.act_on(&state(next, ME), Source::Store);

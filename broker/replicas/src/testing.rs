@@ -21,11 +21,11 @@ use uuid::Uuid;
 use crate::Partition;
 
 /// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
-pub const PATIENCE: Duration = Duration::from_secs(240);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Waits until something holds.
 pub fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "never: {what}");
         sleep(Duration::from_millis(5));
@@ -68,5 +68,5 @@ pub fn end_transaction(partition: &Partition) {
     let mut batch = BatchBuilder::new(0).producer(PRODUCER.id, PRODUCER.epoch, -1);
     batch = batch.transactional().control();
     batch.append(0, Some(&key), value.as_deref(), &[]).unwrap();
-    partition.append_own(&batch.build().unwrap()).unwrap();
+    partition.write_coordinator_batch(&batch.build().unwrap()).unwrap();
 }

@@ -8,7 +8,7 @@ use std::sync::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// One that waits, woken at most once by each partition that it waits in.
+/// A task that waits, woken at most once by each partition that it waits in.
 #[derive(Debug, Default)]
 pub struct Waiter {
     notify: Notify,
@@ -25,7 +25,7 @@ impl Waiter {
     }
 }
 
-/// Those that wait in one partition.
+/// The tasks that wait in one partition.
 #[derive(Debug, Default)]
 pub struct Waiters {
     any: AtomicBool,

@@ -114,10 +114,10 @@ fn asked(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaEntity,
 
 fn check(quota: Quota, value: f64) -> Result<(), Refusal> {
     /// Beyond that a floating number stands for no single whole one.
-    const MOST: f64 = 9_007_199_254_740_992.0;
+    const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
     let wrong = match value {
         value if !value.is_finite() || value <= 0.0 => "must be greater than 0",
-        value if value > MOST => "is too large",
+        value if value > MAX_EXACT_FLOAT => "is too large",
         value if quota.is_whole() && value.fract() != 0.0 => "cannot be a fractional value",
         _ => return Ok(()),
     };

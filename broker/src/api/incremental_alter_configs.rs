@@ -11,7 +11,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::{ConfigChanges, Refusal};
-use milena_crds::settings::Kind;
+use milena_crds::settings::SettingType;
 
 use super::{Call, config_changes, config_changes::Subject};
 
@@ -75,7 +75,7 @@ fn edited(subject: &Subject<'_>, edit: &AlterableConfig) -> Result<Option<String
 
 /// A list with items added that it lacks, or without those that it has. One that is not set begins as its default.
 fn edit_list(subject: &Subject<'_>, name: &str, items: &str, append: bool) -> Result<String, Refusal> {
-    let is_list = |kind| matches!(kind, Kind::List(_) | Kind::ThrottledReplicas);
+    let is_list = |kind| matches!(kind, SettingType::List(_) | SettingType::ThrottledReplicas);
     let Some(setting) = (subject.find)(name).filter(|setting| is_list(setting.kind)) else {
         let operation = if append { "APPEND" } else { "SUBTRACT" };
         let message = format!("Can't {operation} to key {name} because its type is not LIST.");

@@ -148,7 +148,7 @@ pub fn answer(broker: &Broker, requester: &Arc<Requester>, mut frame: Bytes) -> 
 ///
 /// # Errors
 /// The client could not read any answer.
-pub fn append(
+pub fn begin_produce(
     node: &Arc<Node>,
     requester: &Arc<Requester>,
     mut frame: Bytes,
@@ -159,7 +159,7 @@ pub fn append(
         return Err(call.unsupported());
     }
     let (begun, length) = (call.has_quotas().then(Instant::now), frame.len());
-    let mut appended = Appended::append(call, frame, outcomes)?;
+    let mut appended = Appended::from_request(call, frame, outcomes)?;
     if let Some(begun) = begun {
         appended.pay(length, begun.elapsed());
     }

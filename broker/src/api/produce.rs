@@ -70,7 +70,7 @@ impl Appended {
     ///
     /// # Errors
     /// The request is malformed: nothing was appended.
-    pub fn append(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
+    pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
         // As long as the client likes: what is not acknowledged yet may be, and an error before that time is a wrong one.
         let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
@@ -105,7 +105,7 @@ impl Appended {
     fn begin(&mut self) {
         self.joins = transactions::joins(&self.call, &self.request);
         if self.joins.is_none() {
-            self.append_all(&Codes::default(), &[]);
+            self.produce_to_partitions(&Codes::default(), &[]);
         }
     }
 
@@ -118,12 +118,12 @@ impl Appended {
         }
         if let Some(joins) = self.joins.take() {
             let refused = join(coordinators, &joins.asked).await;
-            self.append_all(&refused, &joins.guards);
+            self.produce_to_partitions(&refused, &joins.guards);
         }
     }
 
     /// `guards`: of each partition, in the request's order, where a coordinator was asked.
-    fn append_all(&mut self, refused: &Codes, guards: &[Guard]) {
+    fn produce_to_partitions(&mut self, refused: &Codes, guards: &[Guard]) {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);
         let view = call.node.view();
@@ -135,7 +135,7 @@ impl Appended {
                 let guard = guards.get(self.outcomes.0.len()).copied().unwrap_or(unasked);
                 let outcome = match transactions::refusal(call, refused, found, partition.index) {
                     Some(error) => Err(error),
-                    None => append(call, &view, found, acks, partition, guard),
+                    None => produce_to_partition(call, &view, found, acks, partition, guard),
                 };
                 self.outcomes.0.push(outcome);
             }
@@ -234,7 +234,7 @@ pub(super) fn find<'a>(
     view.image.topic(name).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
-fn append(
+fn produce_to_partition(
     call: &Call,
     view: &View,
     topic: Result<&Arc<Topic>, ResponseError>,
@@ -262,7 +262,7 @@ fn append(
     let replica = view.replica(topic, index)?;
     let version = ProduceVersion(call.head.api_version);
     let produced = replica
-        .append(partition.records, acks == -1, version, guard)
+        .produce(partition.records, acks == -1, version, guard)
         .map_err(|error| transactions::as_understood(call, error))?;
     call.node.metrics.bytes_in.inc_by(produced.bytes);
     call.node.metrics.batches_in.inc();

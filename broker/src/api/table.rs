@@ -24,7 +24,7 @@ pub struct Row {
     pub max: i16,
     /// Whether the next one is served where `unstable.api.versions.enable` is set: Kafka may still change it.
     pub is_next_unstable: bool,
-    /// What answers it; none for Produce, whose requests are appended ([`super::append`]) before others are looked at.
+    /// What answers it; none for Produce, whose requests are appended ([`super::begin_produce`]) before others are looked at.
     pub handler: Option<Handler>,
     /// What its clients need, where rights are asked for: an operation on each resource that is concerned, or on the cluster.
     pub needs: &'static [(AclOperation, AclResourceType)],

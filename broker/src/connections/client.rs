@@ -141,7 +141,7 @@ impl Client {
             let metrics = &self.broker.node.metrics.requests;
             metrics.end_stage(&mut timer, RequestStage::Queue);
             let request =
-                api::append(&self.broker.node, &self.requester, frame.bytes, self.pipeline.outcomes());
+                api::begin_produce(&self.broker.node, &self.requester, frame.bytes, self.pipeline.outcomes());
             let mut request = request.map_err(invalid)?;
             request.join_transaction(&self.broker.coordinators).await;
             metrics.end_stage(&mut timer, RequestStage::Log);

@@ -1,5 +1,5 @@
 //! The port for brokers and the operator. Followers begin their exchanges there, brokers ask each other what Kafka's do, and the
-//! operator has its questions answered. Whoever cannot prove to be one of them gets nothing.
+//! operator has its questions answered. A process that cannot prove to be one of them gets nothing.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -24,13 +24,13 @@ use crate::{
 };
 
 /// Connections that have not proven anything yet: in all, and from one address. Those from addresses of brokers do not count.
-const STRANGERS: ConnectionLimits = ConnectionLimits { all: 256, per_ip: 64 };
+const UNPROVEN_CONNECTION_LIMITS: ConnectionLimits = ConnectionLimits { all: 256, per_ip: 64 };
 /// Out of file descriptors, most likely: then it is tried again after so long.
-const RETRY: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves other brokers and the operator until `stop` turns true; returns once every connection has ended.
 pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: watch::Receiver<bool>) {
-    let strangers = Arc::new(Connections::new(usize::MAX));
+    let unproven = Arc::new(Connections::new(usize::MAX));
     let mut connections = JoinSet::new();
     let mut asked = stop.clone();
     loop {
@@ -38,12 +38,12 @@ pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: 
             () = stopped(&mut asked) => break,
             accepted = listener.accept() => match accepted {
                 Ok(connection) => {
-                    let Some(slot) = admit(&strangers, &connection, &broker) else { continue };
-                    connections.spawn(serve(connection, slot, strangers.clone(), broker.clone(), stop.clone()));
+                    let Some(slot) = admit(&unproven, &connection, &broker) else { continue };
+                    connections.spawn(serve(connection, slot, unproven.clone(), broker.clone(), stop.clone()));
                 }
                 Err(error) => {
-                    warn!(%error, "cannot accept a connection of a broker; trying again in {RETRY:?}");
-                    sleep(RETRY).await;
+                    warn!(%error, "cannot accept a connection of a broker; trying again in {ACCEPT_RETRY_DELAY:?}");
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
             Some(_) = connections.join_next() => {}
@@ -54,17 +54,17 @@ pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: 
 }
 
 /// The place of a connection among those that have proven nothing; `None`: there is no place for it.
-fn admit(strangers: &Arc<Connections>, connection: &Connection, broker: &Broker) -> Option<Option<Slot>> {
+fn admit(unproven: &Arc<Connections>, connection: &Connection, broker: &Broker) -> Option<Option<Slot>> {
     let from = connection.peer().remote.ip().to_canonical();
     let is_brokers = |address: &Arc<str>| address.parse() == Ok(from);
     let image = broker.node.control.image().borrow().clone();
     if image.brokers.values().any(|broker| broker.pod_ip.as_ref().is_some_and(is_brokers)) {
         return Some(None);
     }
-    match strangers.admit(from, STRANGERS) {
+    match unproven.admit(from, UNPROVEN_CONNECTION_LIMITS) {
         Ok(slot) => Some(Some(slot)),
         Err(_) => {
-            if strangers.news.is_due() {
+            if unproven.news.is_due() {
                 warn!(%from, "refused at the port for brokers: too many connections there have not proven who they are");
             }
             None
@@ -75,7 +75,7 @@ fn admit(strangers: &Arc<Connections>, connection: &Connection, broker: &Broker)
 async fn serve(
     connection: Connection,
     slot: Option<Slot>,
-    strangers: Arc<Connections>,
+    unproven: Arc<Connections>,
     broker: Arc<Broker>,
     stop: watch::Receiver<bool>,
 ) {
@@ -88,7 +88,7 @@ async fn serve(
     drop(slot);
     let Proven { connection, member, key } = match proven {
         Ok(proven) => proven,
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && strangers.news.is_due() => {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && unproven.news.is_due() => {
             return warn!(me = broker.node.id, %from, %error, "refused at the port for brokers");
         }
         Err(error) => {

@@ -43,7 +43,7 @@ pub async fn enter(
             return Err(refused(reason));
         }
     };
-    let place = broker.logins.strangers.enter(config.max_strangers, connection.peer().remote.ip());
+    let place = broker.logins.pending.enter(config.max_pending_logins, connection.peer().remote.ip());
     let entered = async {
         match exchange(&mut connection, reader, broker, &mut login, None).await {
             Ok(true) => Ok(Some((connection, login))),
@@ -89,7 +89,7 @@ async fn exchange(
 ) -> io::Result<bool> {
     let config = broker.node.config();
     let may = FrameLimits { bytes: config.max_login_bytes, progress: config.request_progress };
-    // What strangers send takes nothing from those who are known.
+    // Messages before a login take no memory from clients that have logged in.
     let memory: &Limits = broker.logins.memory();
     let (peer, mut share) = (connection.peer().clone(), FairShare::default());
     loop {

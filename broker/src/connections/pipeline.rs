@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Most requests of a connection that wait; then it is read no further.
-const MOST: usize = 16;
+const MAX_WAITING_PRODUCES: usize = 16;
 /// An answer's memory stays with a connection that idles up to so many bytes.
 const KEPT_FRAME: usize = 256;
 
@@ -41,7 +41,7 @@ impl Pipeline {
 
     /// Whether one more may wait.
     pub fn has_room(&self) -> bool {
-        self.waiting.len() < MOST
+        self.waiting.len() < MAX_WAITING_PRODUCES
     }
 
     /// Memory for the next request.

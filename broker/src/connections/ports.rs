@@ -94,7 +94,7 @@ impl Ports {
             info!(broker = self.broker.node.id, port, "a listener is closed: it is not wanted any more");
             self.open.remove(&port).into_iter().for_each(Port::close);
         }
-        // Whoever waits there is told at once that nobody comes.
+        // A client that waits there is refused at once.
         self.bound.clear();
         let troubles = i64::from(wanted.refused.is_some()) + failed;
         self.broker.node.metrics.refused_listeners.set(troubles);
@@ -187,7 +187,7 @@ fn admit(
                     }
                 }
             }
-            // It has said nothing: somebody only looked whether the port is open.
+            // The client has said nothing: it only looked whether the port is open.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
             Err(error) => {
                 broker.node.metrics.failed_handshakes.inc();

@@ -13,20 +13,20 @@ use tokio::{
 use tracing::{error, info};
 use uuid::Uuid;
 
-use super::{Coordinators, Kind, Shards, load::load, shard::Shard};
+use super::{Coordinators, HostedMachine, Shards, load::load, shard::Shard};
 
 /// How long after a log that could not be read it is read again.
-const RETRY: Duration = Duration::from_secs(30);
+const UNREADABLE_LOG_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// A state that has not lasted so long is not loaded anew at once.
-const PAUSE: Duration = Duration::from_secs(1);
+const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Follows the broker's view until the stop, then sends everyone that waits away.
-pub async fn follow<M: Kind>(coordinators: Arc<Coordinators>, mut stop: watch::Receiver<bool>) {
+pub async fn follow<M: HostedMachine>(coordinators: Arc<Coordinators>, mut stop: watch::Receiver<bool>) {
     let mut follower = Follower::<M>::new(&coordinators);
     let mut changes = coordinators.node.view_changes();
     loop {
         changes.mark_unchanged();
-        follower.look(&coordinators);
+        follower.follow_view(&coordinators);
         tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => break,
@@ -36,7 +36,7 @@ pub async fn follow<M: Kind>(coordinators: Arc<Coordinators>, mut stop: watch::R
     M::all(&coordinators).close_all();
 }
 
-struct Follower<M: Kind> {
+struct Follower<M: HostedMachine> {
     image: Arc<ClusterImage>,
     settings: Arc<BrokerConfig>,
     config: Arc<M::Config>,
@@ -44,14 +44,14 @@ struct Follower<M: Kind> {
     missing: HashMap<Uuid, Arc<str>>,
 }
 
-impl<M: Kind> Follower<M> {
+impl<M: HostedMachine> Follower<M> {
     fn new(coordinators: &Coordinators) -> Follower<M> {
         let settings = coordinators.node.config();
         let config = Arc::new(M::settings(&settings));
         Follower { image: coordinators.node.view().image.clone(), settings, config, missing: HashMap::new() }
     }
 
-    fn look(&mut self, coordinators: &Arc<Coordinators>) {
+    fn follow_view(&mut self, coordinators: &Arc<Coordinators>) {
         let view = coordinators.node.view();
         self.take_settings(coordinators);
         self.follow_leaders(coordinators, &view);
@@ -136,7 +136,7 @@ fn led(view: &View, topic: &str) -> HashMap<i32, Arc<Partition>> {
 }
 
 /// Loads a shard and looks after it until it is closed; where a record was refused, once more.
-async fn serve<M: Kind>(coordinators: Arc<Coordinators>, shard: Arc<Shard<M>>) {
+async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Shard<M>>) {
     let partition = shard.partition.name();
     let settings = || Arc::new(M::settings(&coordinators.node.config()));
     while shard.is_current() {
@@ -162,8 +162,8 @@ async fn serve<M: Kind>(coordinators: Arc<Coordinators>, shard: Arc<Shard<M>>) {
                 if shard.is_closed() {
                     return;
                 }
-                if began.elapsed() < PAUSE {
-                    sleep(PAUSE).await;
+                if began.elapsed() < MIN_RELOAD_INTERVAL {
+                    sleep(MIN_RELOAD_INTERVAL).await;
                 }
             }
             Err(error) => {
@@ -175,13 +175,13 @@ async fn serve<M: Kind>(coordinators: Arc<Coordinators>, shard: Arc<Shard<M>>) {
                 );
                 M::all(&coordinators).mark_unreadable(&shard);
                 M::all(&coordinators).changed();
-                sleep(RETRY).await;
+                sleep(UNREADABLE_LOG_RETRY_DELAY).await;
             }
         }
     }
 }
 
-impl<M: Kind> Shards<M> {
+impl<M: HostedMachine> Shards<M> {
     fn close_all(&self) {
         let shards = std::mem::take(&mut *self.shards.write());
         for shard in shards.into_values() {

@@ -42,7 +42,11 @@ pub struct CoordinatorKind {
 }
 
 impl CoordinatorKind {
-    const fn of<M: Kind>(key_type: i8, resource: AclResourceType, feature: Option<&'static str>) -> Self {
+    const fn of<M: HostedMachine>(
+        key_type: i8,
+        resource: AclResourceType,
+        feature: Option<&'static str>,
+    ) -> Self {
         Self {
             key_type,
             resource,
@@ -61,7 +65,7 @@ pub fn unreadable(coordinators: &Coordinators) -> BTreeSet<PartitionKey> {
 }
 
 /// A state machine of which this broker runs one for each partition of a topic that it leads.
-pub trait Kind:
+pub trait HostedMachine:
     Machine<
         Token = oneshot::Sender<<Self as Machine>::Response>,
         Response: Send,
@@ -92,7 +96,7 @@ pub trait Kind:
     }
 }
 
-impl Kind for GroupCoordinator {
+impl HostedMachine for GroupCoordinator {
     const TOPIC: &'static str = super::OFFSETS_TOPIC;
     const SUBJECT: &'static str = "groups";
 

@@ -30,9 +30,9 @@ use tracing::debug;
 use super::Coordinators;
 
 /// A broker that does not answer within that time is asked again when the metrics are read next.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The version of ListOffsets: every release has it.
-const VERSION: i16 = 5;
+const LIST_OFFSETS_VERSION: i16 = 5;
 /// ListOffsets asks so for the end of what consumers see.
 const LATEST: i64 = -1;
 
@@ -149,7 +149,8 @@ async fn ends_elsewhere(
         ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
     });
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
-    let answer = match coordinators.peers.ask(leader, VERSION, &request, PATIENCE).await {
+    let answer = match coordinators.peers.ask(leader, LIST_OFFSETS_VERSION, &request, LOG_ENDS_TIMEOUT).await
+    {
         Ok(answer) => answer,
         Err(error) => {
             debug!(leader, %error, "the lag of groups is not known for what this broker leads");

@@ -9,7 +9,7 @@ use milena_storage::LogReader;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use super::{EffectsOf, Kind, clock, shard::Shard};
+use super::{EffectsOf, HostedMachine, clock, shard::Shard};
 
 /// Bytes that are read at a time.
 const READ_BYTES: usize = 1024 * 1024;
@@ -20,7 +20,7 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 ///
 /// # Errors
 /// Why the log cannot be read.
-pub async fn load<M: Kind>(
+pub async fn load<M: HostedMachine>(
     shard: &Shard<M>,
     config: Arc<M::Config>,
 ) -> Result<Option<(M, EffectsOf<M>)>, String> {
@@ -38,7 +38,7 @@ pub async fn load<M: Kind>(
 
 /// What is above the high watermark may be lost with this leader: nobody is told of it before it is committed.
 /// False if another leader epoch begins first.
-async fn committed<M: Kind>(shard: &Shard<M>, end: i64) -> bool {
+async fn committed<M: HostedMachine>(shard: &Shard<M>, end: i64) -> bool {
     loop {
         let waiter = Arc::new(Waiter::default());
         // Asked for before looking: an advance in between is not missed.

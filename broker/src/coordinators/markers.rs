@@ -25,13 +25,13 @@ use super::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, shard::Shard};
 use crate::peers::Unanswered;
 
 /// The version in which other brokers are asked.
-const VERSION: i16 = 1;
+const WRITE_TXN_MARKERS_VERSION: i16 = 1;
 /// How long a marker may take to be replicated before its sender asks again.
 const REPLICATED: Duration = Duration::from_secs(2);
 /// How long an answer may take.
 const ANSWER: Duration = Duration::from_secs(10);
 /// After what was refused, nothing is sent for so long.
-const PAUSE: Duration = Duration::from_millis(50);
+const REFUSED_MARKER_DELAY: Duration = Duration::from_millis(50);
 
 /// What came of telling one broker.
 struct Told {
@@ -54,14 +54,14 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
         for (leader, untold) in due(&coordinators, &shard, &owed) {
             if let Entry::Vacant(free) = owed.entry(leader) {
                 free.insert(untold.iter().map(|one| (one.id.clone(), one.clone())).collect());
-                telling.push(tell(coordinators.clone(), leader, untold));
+                telling.push(send_to_leader(coordinators.clone(), leader, untold));
             }
         }
         tokio::select! {
             Some(told) = telling.next(), if !telling.is_empty() => {
                 owed.remove(&told.leader);
-                note(&shard, &told.done);
-                lose(&shard, &told.lost);
+                mark_markers_written(&shard, &told.done);
+                mark_markers_lost(&shard, &told.lost);
             }
             () = shard.news.notified() => {}
             _ = views.changed() => {}
@@ -70,7 +70,7 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
 }
 
 /// These may or may not still be written: they are sent again with a higher epoch.
-fn lose(shard: &Shard<TransactionCoordinator>, lost: &[Untold]) {
+fn mark_markers_lost(shard: &Shard<TransactionCoordinator>, lost: &[Untold]) {
     if lost.is_empty() {
         return;
     }
@@ -79,7 +79,7 @@ fn lose(shard: &Shard<TransactionCoordinator>, lost: &[Untold]) {
     });
 }
 
-fn note(shard: &Shard<TransactionCoordinator>, done: &[Untold]) {
+fn mark_markers_written(shard: &Shard<TransactionCoordinator>, done: &[Untold]) {
     if done.is_empty() {
         return;
     }
@@ -102,8 +102,8 @@ fn due(
     shard.look(|coordinator| all.extend(coordinator.markers()));
     let view = coordinators.node.view();
     let due = Due::of(all, owed, |topic, index| leader(&view.image, topic, index));
-    note(shard, &due.gone);
-    lose(shard, &due.overtaken);
+    mark_markers_written(shard, &due.gone);
+    mark_markers_lost(shard, &due.overtaken);
     due.by_leader
 }
 
@@ -182,12 +182,12 @@ fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     topic.partition(index).and_then(|state| state.leader).map_or(Leader::Unknown, Leader::Is)
 }
 
-async fn tell(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<Untold>) -> Told {
+async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<Untold>) -> Told {
     let outcomes = if leader == coordinators.node.id {
         Ok(join_all(untold.iter().map(|one| write_all(&coordinators, one.marker, &one.partitions))).await)
     } else {
         let request = WriteTxnMarkersRequest::default().with_markers(untold.iter().map(marker_of).collect());
-        coordinators.peers.ask(leader, VERSION, &request, ANSWER).await.map(codes)
+        coordinators.peers.ask(leader, WRITE_TXN_MARKERS_VERSION, &request, ANSWER).await.map(codes)
     };
     let mut told = Told { leader, done: Vec::new(), lost: Vec::new() };
     let mut all_written = true;
@@ -208,7 +208,7 @@ async fn tell(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<Untold>)
         }
     }
     if !all_written {
-        sleep(PAUSE).await;
+        sleep(REFUSED_MARKER_DELAY).await;
     }
     told
 }
@@ -297,7 +297,7 @@ async fn write(
             _ => Err(ResponseError::NotLeaderOrFollower),
         };
     }
-    let produced = partition.append_marker(marker).map_err(|error| error.code)?;
+    let produced = partition.write_marker(marker).map_err(|error| error.code)?;
     match timeout(REPLICATED, partition.replicated(&produced)).await {
         Ok(replicated) => replicated.map_err(|error| error.code),
         Err(_) => Err(ResponseError::RequestTimedOut),

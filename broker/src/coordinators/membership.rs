@@ -16,14 +16,14 @@ use tracing::debug;
 use super::{Codes, Coordinators, TRANSACTIONS_TOPIC};
 
 /// The version in which other brokers are asked.
-const VERSION: i16 = 5;
+const ADD_PARTITIONS_VERSION: i16 = 5;
 /// How long an answer may take.
 const ANSWER: Duration = Duration::from_secs(5);
 /// A coordinator that dies has a successor after some tenths of a second, which is looked for here: a producer that is told to
 /// come again pauses, twice as long each time.
 const SUCCESSOR: Duration = Duration::from_secs(1);
 /// Between two questions, where nothing is heard of the cluster meanwhile.
-const PAUSE: Duration = Duration::from_millis(25);
+const ADD_PARTITIONS_RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// Partitions that a producer writes to for the first time in its transaction.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub async fn join(coordinators: &Coordinators, asked: &Membership) -> Codes {
         if now >= deadline || !codes.values().any(|code| passes(*code)) {
             return codes;
         }
-        let _ = timeout_at(deadline.min(now + PAUSE), changes.changed()).await;
+        let _ = timeout_at(deadline.min(now + ADD_PARTITIONS_RETRY_DELAY), changes.changed()).await;
     }
 }
 
@@ -100,14 +100,16 @@ async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
                 all(added.await.and_then(|added| added).map_or_else(Error::code, |_| 0))
             }
         },
-        Some(leader) => match coordinators.peers.ask(leader, VERSION, &request(asked), ANSWER).await {
-            Ok(answer) if answer.error_code == 0 => codes(answer),
-            Ok(answer) => all(answer.error_code),
-            Err(error) => {
-                debug!(me = coordinators.node.id, leader, %error, "a coordinator of transactions cannot be asked");
-                all(Error::CoordinatorNotAvailable.code())
+        Some(leader) => {
+            match coordinators.peers.ask(leader, ADD_PARTITIONS_VERSION, &request(asked), ANSWER).await {
+                Ok(answer) if answer.error_code == 0 => codes(answer),
+                Ok(answer) => all(answer.error_code),
+                Err(error) => {
+                    debug!(me = coordinators.node.id, leader, %error, "a coordinator of transactions cannot be asked");
+                    all(Error::CoordinatorNotAvailable.code())
+                }
             }
-        },
+        }
     }
 }
 
@@ -190,7 +192,7 @@ mod tests {
         };
         let answer: Codes = [(("a".into(), 0), Error::InvalidProducerIdMapping.code())].into();
         let elected = async {
-            sleep(PAUSE * 3).await;
+            sleep(ADD_PARTITIONS_RETRY_DELAY * 3).await;
             coordinators.peers.set_view(takes_over());
         };
         assert_eq!(join!(join(&coordinators, &asked), elected).0, answer);
@@ -207,7 +209,7 @@ mod tests {
         assert_eq!(count().await, Err(Error::NotCoordinator));
         note_hang_up(&coordinators.peers, 1, ErrorKind::ConnectionReset);
         let elected = async {
-            sleep(PAUSE * 3).await;
+            sleep(ADD_PARTITIONS_RETRY_DELAY * 3).await;
             coordinators.peers.set_view(takes_over());
         };
         assert_eq!(join!(count(), elected).0, Ok(0));

@@ -36,7 +36,7 @@ use tokio::{
 use crate::{node::Node, peers::Peers};
 
 pub use follow::follow;
-pub use kind::{KINDS, Kind, unreadable};
+pub use kind::{HostedMachine, KINDS, unreadable};
 pub use lag::Lags;
 pub use markers::{Codes, write_all as write_markers};
 pub use membership::{Membership, join};
@@ -84,7 +84,7 @@ impl Coordinators {
 type EffectsOf<M> = Effects<<M as Machine>::Token, <M as Machine>::Response, <M as Machine>::Event>;
 
 /// The coordinators of one kind that this broker runs.
-pub struct Shards<M: Kind> {
+pub struct Shards<M: HostedMachine> {
     peers: Arc<Peers>,
     shards: RwLock<HashMap<i32, Arc<Shard<M>>>>,
     /// Partitions whose copy here cannot be read, while another in-sync replica may be whole: others are to lead them. Where a
@@ -95,13 +95,13 @@ pub struct Shards<M: Kind> {
 }
 
 /// What is known of the shard that a key belongs to.
-enum Found<M: Kind> {
+enum Found<M: HostedMachine> {
     Here(Arc<Shard<M>>),
     Loading,
     Elsewhere,
 }
 
-impl<M: Kind> Shards<M> {
+impl<M: HostedMachine> Shards<M> {
     fn new(peers: &Arc<Peers>) -> Self {
         let (shards, unreadable) = Default::default();
         Self { peers: peers.clone(), shards, unreadable, changes: watch::Sender::new(0) }

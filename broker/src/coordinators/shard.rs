@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 use tracing::warn;
 
-use super::{EffectsOf, Kind, clock, writer};
+use super::{EffectsOf, HostedMachine, clock, writer};
 
 /// The coordinator of one partition, while this broker leads it.
-pub struct Shard<M: Kind> {
+pub struct Shard<M: HostedMachine> {
     /// The partition whose records it keeps.
     pub partition: Arc<Partition>,
     /// The leader epoch that this shard lives in.
@@ -62,7 +62,7 @@ struct Appended {
     produced: Produced,
 }
 
-impl<M: Kind> Shard<M> {
+impl<M: HostedMachine> Shard<M> {
     /// A shard whose log has not been read yet.
     pub fn new(partition: Arc<Partition>, leader_epoch: i32) -> Arc<Shard<M>> {
         Arc::new_cyclic(|me| Shard {
@@ -185,7 +185,7 @@ impl<M: Kind> Shard<M> {
         let (result, has_writes) =
             self.step(|active, now_ms, effects| action(&mut active.machine, now_ms, effects))?;
         if has_writes {
-            self.append_all();
+            self.write_queued_records();
         }
         Ok(result)
     }
@@ -224,11 +224,11 @@ impl<M: Kind> Shard<M> {
     }
 
     /// Appends what waits to be written. The thread that holds the lock appends for all.
-    fn append_all(&self) {
+    fn write_queued_records(&self) {
         loop {
             let Some(appending) = self.appending.try_lock() else { return };
             while let Some(writes) = self.next_writes() {
-                match writer::append(&self.partition, self.leader_epoch, &writes) {
+                match writer::write_records(&self.partition, self.leader_epoch, &writes) {
                     Ok(produced) => self.appended(&writes, produced),
                     Err(error) if error.code == ResponseError::NotEnoughReplicas => self.hold_up(writes),
                     Err(error) => self.refused(error),
@@ -285,7 +285,7 @@ impl<M: Kind> Shard<M> {
             }
             _ => return,
         }
-        self.append_all();
+        self.write_queued_records();
     }
 
     /// A record is not in the log, but its effects are in the state: that is dropped, to be loaded anew.
@@ -312,7 +312,7 @@ impl<M: Kind> Shard<M> {
                         active.acknowledge(committed, now_ms, effects);
                     });
                     if matches!(acknowledged, Ok(((), true))) {
-                        self.append_all();
+                        self.write_queued_records();
                     }
                 }
             }
@@ -341,7 +341,7 @@ impl<M: Kind> Shard<M> {
     }
 }
 
-impl<M: Kind> Active<M> {
+impl<M: HostedMachine> Active<M> {
     /// Whether something can be appended now.
     fn has_writes(&self) -> bool {
         !self.outbox.is_empty() && !self.is_held_up

@@ -11,7 +11,7 @@ use milena_coordinators::groups::{
 use milena_crds::partition::PartitionState;
 use milena_replicas::{
     Partition,
-    testing::{PATIENCE, PRODUCER, end_transaction, until},
+    testing::{PRODUCER, TEST_TIMEOUT, end_transaction, until},
 };
 use milena_storage::Log;
 use tempfile::TempDir;
@@ -85,7 +85,7 @@ async fn commit(shard: &Shard<GroupCoordinator>, partition: i32, offset: i64) ->
     let (token, answer) = oneshot::channel();
     let request = commit_request(partition, offset);
     shard.act(|coordinator, now_ms, effects| coordinator.commit(request, token, now_ms, effects))?;
-    match timeout(PATIENCE, answer).await.unwrap().unwrap() {
+    match timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap() {
         Response::Commit(outcome) => outcome.map(|_| ()),
         other => panic!("{other:?}"),
     }
@@ -119,7 +119,7 @@ fn join(shard: &Shard<GroupCoordinator>, session_timeout_ms: i32) -> oneshot::Re
 }
 
 async fn joined(answer: oneshot::Receiver<Response>) -> (String, i32) {
-    match timeout(PATIENCE, answer).await.unwrap().unwrap() {
+    match timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap() {
         Response::Join(response) => {
             assert_eq!(response.error, None);
             (response.member_id, response.generation_id)
@@ -140,7 +140,7 @@ async fn sync(shard: &Shard<GroupCoordinator>, member_id: &str, generation_id: i
         assignments: vec![(member_id.to_owned(), bytes::Bytes::from_static(b"all"))],
     };
     shard.act(|coordinator, now_ms, effects| coordinator.sync(request, token, now_ms, effects)).unwrap();
-    timeout(PATIENCE, answer).await.unwrap().unwrap()
+    timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap()
 }
 
 fn state(shard: &Shard<GroupCoordinator>) -> &'static str {
@@ -212,7 +212,7 @@ async fn clients_that_wait_when_the_shard_closes_are_sent_away() {
     // The second member waits for the first to come back.
     let waits = join(&shard, 60_000);
     shard.close();
-    match timeout(PATIENCE, waits).await.unwrap().unwrap() {
+    match timeout(TEST_TIMEOUT, waits).await.unwrap().unwrap() {
         Response::Join(response) => assert_eq!(response.error, Some(Error::NotCoordinator)),
         other => panic!("{other:?}"),
     }
@@ -233,7 +233,7 @@ async fn where_a_record_is_refused_the_state_is_what_the_log_has() {
         coordinator.commit_in_transaction(request, PRODUCER, asked, token, now_ms, effects);
     });
     late.unwrap();
-    let refused = timeout(PATIENCE, answer).await.unwrap().unwrap();
+    let refused = timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap();
     assert!(matches!(refused, Response::Commit(Err(Error::CoordinatorNotAvailable))), "{refused:?}");
     assert_eq!(commit(&shard, 0, 8).await, Err(Error::CoordinatorLoadInProgress));
     begin(&shard).await;

@@ -8,7 +8,7 @@ use milena_coordinators::transactions::{Config, Coordinator, Event, Response};
 use tokio::sync::oneshot;
 use tracing::info;
 
-use super::{Coordinators, Kind, Shards, markers, shard::Shard};
+use super::{Coordinators, HostedMachine, Shards, markers, shard::Shard};
 
 /// The topic whose partitions hold the transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -16,7 +16,7 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// All transactional ids of a partition of `__transaction_state`.
 pub type TransactionCoordinator = Coordinator<oneshot::Sender<Response>>;
 
-impl Kind for TransactionCoordinator {
+impl HostedMachine for TransactionCoordinator {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
     const SUBJECT: &'static str = "transactions";
 

@@ -39,8 +39,8 @@ fn size(write: &Write) -> usize {
 /// Appends writes as one batch.
 ///
 /// # Errors
-/// As [`Partition::append_own`]; NOT_LEADER_OR_FOLLOWER, too, if another leader epoch has begun.
-pub fn append(
+/// As [`Partition::write_coordinator_batch`]; NOT_LEADER_OR_FOLLOWER, too, if another leader epoch has begun.
+pub fn write_records(
     partition: &Partition,
     leader_epoch: i32,
     writes: &[Write],
@@ -51,7 +51,7 @@ pub fn append(
     }
     let batch = build(writes).map_err(|error| PartitionError::records(partition.index, &error))?;
     let transaction = writes.first().and_then(|write| write.transaction);
-    partition.append_guarded(&batch, transaction.map_or(Guard::Epoch, |transaction| transaction.guard))
+    partition.write_guarded_batch(&batch, transaction.map_or(Guard::Epoch, |transaction| transaction.guard))
 }
 
 fn build(writes: &[Write]) -> Result<Bytes, RecordsError> {
@@ -111,8 +111,8 @@ mod tests {
         let partition = leads(4);
         let asked = partition.guard(PRODUCER).unwrap();
         end_transaction(&partition);
-        let refused = append(&partition, 5, &commit(asked)).map(drop).map_err(|error| error.code);
+        let refused = write_records(&partition, 5, &commit(asked)).map(drop).map_err(|error| error.code);
         assert_eq!(refused, Err(ResponseError::NotLeaderOrFollower));
-        append(&partition, 5, &commit(partition.guard(PRODUCER).unwrap())).unwrap();
+        write_records(&partition, 5, &commit(partition.guard(PRODUCER).unwrap())).unwrap();
     }
 }

@@ -81,7 +81,7 @@ pub fn end_open_transactions(replica: &Partition) {
     for open in producers.iter().filter(|producer| producer.current_txn_first_offset.is_some()) {
         let producer = Producer { id: open.producer_id, epoch: open.producer_epoch.saturating_add(1) };
         let marker = Marker { producer, coordinator_epoch: open.coordinator_epoch.max(0), is_commit: false };
-        match replica.append_marker(marker) {
+        match replica.write_marker(marker) {
             Ok(_) => info!(
                 partition = %replica.name(), producer = open.producer_id,
                 "a transaction that was open when the topic was deleted is aborted"

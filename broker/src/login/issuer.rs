@@ -26,7 +26,7 @@ const BETWEEN_QUESTIONS: Duration = Duration::from_secs(10);
 /// Keys that are older are asked for again: one that the issuer has withdrawn is not to count for ever.
 const FRESH: Duration = Duration::from_secs(900);
 /// A client that logs in waits for no longer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ISSUER_KEYS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where OpenID Connect Discovery begins.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
@@ -145,8 +145,8 @@ impl Issuer {
             return Ok(());
         }
         *asked = Some(Instant::now());
-        let answer = timeout(PATIENCE, self.source.keys()).await;
-        let document = answer.unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}")))?;
+        let answer = timeout(ISSUER_KEYS_TIMEOUT, self.source.keys()).await;
+        let document = answer.unwrap_or_else(|_| Err(format!("no answer within {ISSUER_KEYS_TIMEOUT:?}")))?;
         let keys = Jwks::parse(&document).map_err(|error| format!("no set of keys: {error}"))?;
         if keys.is_empty() {
             return Err("none of the keys can be used".to_owned());

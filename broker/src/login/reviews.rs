@@ -22,9 +22,9 @@ use super::issuer::{Issuer, Unproven};
 /// Questions at a time: the API server has others to serve.
 const AT_A_TIME: usize = 16;
 /// A client that logs in waits for no longer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TOKEN_REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
 /// An API server that has not answered is asked again after so long.
-const PAUSE: Duration = Duration::from_secs(10);
+const TOKEN_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// What the API server says of a token holds for so long: as long as a kubelet believes it.
 const REVIEWED: Duration = Duration::from_secs(300);
@@ -99,7 +99,9 @@ impl ApiServer {
         let asked = async {
             reviews.create(&PostParams::default(), &review).await.map_err(|error| error.to_string())
         };
-        let answer = timeout(PATIENCE, asked).await.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+        let answer = timeout(TOKEN_REVIEW_TIMEOUT, asked)
+            .await
+            .unwrap_or_else(|_| Err("no answer in time".to_owned()));
         let (answer, error) = match answer {
             Ok(review) => (Some(review.status.unwrap_or_default()), None),
             Err(error) => (None, Some(error)),
@@ -112,7 +114,7 @@ impl ApiServer {
             (None, true) => info!("the API server checks tokens of ServiceAccounts again"),
             _ => {}
         }
-        *away = error.map(|_| Instant::now() + PAUSE);
+        *away = error.map(|_| Instant::now() + TOKEN_REVIEW_RETRY_DELAY);
         answer
     }
 }

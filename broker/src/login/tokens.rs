@@ -30,7 +30,7 @@ const AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
 /// The API server's keys that were seen last. Apache Kafka passes over such a file.
 const KEYS: &str = "service-account-keys";
 /// A client that logs in waits for no longer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TOKEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// So many tokens are remembered; then it begins anew.
 const REMEMBERED: usize = 20_000;
@@ -63,7 +63,8 @@ impl Tokens {
     /// # Errors
     /// No client can be made for it.
     pub fn ask(&self, api_server: Access, folder: &Path) -> Result<(), milena_kubeclient::Error> {
-        let api_server = Access { connect: PATIENCE, answer: Some(PATIENCE), ..api_server };
+        let api_server =
+            Access { connect: TOKEN_CLIENT_TIMEOUT, answer: Some(TOKEN_CLIENT_TIMEOUT), ..api_server };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
         // Set once, where the broker starts.
         let _ = self.api_server.set(ApiServer::new(client, folder.join(KEYS)));

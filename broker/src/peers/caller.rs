@@ -74,7 +74,7 @@ impl Caller {
     /// Connects to a broker.
     ///
     /// # Errors
-    /// It cannot be reached: nothing was sent.
+    /// The other broker cannot be reached: nothing was sent.
     async fn reach(peers: &Peers, other: i32) -> io::Result<Caller> {
         Ok(Caller {
             connection: reach(peers, other).await?,

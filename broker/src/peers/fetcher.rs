@@ -38,7 +38,7 @@ const RECONNECT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_millis(500))
     .without_max_times();
 /// What failed is tried again after so long.
-const RETRY: Duration = Duration::from_secs(1);
+const FAILED_APPEND_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A leader hears from a follower this often at least: it answers signs of life, too.
 const SIGN_OF_LIFE: Duration = Duration::from_millis(400);
 /// Most partitions that one frame asks for.
@@ -48,7 +48,7 @@ const ASKS: u32 = 8_192;
 pub enum Command {
     /// That partition is to be followed from this leader, in the epoch that it knows.
     Follow(Arc<Partition>),
-    /// That one no longer; the leader that takes its place, where there is one.
+    /// That partition is no longer followed; the leader that takes its place, where there is one.
     Leave(Uuid, i32, Option<Successor>),
 }
 
@@ -67,13 +67,13 @@ pub struct Fetcher {
     /// server alone goes on leading, and clients wait for it.
     hears_of_successors: bool,
     failed: HashSet<u32>,
-    /// Those whose leader is to be told that they cannot append.
+    /// Partitions whose leader is to be told that they cannot append.
     stuck: Vec<u32>,
     /// When the leader was told anything last.
     spoke_at: Instant,
-    /// Those whose disk has to have what was taken before they ask for more (`flush.messages`).
+    /// Partitions whose disk has to have what was taken before they ask for more (`flush.messages`).
     flushing: HashSet<u32>,
-    /// Those that are throttled and have to wait.
+    /// Partitions that are throttled and have to wait.
     held: HashSet<u32>,
     /// Woken when a disk has it.
     flushed: Arc<Waiter>,
@@ -135,7 +135,7 @@ impl Fetcher {
                     debug!(me = self.peers.node.id, leader = self.leader, %error, "not following for now")
                 }
             }
-            if begun.elapsed() > RETRY {
+            if begun.elapsed() > FAILED_APPEND_RETRY_DELAY {
                 waits = RECONNECT_WAITS.build();
             }
             if !self.pause(waits.next().unwrap_or_default(), &mut commands).await {
@@ -263,7 +263,7 @@ impl Fetcher {
                 () = sleep_until(retry_at), if !nothing_failed => self.due.extend(self.failed.drain()),
             }
             if nothing_failed && !self.failed.is_empty() {
-                retry_at = Instant::now() + RETRY;
+                retry_at = Instant::now() + FAILED_APPEND_RETRY_DELAY;
             }
         }
     }

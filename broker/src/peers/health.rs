@@ -55,11 +55,11 @@ struct Record {
     lease: Lease,
     /// When its Lease expired; none while it is renewed, and where it never was.
     expired_at: Option<Instant>,
-    /// It ended a connection, or refused one, and has not been reached since.
+    /// The broker ended a connection, or refused one, and has not been reached since.
     hung_up: Option<HungUp>,
-    /// Its connection has ended and its port refuses: it has no process, until it calls again.
+    /// The broker's connection has ended and its port refuses: it has no process, until it calls again.
     has_no_process: bool,
-    /// It has no process, or no Lease.
+    /// The broker has no process, or no Lease.
     death: Option<Death>,
     heard: Heard,
 }
@@ -71,7 +71,7 @@ enum Lease {
     #[default]
     Unknown,
     Expired,
-    /// It is renewed; that is what the broker cannot serve.
+    /// The Lease is renewed, and names what the broker cannot serve.
     Renewed(Arc<Offline>),
 }
 
@@ -102,7 +102,7 @@ struct Heard {
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     rounds: u32,
-    /// The same in milliseconds: how long it may be behind.
+    /// The same in milliseconds: how long a follower may be behind.
     patience_ms: i64,
 }
 
@@ -275,7 +275,7 @@ impl Record {
     fn note_death(&mut self, now: Instant) {
         self.death = match self.lease {
             Lease::Renewed(_) if !self.has_no_process => None,
-            // One that the picture does not have is taken out at once.
+            // A broker that the picture does not have is taken out at once.
             Lease::Unknown => self.death,
             _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_FIRST))),
         };

@@ -1,4 +1,4 @@
-//! Who is at the other end: both ends of a connection between processes of a cluster prove by a key who they are, and the
+//! Both ends of a connection between processes of a cluster prove their identity by a key, and the
 //! picture of the cluster says whose key it is.
 
 use std::{io, time::Duration};
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::Peers;
 
 /// Each step of a handshake may take so long.
-const PATIENCE: Duration = Duration::from_secs(5);
+const INTRODUCTION_STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A process that has just started has a new key, of which the news may be on its way.
 const NEWS_ARRIVES: Duration = Duration::from_secs(2);
 
@@ -34,33 +34,35 @@ impl Identity {
     }
 }
 
-/// A connection whose other end has proven who it is.
+/// A connection whose other end has proven its identity.
 pub struct Proven {
     /// The connection, encrypted where one end asks for that.
     pub connection: Connection,
-    /// Who is there.
+    /// The broker or operator at the other end.
     pub member: Member,
     /// By which key.
     pub key: PublicKey,
 }
 
-/// Has whatever connected to this broker prove who it is. It is told nothing before that.
+/// Has the process that connected to this broker prove its identity. It is told nothing before that.
 ///
 /// # Errors
-/// It cannot, or not in time.
+/// The other end cannot prove it, or not in time.
 pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven> {
-    let mut connection = connection.accept_tls(peers.identity.tls.server.clone(), PATIENCE).await?;
+    let mut connection =
+        connection.accept_tls(peers.identity.tls.server.clone(), INTRODUCTION_STEP_TIMEOUT).await?;
     let key = key_of(&connection)?;
-    let frame = timeout(PATIENCE, read_frame(&mut connection, MAX_INTRODUCTION)).await??;
+    let frame = timeout(INTRODUCTION_STEP_TIMEOUT, read_frame(&mut connection, MAX_INTRODUCTION)).await??;
     let Introduction { from, to, encrypt } = Introduction::decode(&frame).map_err(invalid)?;
     let refused = (!is_known(peers, from, key).await).then(|| format!("{from} is known by another key"));
     let reception = Reception {
-        // Only to one of the cluster it is told who is here.
+        // Only a member of the cluster is told this broker's id.
         broker: if refused.is_some() { to } else { peers.node.id },
         encrypt: encrypt || encrypts(peers),
         refused,
     };
-    timeout(PATIENCE, connection.write_all(&mut [io::IoSlice::new(&reception.encode())])).await??;
+    timeout(INTRODUCTION_STEP_TIMEOUT, connection.write_all(&mut [io::IoSlice::new(&reception.encode())]))
+        .await??;
     if let Some(reason) = reception.refused {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
     }
@@ -69,26 +71,28 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
     }
     // Set once, here.
     let _ = connection.peer().member.set(from);
-    let connection = if reception.encrypt { connection } else { connection.leave_tls(PATIENCE).await? };
+    let connection =
+        if reception.encrypt { connection } else { connection.leave_tls(INTRODUCTION_STEP_TIMEOUT).await? };
     Ok(Proven { connection, member: from, key })
 }
 
-/// Proves to another broker who this one is, and has it do the same.
+/// Proves this broker's identity to another broker, and has it do the same.
 ///
 /// # Errors
-/// One of them cannot, or not in time.
+/// One of the brokers cannot prove it, or not in time.
 pub async fn present(connection: Connection, peers: &Peers, other: i32) -> io::Result<Connection> {
     let name = Tls::server_name().map_err(io::Error::other)?;
-    let mut connection = connection.connect_tls(peers.identity.tls.client.clone(), name, PATIENCE).await?;
+    let mut connection =
+        connection.connect_tls(peers.identity.tls.client.clone(), name, INTRODUCTION_STEP_TIMEOUT).await?;
     if !is_known(peers, Member::Broker(other), key_of(&connection)?).await {
         let text = format!("broker {other} is known by another key than what answers at its address");
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     let introduction =
         Introduction { from: Member::Broker(peers.node.id), to: other, encrypt: encrypts(peers) };
-    match timeout(PATIENCE, introduce(&mut connection, introduction)).await?? {
+    match timeout(INTRODUCTION_STEP_TIMEOUT, introduce(&mut connection, introduction)).await?? {
         true => Ok(connection),
-        false => connection.leave_tls(PATIENCE).await,
+        false => connection.leave_tls(INTRODUCTION_STEP_TIMEOUT).await,
     }
 }
 
@@ -119,7 +123,7 @@ pub fn encrypts(peers: &Peers) -> bool {
     peers.node.config().between_brokers.map_or_else(for_clients, |told| told == SecurityProtocol::Ssl)
 }
 
-/// Ends once a connection whose ends have proven who they are, and that goes on in plain text, is to be encrypted.
+/// Ends once a connection whose ends have proven their identity, and that goes on in plain text, is to be encrypted.
 pub async fn until_encrypted(peers: &Peers, connection: &Connection) {
     let mut listeners = peers.node.control.listeners(peers.node.id);
     while connection.is_encrypted() || !encrypts(peers) {
@@ -132,7 +136,7 @@ pub async fn until_encrypted(peers: &Peers, connection: &Connection) {
 /// The key that the other end has proven to have.
 ///
 /// # Errors
-/// It has shown none.
+/// The other end has shown no key.
 pub fn key_of(connection: &Connection) -> io::Result<PublicKey> {
     let shown = connection.peer().certificates.get().and_then(|shown| proven_key(shown));
     shown.ok_or_else(|| invalid("the other end has shown no key"))

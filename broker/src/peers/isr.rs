@@ -134,7 +134,7 @@ fn led_partitions(view: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<P
     view.hosted.replicas().filter(wanted).cloned().collect()
 }
 
-/// Those that may be led since an earlier picture: there are thousands of others.
+/// The replicas that may be led since an earlier picture: there are thousands of others.
 fn led_since(view: &View, before: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
     let (changed, _) = before.image.differences(&view.image);
     let open =
@@ -171,7 +171,7 @@ async fn propose_changes(
         partition.answered(change, outcome);
     };
     peers.node.control.change_isr(changes, Box::new(answered)).await;
-    // One of them may have called while it was taken out, and has nothing more to say of what is idle.
+    // A follower may have called while it was taken out, and has nothing more to say of what is idle.
     taken_for_dead(&proposed, health).into_iter().for_each(|id| peers.replication.close_sessions(id));
     info!(me = peers.node.id, proposed = proposed.len(), ?made, "in-sync replicas of partitions led here");
     let moved =
@@ -196,7 +196,7 @@ mod tests {
     use milena_net::testing::pair;
     use milena_replicas::{
         Hosted, HostedTopic,
-        testing::{PATIENCE, leads, until},
+        testing::{TEST_TIMEOUT, leads, until},
     };
     use milena_replication::Source;
     use tokio::time::timeout;
@@ -276,6 +276,6 @@ mod tests {
         propose_changes(&peers, &[partition], &Health::default()).await;
         let mut frames = Frames::new(1024);
         let ends = async { while frames.next(&follower).await.is_ok() {} };
-        timeout(PATIENCE, ends).await.expect("its exchange ends");
+        timeout(TEST_TIMEOUT, ends).await.expect("its exchange ends");
     }
 }

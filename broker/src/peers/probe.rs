@@ -24,10 +24,10 @@ const GRACE: Duration = Duration::from_millis(30);
 /// How often it is asked for.
 const TRIES: usize = 5;
 
-/// Connects to another broker, where the cluster's state says that it is, and has both ends prove who they are.
+/// Connects to another broker, where the cluster's state says that it is, and has both ends prove their identity.
 ///
 /// # Errors
-/// It is not known where it is, it cannot be reached, or one end cannot prove it.
+/// The other broker's address is not known, it cannot be reached, or one end cannot prove its identity.
 pub async fn reach(peers: &Peers, other: i32) -> io::Result<Connection> {
     let info = peers.node.control.image().borrow().brokers.get(&other).cloned().ok_or_else(|| {
         io::Error::new(io::ErrorKind::NotFound, "the cluster's state does not say where that broker is")
@@ -74,7 +74,7 @@ pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
                 }
                 return;
             }
-            // It is there, or this broker cannot tell.
+            // The follower's process runs, or this broker cannot tell.
             _ => {}
         }
     }

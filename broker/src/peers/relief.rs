@@ -13,11 +13,11 @@ use super::health::Health;
 
 /// Where fewer follow, a leader cannot tell which side of a cut the others are on.
 const FEWEST: usize = 2;
-/// It asks for so many rounds, whatever comes: when it is willing again, others have seen that it does not hear them.
+/// A leader asks for so many rounds, whatever comes: when it is willing again, others have seen that it does not hear them.
 const ASKS: u32 = 20;
 /// Silent followers stay in sync for so many of them: an election needs them there.
 const WAITS: u32 = 4;
-/// It asks again after so many more at the earliest, unless it has heard a follower meanwhile: cut off from each other,
+/// A leader asks again after so many more at the earliest, unless it has heard a follower meanwhile: cut off from each other,
 /// brokers would hand leadership around.
 const RESTS: u32 = 120;
 
@@ -41,7 +41,7 @@ pub struct Relief {
 }
 
 impl Relief {
-    /// One that makes known what it asks for.
+    /// Makes known by `asks` whether this broker asks for relief.
     pub fn new(asks: watch::Sender<bool>) -> Relief {
         Relief { rounds: None, asks }
     }

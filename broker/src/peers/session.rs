@@ -53,7 +53,7 @@ pub struct Session {
 #[derive(Default)]
 struct Slots {
     by_number: HashMap<u32, Slot>,
-    /// Those whose partition is not here (yet).
+    /// Slots whose partition is not here (yet).
     unplaced: Vec<u32>,
 }
 
@@ -297,7 +297,7 @@ mod tests {
     }
 
     impl Follower {
-        /// It has everything below `offset`.
+        /// The follower has everything below `offset`.
         async fn has(&mut self, offset: i64) {
             let replica = FOLLOWER.parse().unwrap();
             let fetch = FollowerFetch {
@@ -345,7 +345,7 @@ mod tests {
         follower.frames.next(&follower.connection).await.unwrap();
         follower.has(1).await;
         follower.hears_of(1).await;
-        partition.append_own(&one_record()).unwrap();
+        partition.write_coordinator_batch(&one_record()).unwrap();
         follower.has(2).await;
         let begun = Instant::now();
         follower.hears_of(2).await;

@@ -36,7 +36,7 @@ enum State {
     Parked,
     /// The position counts; records go out as they come.
     Ready,
-    /// That has to be said.
+    /// The follower has to be told this.
     Say(LeaderAnswer),
     /// The follower has something to do, and then asks anew.
     Told,
@@ -49,7 +49,7 @@ impl Slot {
         Slot { topic, index, fetch, partition: None, news, state, sent, told }
     }
 
-    /// Whether it is of that partition.
+    /// Whether the slot is of that partition.
     pub(super) fn is_of(&self, topic: Uuid, index: i32) -> bool {
         (self.topic, self.index) == (topic, index)
     }

@@ -46,7 +46,7 @@ const ANSWER: usize = 37;
 /// Why a frame is not understood.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// It ends too early.
+    /// The frame ends too early.
     #[error("a replication frame is cut short")]
     Short,
     /// A number that has no meaning there.
@@ -113,7 +113,7 @@ impl Welcome {
         Welcome { leader, level: LEVEL }
     }
 
-    /// Whether it understands [`Ask::Replaced`].
+    /// Whether the leader understands [`Ask::Replaced`].
     pub fn hears_of_successors(&self) -> bool {
         self.level >= HEARS_OF_SUCCESSORS
     }
@@ -259,7 +259,7 @@ impl PartitionAnswer<Records> {
 /// The frame of what a leader says, with its length. Records stay where they are, unless they are few.
 ///
 /// # Errors
-/// It is too long for a frame.
+/// The answers are too long for a frame.
 pub fn encode_answers(all: Vec<PartitionAnswer<Records>>) -> Result<ResponseFrame, EncodeError> {
     let mut frame = FrameWriter::default();
     frame.tail().put_u32(u32::try_from(all.len()).unwrap_or(u32::MAX));

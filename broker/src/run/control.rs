@@ -23,7 +23,7 @@ const SOCKET: &str = "milena.sock";
 /// Longest order, in bytes.
 const MAX_ORDER: u64 = 64;
 /// A client has so long to say what it wants.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CONTROL_ORDER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a process that runs is asked to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +98,7 @@ async fn take_orders(listener: UnixListener, orders: mpsc::Sender<Request>, _rem
 async fn serve(stream: UnixStream, orders: &mpsc::Sender<Request>) -> std::io::Result<()> {
     let (read, mut write) = stream.into_split();
     let mut line = String::new();
-    timeout(PATIENCE, BufReader::new(read.take(MAX_ORDER)).read_line(&mut line)).await??;
+    timeout(CONTROL_ORDER_TIMEOUT, BufReader::new(read.take(MAX_ORDER)).read_line(&mut line)).await??;
     let said = match Order::parse(&line) {
         None => Err("orders are: stop BROKER, start BROKER, brokers".to_owned()),
         Some(order) => {

@@ -17,7 +17,7 @@ use crate::node::Node;
 /// File in the first data directory, `name=value` a line.
 const FILE: &str = "dynamic-settings";
 /// Between two attempts.
-const PAUSE: Duration = Duration::from_secs(5);
+const FORMER_RATES_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// What such a file says; it counts until the cluster's objects have it.
 #[derive(Default)]
@@ -66,7 +66,7 @@ impl FormerRates {
                 Ok(()) => break,
                 Err(error) => warn!(%error, "rates that were set before stay in the data directory for now"),
             }
-            sleep(PAUSE).await;
+            sleep(FORMER_RATES_RETRY_DELAY).await;
         }
         if let Err(error) = fs::remove_file(path) {
             warn!(path = %path.display(), %error, "cannot be removed: its rates count again after the next start");

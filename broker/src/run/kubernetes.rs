@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     advertised::Advertised, api, auth::rights, broker::Broker, cli::Cli, disks::generation, node::Node,
-    peers::Identity, process::Probed, zookeeper,
+    peers::Identity, process::BrokerProcess, zookeeper,
 };
 use readiness::CatchUp;
 
@@ -226,7 +226,7 @@ struct Probes {
     catch_up: CatchUp,
 }
 
-impl Probed for Probes {
+impl BrokerProcess for Probes {
     fn not_ready(&self) -> Option<String> {
         match self.broker.get() {
             None => Some("waiting for the Kubernetes API server".to_owned()),

@@ -21,7 +21,7 @@ use tokio::{
 use super::{Room, UNSENT, fulfil::fulfil};
 
 /// A client that takes nothing for so long is gone: no session lasts longer.
-const PATIENCE: Duration = Duration::from_secs(40);
+const ZOOKEEPER_WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Bytes before a frame, which are its length.
 const HEAD: usize = 4;
 
@@ -116,7 +116,7 @@ impl Room {
                 self.began.notify_one();
                 return Ok(true);
             }
-            if timeout(PATIENCE, connection.read_buf(received)).await?? == 0 {
+            if timeout(ZOOKEEPER_WRITE_TIMEOUT, connection.read_buf(received)).await?? == 0 {
                 return Ok(false);
             }
         }
@@ -136,7 +136,7 @@ impl Room {
 }
 
 async fn send(connection: &Connection, bytes: &[u8]) -> io::Result<()> {
-    timeout(PATIENCE, connection.write_all(&mut [IoSlice::new(bytes)])).await?
+    timeout(ZOOKEEPER_WRITE_TIMEOUT, connection.write_all(&mut [IoSlice::new(bytes)])).await?
 }
 
 /// The next frame, once all of it is there.

@@ -39,7 +39,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use scene::{Scene, sees, topic, wait_for};
-use support::PATIENCE;
+use support::TEST_TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_takes_its_place_in_a_cluster() {
@@ -93,17 +93,18 @@ impl Scene {
         let port = |wanted: &WantedListeners| Some(wanted.served.as_ref()?.listeners.first()?.port);
         let good = secret(r#"{"listeners": [{"name": "plain", "port": 9094}]}"#);
         secrets.create(&PostParams::default(), &good).await.unwrap();
-        timeout(PATIENCE, wanted.wait_for(|wanted| port(wanted) == Some(9094))).await.unwrap().unwrap();
+        timeout(TEST_TIMEOUT, wanted.wait_for(|wanted| port(wanted) == Some(9094))).await.unwrap().unwrap();
         // What cannot be served changes nothing.
         secrets.patch(&name, &PatchParams::default(), &Patch::Merge(secret("{"))).await.unwrap();
-        let refused = timeout(PATIENCE, wanted.wait_for(|wanted| wanted.refused.is_some())).await.unwrap();
+        let refused =
+            timeout(TEST_TIMEOUT, wanted.wait_for(|wanted| wanted.refused.is_some())).await.unwrap();
         assert_eq!(port(&refused.unwrap()), Some(9094));
         // Without the Secret they stay as they are until there is another one: no port is opened for everybody.
         secrets.delete(&name, &DeleteParams::default()).await.unwrap();
         let other = secret(r#"{"listeners": [{"name": "plain", "port": 9095}]}"#);
         secrets.create(&PostParams::default(), &other).await.unwrap();
         let next = |wanted: &WantedListeners| port(wanted) != Some(9094);
-        let next = timeout(PATIENCE, wanted.wait_for(next)).await.unwrap();
+        let next = timeout(TEST_TIMEOUT, wanted.wait_for(next)).await.unwrap();
         assert_eq!(port(&next.unwrap()), Some(9095));
     }
 
@@ -175,7 +176,7 @@ impl Scene {
                 }
             }
         };
-        let refused: Refusal = timeout(PATIENCE, claimed).await.unwrap();
+        let refused: Refusal = timeout(TEST_TIMEOUT, claimed).await.unwrap();
         assert_eq!(refused.code, ResponseError::TopicAlreadyExists);
     }
 
@@ -392,7 +393,7 @@ impl Scene {
         self.plane.stop_api_server();
         let mut registration = broker.registration();
         let away = registration.wait_for(|state| !state.reachable);
-        timeout(PATIENCE, away).await.expect("the outage is not noticed").unwrap();
+        timeout(TEST_TIMEOUT, away).await.expect("the outage is not noticed").unwrap();
         let image = broker.image().borrow().clone();
         assert!(image.topic("kept").is_some());
         assert!(image.brokers[&0].alive);
@@ -410,7 +411,7 @@ impl Scene {
         sees(broker, |image| image.topic("later").is_some() && image.topic("kept").is_none()).await;
         self.lead(id, 1, 3).await;
         sees(broker, |image| image.topic("kept").is_some()).await;
-        timeout(PATIENCE, registration.wait_for(|state| state.reachable)).await.unwrap().unwrap();
+        timeout(TEST_TIMEOUT, registration.wait_for(|state| state.reachable)).await.unwrap().unwrap();
         assert_eq!(self.lease().await.spec.unwrap().lease_transitions, Some(1), "the same life");
     }
 
@@ -420,7 +421,7 @@ impl Scene {
             self.lease().await.annotations().get(names::DRAINING).cloned().ok_or("nothing is said")
         })
         .await;
-        timeout(PATIENCE, broker.release()).await.unwrap();
+        timeout(TEST_TIMEOUT, broker.release()).await.unwrap();
         let spec = self.lease().await.spec.unwrap();
         assert_eq!((spec.holder_identity, spec.lease_transitions), (None, Some(1)));
     }

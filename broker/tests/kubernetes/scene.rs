@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-use crate::{control_plane::ControlPlane, support::PATIENCE};
+use crate::{control_plane::ControlPlane, support::TEST_TIMEOUT};
 
 pub const GENERATION: Generation = Generation { disk: 0x9f2c_41d7, unclean_starts: 0 };
 
@@ -79,7 +79,7 @@ impl Scene {
         };
         let port = names::INTERNAL_PORT;
         let start = Kubernetes::start(place, GENERATION, &self.dirs, port, self.plane.access.clone());
-        timeout(PATIENCE, start).await.expect("no picture of the cluster").unwrap()
+        timeout(TEST_TIMEOUT, start).await.expect("no picture of the cluster").unwrap()
     }
 
     /// The Lease of broker 0.
@@ -157,7 +157,7 @@ impl Scene {
 
 /// Looks until there is what was expected. A failure tells what there was instead.
 pub async fn wait_for<T, E: Debug>(what: &str, mut look: impl AsyncFnMut() -> Result<T, E>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         match look().await {
             Ok(found) => return found,
@@ -182,6 +182,6 @@ pub fn topic(name: &str, partitions: i32) -> NewTopic {
 pub async fn sees(broker: &Kubernetes, expected: impl Fn(&ClusterImage) -> bool) {
     let mut images = broker.image();
     let seen = images.wait_for(|image: &Arc<ClusterImage>| expected(image));
-    let done = timeout(PATIENCE, seen).await.map(|seen| seen.is_ok());
+    let done = timeout(TEST_TIMEOUT, seen).await.map(|seen| seen.is_ok());
     assert_eq!(done.ok(), Some(true), "{:?}", broker.image().borrow());
 }

@@ -1,7 +1,7 @@
 //! Partitions on the brokers that a client names for them.
 
 use crate::support::{
-    PATIENCE_MS,
+    TEST_TIMEOUT_MS,
     three::{Three, Writer, name, read},
 };
 use kafka_protocol::messages::{
@@ -30,7 +30,7 @@ fn create(
         .with_num_partitions(numbers.0)
         .with_replication_factor(numbers.1)
         .with_assignments(assignment.iter().map(one).collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(PATIENCE_MS);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
     three.any().ask(7, &request.with_validate_only(only)).topics.remove(0)
 }
 
@@ -41,7 +41,8 @@ fn grow(three: &Three, count: i32, assignment: &[&[i32]], only: bool) -> i16 {
         .with_name(name())
         .with_count(count)
         .with_assignments(Some(assignment.iter().map(one).collect()));
-    let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(PATIENCE_MS);
+    let request =
+        CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
     three.any().ask(3, &request.with_validate_only(only)).results[0].error_code
 }
 

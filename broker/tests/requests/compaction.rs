@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Client, PATIENCE_MS, Process, until};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, until};
 use kafka_protocol::{
     messages::{
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
@@ -34,7 +34,7 @@ fn create(client: &mut Client) {
         .with_num_partitions(1)
         .with_replication_factor(1)
         .with_configs(configs.map(config).to_vec());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(PATIENCE_MS);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
     let answer = client.ask(7, &request);
     assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
 }
@@ -48,7 +48,7 @@ fn produce(client: &mut Client, round: usize) {
     let data = PartitionProduceData::default().with_records(Some(builder.build().unwrap()));
     let topic = TopicProduceData::default().with_name(name()).with_partition_data(vec![data]);
     let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(PATIENCE_MS).with_topic_data(vec![topic]);
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
     assert_eq!(client.ask(9, &request).responses[0].partition_responses[0].error_code, 0);
 }
 

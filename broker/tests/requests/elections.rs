@@ -6,7 +6,9 @@ use std::{
     process::Command,
 };
 
-use crate::support::{Client, PATIENCE_MS, Process, batch, name, produce, three::PATIENT, until, wait_for};
+use crate::support::{
+    Client, Process, TEST_TIMEOUT_MS, batch, name, produce, three::PATIENT, until, wait_for,
+};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -59,7 +61,8 @@ impl Three {
             .with_num_partitions(partitions)
             .with_replication_factor(replicas)
             .with_configs(config.collect());
-        let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(PATIENCE_MS);
+        let request =
+            CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
         let answer = self.any().ask(7, &request);
         assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
         answer.topics[0].topic_id
@@ -93,7 +96,7 @@ impl Three {
         let request = ElectLeadersRequest::default()
             .with_election_type(kind)
             .with_topic_partitions(named)
-            .with_timeout_ms(PATIENCE_MS);
+            .with_timeout_ms(TEST_TIMEOUT_MS);
         let answer = self.any().ask(2, &request);
         assert_eq!(answer.error_code, 0);
         let results = answer.replica_election_results.into_iter().flat_map(|topic| topic.partition_result);
@@ -139,7 +142,7 @@ fn the_first_replica_leads_again_when_a_client_asks() {
     let other = ElectLeadersRequest::default().with_election_type(2).with_topic_partitions(None);
     assert_eq!(three.any().ask(2, &other).error_code, ResponseError::InvalidRequest.code());
     // The first version knows no other kind.
-    let first = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(PATIENCE_MS);
+    let first = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(TEST_TIMEOUT_MS);
     assert!(three.any().ask(0, &first).replica_election_results.is_empty());
 }
 

@@ -1,6 +1,6 @@
 //! What was produced comes out again: from files and from memory, within any limits, in any version.
 
-use crate::support::{Client, PATIENCE_MS, Process, batch, create, name, produce};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce};
 use bytes::Bytes;
 use kafka_protocol::messages::{FetchRequest, fetch_request::*};
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -102,7 +102,7 @@ fn whole_batches_within_the_limits() {
 fn delete(client: &mut Client) {
     use kafka_protocol::messages::{DeleteTopicsRequest, delete_topics_request::DeleteTopicState};
     let state = DeleteTopicState::default().with_name(Some(name("t")));
-    client.ask(6, &DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(PATIENCE_MS));
+    client.ask(6, &DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(TEST_TIMEOUT_MS));
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Consumers that read from followers (KIP-392).
 
-use crate::support::{Client, PATIENCE_MS, Process, batch, name, produce, three::PATIENT, until, wait_for};
+use crate::support::{
+    Client, Process, TEST_TIMEOUT_MS, batch, name, produce, three::PATIENT, until, wait_for,
+};
 use kafka_protocol::messages::{FetchRequest, fetch_request::*};
 use uuid::Uuid;
 
@@ -34,7 +36,7 @@ fn followers_serve_consumers_with_and_without_a_selector() {
         let asked = CreatableTopic::default().with_name(name("copied")).with_num_partitions(1);
         let request = CreateTopicsRequest::default()
             .with_topics(vec![asked.with_replication_factor(3)])
-            .with_timeout_ms(PATIENCE_MS);
+            .with_timeout_ms(TEST_TIMEOUT_MS);
         let answer = broker.connect().ask(7, &request);
         assert_eq!(answer.topics[0].error_code, 0);
         let topic = answer.topics[0].topic_id;

@@ -2,7 +2,7 @@
 
 use std::{thread, time::Duration};
 
-use crate::support::{Client, PATIENCE, PATIENCE_MS, Process, batch, create, name, produce, until};
+use crate::support::{Client, Process, TEST_TIMEOUT, TEST_TIMEOUT_MS, batch, create, name, produce, until};
 use kafka_protocol::{
     ResponseError,
     messages::{delete_topics_request::DeleteTopicState, fetch_request::*, fetch_response::PartitionData, *},
@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 const VERSION: i16 = 16;
 /// Longer than a client waits for an answer: there is none unless the fetch is woken.
-const UNTIL_WOKEN: Duration = PATIENCE.saturating_mul(10);
+const UNTIL_WOKEN: Duration = TEST_TIMEOUT.saturating_mul(10);
 
 /// One client's session.
 struct Session {
@@ -115,7 +115,7 @@ fn an_incremental_answer_has_only_news() {
     let delete = delete_records_request::DeleteRecordsTopic::default()
         .with_name(name("t"))
         .with_partitions(vec![partition]);
-    other.ask(2, &DeleteRecordsRequest::default().with_topics(vec![delete]).with_timeout_ms(PATIENCE_MS));
+    other.ask(2, &DeleteRecordsRequest::default().with_topics(vec![delete]).with_timeout_ms(TEST_TIMEOUT_MS));
     let news = session.fetch(topic, &[], &[]);
     assert_eq!((told(&news), news[0].log_start_offset), (vec![3], 1));
     // Forgotten: nothing is told of it any more; and added again: all is.
@@ -246,7 +246,7 @@ fn a_topic_that_goes_is_told_at_once_and_again() {
     session.fetch(topic, &[(0, 0), (1, 0), (2, 0)], &[]);
     session.wait = UNTIL_WOKEN;
     let state = DeleteTopicState::default().with_name(Some(name("t")));
-    let delete = DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(PATIENCE_MS);
+    let delete = DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(TEST_TIMEOUT_MS);
     let fetch = || session.fetch(topic, &[], &[]);
     let mut news = while_it_waits(&broker, fetch, || drop(other.ask(6, &delete)));
     until("all three are told of", || {

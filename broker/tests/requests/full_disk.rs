@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::support::{
-    PATIENCE_MS, left_out,
+    TEST_TIMEOUT_MS, left_out,
     three::{Three, name},
 };
 use kafka_protocol::messages::{produce_request::*, *};
@@ -50,7 +50,7 @@ fn write(three: &Three) -> i16 {
     let data = PartitionProduceData::default().with_records(Some(builder.build().unwrap()));
     let topic = TopicProduceData::default().with_name(name()).with_partition_data(vec![data]);
     let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(PATIENCE_MS).with_topic_data(vec![topic]);
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
     let mut client = three.connect(three.leader(0)).unwrap();
     client.ask(9, &request).responses[0].partition_responses[0].error_code
 }

@@ -1,7 +1,7 @@
 //! ListOffsets and OffsetForLeaderEpoch: special timestamps, isolation, epochs, and their errors.
 
 use crate::support::{
-    Client, PATIENCE_MS, Process, create, name, produce,
+    Client, Process, TEST_TIMEOUT_MS, create, name, produce,
     three::{self, Three, Writer},
 };
 use bytes::{Buf, BufMut, Bytes};
@@ -66,7 +66,8 @@ fn broker_with_records() -> (Process, Client, Uuid) {
     }
     let partition = DeleteRecordsPartition::default().with_offset(2);
     let delete = DeleteRecordsTopic::default().with_name(name("t")).with_partitions(vec![partition]);
-    client.ask(2, &DeleteRecordsRequest::default().with_topics(vec![delete]).with_timeout_ms(PATIENCE_MS));
+    client
+        .ask(2, &DeleteRecordsRequest::default().with_topics(vec![delete]).with_timeout_ms(TEST_TIMEOUT_MS));
     (broker, client, topic)
 }
 
@@ -226,7 +227,7 @@ fn version_0_tells_where_older_segments_begin() {
         .with_num_partitions(1)
         .with_replication_factor(1)
         .with_configs(vec![each_in_a_segment]);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(PATIENCE_MS);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
     let topic = client.ask(7, &request).topics[0].topic_id;
     assert_eq!(list_before(&mut client, -1, 9), (0, vec![0]), "an empty log");
     for times in [&[1_000, 1_001][..], &[2_000, 2_001], &[3_000]] {

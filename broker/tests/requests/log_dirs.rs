@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::support::{Client, PATIENCE_MS, Process, create, name, three, until, wait_for};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, create, name, three, until, wait_for};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -32,8 +32,9 @@ fn alter_dir(client: &mut Client, dir: &Path) -> i16 {
 fn move_to(client: &mut Client, broker: i32) {
     let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(broker)]));
     let topic = ReassignableTopic::default().with_name(name("t")).with_partitions(vec![partition]);
-    let request =
-        AlterPartitionReassignmentsRequest::default().with_timeout_ms(PATIENCE_MS).with_topics(vec![topic]);
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_timeout_ms(TEST_TIMEOUT_MS)
+        .with_topics(vec![topic]);
     let answer = client.ask(0, &request);
     assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
 }
@@ -133,7 +134,7 @@ fn replicas_in_a_directory_that_is_away_are_offline() {
     let request = CreateTopicsRequest::default()
         // Of one replica each: where others are in sync, a broker makes its copy anew in the directory that is left.
         .with_topics(vec![topic.with_replication_factor(1)])
-        .with_timeout_ms(PATIENCE_MS);
+        .with_timeout_ms(TEST_TIMEOUT_MS);
     assert_eq!(process.connect().ask(7, &request).topics[0].error_code, 0);
     assert!(offline(&mut process.connect()).iter().flatten().all(Vec::is_empty));
     let lost = second.path().join("broker.1");

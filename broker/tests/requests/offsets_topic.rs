@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::support::{Client, PATIENCE_MS, Process, create, name, three::PATIENT, until, wait_for};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, create, name, three::PATIENT, until, wait_for};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -56,7 +56,8 @@ fn its_partitions_stay_as_many() {
     let broker = Process::start(&["--config", "offsets.topic.num.partitions=2"]);
     coordinator(&broker);
     let asked = CreatePartitionsTopic::default().with_name(name(OFFSETS)).with_count(4);
-    let request = CreatePartitionsRequest::default().with_topics(vec![asked]).with_timeout_ms(PATIENCE_MS);
+    let request =
+        CreatePartitionsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
     let mut client = broker.connect();
     let answer = client.ask(3, &request).results[0].clone();
     assert_eq!(answer.error_code, ResponseError::InvalidPartitions.code());

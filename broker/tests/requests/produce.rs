@@ -3,7 +3,7 @@
 use std::{io::Write, thread};
 
 use crate::support::{
-    Client, PATIENCE_MS, Process, batch, create, frame, name,
+    Client, Process, TEST_TIMEOUT_MS, batch, create, frame, name,
     three::{self, Three},
     until,
 };
@@ -28,7 +28,7 @@ const VERSION: i16 = 9;
 fn request(topic: TopicName, acks: i16, batch: Bytes) -> ProduceRequest {
     let data = PartitionProduceData::default().with_index(0).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(topic).with_partition_data(vec![data]);
-    ProduceRequest::default().with_acks(acks).with_timeout_ms(PATIENCE_MS).with_topic_data(vec![topic])
+    ProduceRequest::default().with_acks(acks).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic])
 }
 
 /// Whether the connection is open after a produce request that is not answered.
@@ -77,7 +77,8 @@ fn topics_of_one_request_are_answered_each_for_itself() {
         TopicProduceData::default().with_name(name(topic)).with_partition_data(partitions)
     };
     let topics = vec![topic("a", &[0, 7]), topic("none", &[1]), topic("a", &[]), topic("b", &[2, 0, 1])];
-    let request = ProduceRequest::default().with_acks(1).with_timeout_ms(PATIENCE_MS).with_topic_data(topics);
+    let request =
+        ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(topics);
     let answer = client.ask(VERSION, &request);
     let told = |topic: &TopicProduceResponse| {
         let partitions = topic.partition_responses.iter().map(|one| (one.index, one.error_code));
@@ -103,8 +104,8 @@ fn create_with(client: &mut Client, topic: &str, setting: &str, value: &str) {
         .with_num_partitions(1)
         .with_replication_factor(1)
         .with_configs(vec![config]);
-    let answer =
-        client.ask(7, &CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(PATIENCE_MS));
+    let answer = client
+        .ask(7, &CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS));
     assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
 }
 

@@ -1,6 +1,6 @@
 //! Quotas: a client that uses more is served and told to wait; one that makes too many partitions is refused.
 
-use crate::support::{Client, PATIENCE_MS, Process, batch, create, name};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, batch, create, name};
 use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,
@@ -27,7 +27,7 @@ fn produce(client: &mut Client, topic: Uuid, records: Bytes) -> i32 {
     let data = PartitionProduceData::default().with_records(Some(records));
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
     let request =
-        ProduceRequest::default().with_acks(1).with_timeout_ms(PATIENCE_MS).with_topic_data(vec![topic]);
+        ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
     let answer = client.ask(13, &request);
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "it is taken all the same");
     answer.throttle_time_ms
@@ -68,7 +68,7 @@ fn whoever_makes_too_many_partitions_is_refused() {
     create(&mut broker.connect(), "many", 100);
     let asked =
         CreatableTopic::default().with_name(name("more")).with_num_partitions(1).with_replication_factor(1);
-    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(PATIENCE_MS);
+    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
     let answer = broker.connect().ask(7, &request);
     assert_eq!(answer.topics[0].error_code, ResponseError::ThrottlingQuotaExceeded.code());
     assert!(answer.throttle_time_ms > 0);

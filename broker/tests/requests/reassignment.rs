@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::support::{
-    PATIENCE_MS, create,
+    TEST_TIMEOUT_MS, create,
     three::{Three, Writer, name, read},
     until,
 };
@@ -25,8 +25,9 @@ fn move_to(three: &Three, partition: i32, replicas: Option<&[i32]>) -> i16 {
     let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
     let partition = ReassignablePartition::default().with_partition_index(partition).with_replicas(replicas);
     let topic = ReassignableTopic::default().with_name(name()).with_partitions(vec![partition]);
-    let request =
-        AlterPartitionReassignmentsRequest::default().with_timeout_ms(PATIENCE_MS).with_topics(vec![topic]);
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_timeout_ms(TEST_TIMEOUT_MS)
+        .with_topics(vec![topic]);
     let answer = three.any().ask(0, &request);
     assert_eq!(answer.error_code, 0);
     answer.responses[0].partitions[0].error_code
@@ -170,7 +171,7 @@ fn one_replica_becomes_three_and_then_two() {
         let partitions = (0..2).map(partition).collect();
         let topic = ReassignableTopic::default().with_name(name()).with_partitions(partitions);
         let request = AlterPartitionReassignmentsRequest::default()
-            .with_timeout_ms(PATIENCE_MS)
+            .with_timeout_ms(TEST_TIMEOUT_MS)
             .with_topics(vec![topic]);
         let answer = three.any().ask(1, &request.clone().with_allow_replication_factor_change(false));
         // INVALID_REPLICATION_FACTOR

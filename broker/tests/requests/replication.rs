@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::support::{
-    Client, PATIENCE_MS,
+    Client, TEST_TIMEOUT_MS,
     three::{Three, Writer, name, read, read_from},
     until,
 };
@@ -148,7 +148,7 @@ fn delete(client: &mut Client, offset: i64) -> (i16, i64) {
     use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
     let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(offset);
     let topic = DeleteRecordsTopic::default().with_name(name()).with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_timeout_ms(PATIENCE_MS).with_topics(vec![topic]);
+    let request = DeleteRecordsRequest::default().with_timeout_ms(TEST_TIMEOUT_MS).with_topics(vec![topic]);
     let deleted = client.ask(2, &request).topics.remove(0).partitions.remove(0);
     (deleted.error_code, deleted.low_watermark)
 }
@@ -230,7 +230,7 @@ fn an_emptied_volume_catches_up_and_only_then_counts() {
     let data = PartitionProduceData::default().with_records(Some(builder.build().unwrap()));
     let topic = TopicProduceData::default().with_name(name()).with_partition_data(vec![data]);
     let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(PATIENCE_MS).with_topic_data(vec![topic]);
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
     assert_eq!(client.ask(9, &request).responses[0].partition_responses[0].error_code, 0);
     writer.write(&three);
     assert_eq!(delete(&mut client, 5), (0, 5));

@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::SystemTime};
 
-use crate::support::{Client, PATIENCE_MS, Process, name, produce, wait_for};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, name, produce, wait_for};
 use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,
@@ -31,7 +31,7 @@ fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid {
         .collect();
     let asked = CreatableTopic::default().with_name(name(topic)).with_num_partitions(1);
     let asked = asked.with_replication_factor(1).with_configs(configs);
-    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(PATIENCE_MS);
+    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
     let answer = client.ask(7, &request);
     assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
     answer.topics[0].topic_id
@@ -111,7 +111,8 @@ fn deleted_records_stay_deleted() {
     let mut delete = |topic: &str, offset| {
         let partition = DeleteRecordsPartition::default().with_offset(offset);
         let topic = DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(PATIENCE_MS);
+        let request =
+            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
         let answer = client.ask(2, &request);
         let found = &answer.topics[0].partitions[0];
         (found.error_code, found.low_watermark)

@@ -8,7 +8,7 @@ mod refused;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs as _};
 
 use crate::consumer_groups::{beat, joining};
-use crate::support::{Client, PATIENCE, Process, batch, create, name, produce, wait_for};
+use crate::support::{Client, Process, TEST_TIMEOUT, batch, create, name, produce, wait_for};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -77,7 +77,7 @@ impl Guarded {
         socket.bind(&SocketAddr::from((from, 0)).into()).unwrap();
         socket.connect(&self.address.into()).unwrap();
         let stream = TcpStream::from(socket);
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Client::over(stream)
     }

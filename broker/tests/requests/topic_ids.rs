@@ -1,6 +1,6 @@
 //! Topics that are named by their ids where names would do, too (KIP-516).
 
-use crate::support::{Client, PATIENCE_MS, Process, create, name};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, create, name};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -45,7 +45,7 @@ fn topics_are_described_by_id() {
 
 fn delete(client: &mut Client, beside: Option<TopicName>, id: Uuid) -> i16 {
     let topic = DeleteTopicState::default().with_name(beside).with_topic_id(id);
-    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(PATIENCE_MS);
+    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
     client.ask(6, &request).responses[0].error_code
 }
 

@@ -1,7 +1,7 @@
 //! Every version of every API that is offered is answered in a form that its clients can read, for things that
 //! there are and for things that there are not.
 
-use crate::support::{Client, PATIENCE_MS, Process, wait_for};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, wait_for};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -38,7 +38,7 @@ fn each_version<R: Request + Message + Encodable>(served: &[(i16, i16, i16)], mu
 fn create(client: &mut Client, topic: &'static str) -> Uuid {
     let asked =
         CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1);
-    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(PATIENCE_MS);
+    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
     let answer = client.ask(7, &request);
     assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
     answer.topics[0].topic_id
@@ -65,7 +65,7 @@ fn data_apis_answer_in_every_version() {
             };
             let request = ProduceRequest::default()
                 .with_acks(-1)
-                .with_timeout_ms(PATIENCE_MS)
+                .with_timeout_ms(TEST_TIMEOUT_MS)
                 .with_topic_data(vec![topic.with_partition_data(vec![data])]);
             let answer = client.ask(version, &request);
             let code = answer.responses[0].partition_responses[0].error_code;
@@ -148,7 +148,7 @@ fn administrators_apis_answer_in_every_version() {
             let asked = CreatableTopic::default().with_name(name("other")).with_num_partitions(1);
             vec![asked.with_replication_factor(replicas)]
         };
-        let twice = CreateTopicsRequest::default().with_topics(replicas(3)).with_timeout_ms(PATIENCE_MS);
+        let twice = CreateTopicsRequest::default().with_topics(replicas(3)).with_timeout_ms(TEST_TIMEOUT_MS);
         let code = client.ask(version, &twice).topics[0].error_code;
         assert_eq!(code, ResponseError::InvalidReplicationFactor.code(), "version {version}");
         let valid = twice.with_topics(replicas(1)).with_validate_only(true);

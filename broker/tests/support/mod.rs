@@ -28,13 +28,13 @@ use tokio::net::TcpSocket;
 use uuid::Uuid;
 
 /// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
-pub const PATIENCE: Duration = Duration::from_secs(240);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 /// The same in a request: the broker answers before its client gives up.
-pub const PATIENCE_MS: i32 = 180_000;
+pub const TEST_TIMEOUT_MS: i32 = 180_000;
 
 /// Looks until there is what was expected. A failure tells what there was instead.
 pub fn wait_for<T, E: Debug>(what: &str, mut look: impl FnMut() -> Result<T, E>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         match look() {
             Ok(found) => return found,
@@ -214,7 +214,7 @@ impl Client {
 
     fn reach(host: Ipv4Addr, port: u16) -> std::io::Result<Client> {
         let stream = TcpStream::connect((host, port))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TEST_TIMEOUT))?;
         stream.set_nodelay(true)?;
         Ok(Client { stream, correlation: 0 })
     }
@@ -302,7 +302,7 @@ pub fn create(client: &mut Client, topic: &str, partitions: i32) -> Uuid {
         .with_name(name(topic))
         .with_num_partitions(partitions)
         .with_replication_factor(1);
-    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(PATIENCE_MS);
+    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
     let answer = client.ask(7, &request);
     assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
     answer.topics[0].topic_id
@@ -320,7 +320,7 @@ pub fn produce(client: &mut Client, topic: Uuid, partition: i32, batch: Bytes) {
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
     let request =
-        ProduceRequest::default().with_acks(1).with_timeout_ms(PATIENCE_MS).with_topic_data(vec![topic]);
+        ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
     let answer = client.ask(13, &request);
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 }

@@ -16,7 +16,7 @@ use kafka_protocol::{
 };
 use milena_records::{BatchBuilder, Batches};
 
-use super::{Client, PATIENCE_MS, Process, wait_for};
+use super::{Client, Process, TEST_TIMEOUT_MS, wait_for};
 
 const BROKERS: i32 = 3;
 
@@ -89,7 +89,8 @@ impl Three {
             .with_num_partitions(partitions)
             .with_replication_factor(replicas)
             .with_configs(vec![config]);
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(PATIENCE_MS);
+        let request =
+            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
         let answer = self.any().ask(7, &request);
         assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
     }
@@ -160,8 +161,10 @@ impl Writer {
             .with_index(self.partition)
             .with_records(Some(builder.build().unwrap()));
         let topic = TopicProduceData::default().with_name(name()).with_partition_data(vec![data]);
-        let request =
-            ProduceRequest::default().with_acks(-1).with_timeout_ms(PATIENCE_MS).with_topic_data(vec![topic]);
+        let request = ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(TEST_TIMEOUT_MS)
+            .with_topic_data(vec![topic]);
         let mut body = client.ask_raw(9, &request)?;
         let answer = <ProduceResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 9).unwrap();
         Some(answer.responses[0].partition_responses[0].error_code)

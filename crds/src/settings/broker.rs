@@ -4,7 +4,7 @@ use super::row::{
     BETWEEN_BROKERS, NO_KERBEROS, NO_POOLS, NO_PURGATORY, NO_REPLICATION, OFFLOADED, ONE_EXCHANGE, OWN_SIZE,
     any_int, inherited, int, long, setting, short,
 };
-use super::{Kind, Setting};
+use super::{Setting, SettingType};
 
 /// The default of a topic setting: of its kind, with its default and its effect.
 macro_rules! default_of {
@@ -17,14 +17,14 @@ macro_rules! default_of {
 pub const BROKER_SETTINGS: &[Setting] = &[
     setting(
         "allow.everyone.if.no.acl.found",
-        Kind::Bool,
+        SettingType::Bool,
         "false",
         "Where spec.authorization is set: let everybody do everything with a resource that no access control list names.",
     )
     .in_object(),
     setting(
         "auto.create.topics.enable",
-        Kind::Bool,
+        SettingType::Bool,
         "true",
         "Make a topic when a client asks for one that is not there.",
     )
@@ -32,7 +32,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     .restart(),
     setting(
         "auto.leader.rebalance.enable",
-        Kind::Bool,
+        SettingType::Bool,
         "true",
         "Give leadership back to the first replica of each partition, once it is in sync again.",
     )
@@ -66,7 +66,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "After this long a client has to log in again, on the same connection; 0: when its token ends. A listener may have a \
          time of its own.",
     ),
-    setting("controlled.shutdown.enable", Kind::Bool, "true", "Move leadership away before a broker stops.")
+    setting("controlled.shutdown.enable", SettingType::Bool, "true", "Move leadership away before a broker stops.")
         .restart()
         .default_only("brokers always do; leave it out"),
     setting(
@@ -76,7 +76,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "Replicas of topics that are made without a number of replicas. In a KafkaCluster of three brokers and more: 3.",
     )
     .in_object(),
-    setting("delete.topic.enable", Kind::Bool, "true", "Let Kafka clients delete topics.").high().restart(),
+    setting("delete.topic.enable", SettingType::Bool, "true", "Let Kafka clients delete topics.").high().restart(),
     setting("fetch.max.bytes", int(1024), "57671680", "Most bytes that one fetch request is answered with.")
         .restart(),
     setting("fetch.purgatory.purge.interval.requests", any_int(), "1000", "When waiting fetches are purged.")
@@ -97,14 +97,14 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     ),
     setting(
         "group.consumer.assignor.offload.enable",
-        Kind::Bool,
+        SettingType::Bool,
         "true",
         "Whether partitions are shared out in a thread of its own.",
     )
     .without_effect(OFFLOADED),
     setting(
         "group.consumer.assignors",
-        Kind::List(&["uniform", "range"]),
+        SettingType::List(&["uniform", "range"]),
         "uniform,range",
         "Assignors that members of the consumer protocol (KIP-848) may ask for; the first is taken where none does.",
     )
@@ -146,7 +146,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     .restart(),
     setting(
         "group.consumer.migration.policy",
-        Kind::Enum(&["bidirectional", "upgrade", "downgrade", "disabled"]),
+        SettingType::Enum(&["bidirectional", "upgrade", "downgrade", "disabled"]),
         "bidirectional",
         "Whether groups at work go over to the consumer protocol with the first member that speaks it, and back with \
          the last.",
@@ -238,11 +238,11 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "Memory of the cleaner's threads for keys, 24 bytes each. A log with more new keys is compacted in several passes.",
     ),
     default_of!("log.cleaner.delete.retention.ms", "delete.retention.ms"),
-    setting("log.cleaner.enable", Kind::Bool, "true", "Compact the topics whose cleanup.policy says so.")
+    setting("log.cleaner.enable", SettingType::Bool, "true", "Compact the topics whose cleanup.policy says so.")
         .restart(),
     setting(
         "log.cleaner.io.buffer.load.factor",
-        Kind::Double(0.0, 1.0),
+        SettingType::Double(0.0, 1.0),
         "0.9",
         "How full the memory for keys may get.",
     ),
@@ -254,7 +254,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     ),
     setting(
         "log.cleaner.io.max.bytes.per.second",
-        Kind::Double(0.0, f64::MAX),
+        SettingType::Double(0.0, f64::MAX),
         "1.7976931348623157E308",
         "Most bytes a second that the cleaner's threads read and write, together and on average.",
     ),
@@ -419,14 +419,14 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     ),
     setting(
         "milena.page.changes",
-        Kind::Bool,
+        SettingType::Bool,
         "false",
         "Let people change something on the page, with the rights that they have: produce records, make and alter topics, reset \
          groups.",
     ),
     setting(
         "milena.page.hosts",
-        Kind::String,
+        SettingType::String,
         "",
         "Names by which browsers reach the page, with commas between them; addresses, localhost and the names of Services need \
          not be among them.",
@@ -623,7 +623,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     .restart(),
     setting(
         "replica.selector.class",
-        Kind::Enum(&[
+        SettingType::Enum(&[
             "org.apache.kafka.common.replica.LeaderSelector",
             "org.apache.kafka.common.replica.RackAwareReplicaSelector",
         ]),
@@ -644,14 +644,14 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     .without_effect(NO_KERBEROS),
     setting(
         "sasl.kerberos.ticket.renew.jitter",
-        Kind::Double(f64::MIN, f64::MAX),
+        SettingType::Double(f64::MIN, f64::MAX),
         "0.05",
         "Random part of the time at which Kerberos tickets are renewed.",
     )
     .without_effect(NO_KERBEROS),
     setting(
         "sasl.kerberos.ticket.renew.window.factor",
-        Kind::Double(f64::MIN, f64::MAX),
+        SettingType::Double(f64::MIN, f64::MAX),
         "0.8",
         "After which part of its life a Kerberos ticket is renewed.",
     )
@@ -664,7 +664,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     ),
     setting(
         "security.inter.broker.protocol",
-        Kind::Enum(BETWEEN_BROKERS),
+        SettingType::Enum(BETWEEN_BROKERS),
         "",
         "How records go from broker to broker: in plain text, or encrypted. Left out: encrypted where a listener for clients \
          is. Brokers prove their identity to each other with either.",
@@ -703,7 +703,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         .restart(),
     setting(
         "transaction.partition.verification.enable",
-        Kind::Bool,
+        SettingType::Bool,
         "true",
         "Check that a partition belongs to the transaction in which it is written to.",
     )
@@ -742,7 +742,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     .restart(),
     setting(
         "transaction.two.phase.commit.enable",
-        Kind::Bool,
+        SettingType::Bool,
         "false",
         "Let producers leave it to a coordinator of their own when their transactions end: those have no time limit (KIP-939).",
     )
@@ -759,7 +759,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     default_of!("unclean.leader.election.enable", "unclean.leader.election.enable").high(),
     setting(
         "unstable.api.versions.enable",
-        Kind::Bool,
+        SettingType::Bool,
         "false",
         "Offer versions of requests that Apache Kafka may still change: InitProducerId 6, which two-phase commits need.",
     )

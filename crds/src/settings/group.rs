@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::effective::effective;
 use super::kind::integer;
 use super::row::{OFFLOADED, int, same, setting};
-use super::{Config, Kind, Setting, SettingError, broker_setting, find, unknown};
+use super::{Config, Setting, SettingError, SettingType, broker_setting, find, unknown};
 
 /// Longest id of a group, in bytes: Kafka's limit, too.
 const MAX_GROUP_ID: usize = 32_767;
@@ -23,7 +23,7 @@ pub const GROUP_SETTINGS: &[Setting] = &[
          `group.consumer.min.assignment.interval.ms` to `group.consumer.max.assignment.interval.ms`.",
     )
     .from(&[same("group.consumer.assignment.interval.ms")]),
-    setting("consumer.assignor.offload.enable", Kind::Bool, "true", "Whether partitions are shared out in a thread of its own.")
+    setting("consumer.assignor.offload.enable", SettingType::Bool, "true", "Whether partitions are shared out in a thread of its own.")
         .from(&[same("group.consumer.assignor.offload.enable")])
         .without_effect(OFFLOADED),
     setting(

@@ -2,7 +2,7 @@
 
 /// The values of a setting.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Kind {
+pub enum SettingType {
     /// `true` or `false`, in any case.
     Bool,
     /// 16 bits.
@@ -88,7 +88,7 @@ pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(move |_| !text.is_empty())
 }
 
-impl Kind {
+impl SettingType {
     /// Kafka's name of the type, as its messages and documentation have it.
     #[must_use]
     pub fn type_name(&self) -> &'static str {

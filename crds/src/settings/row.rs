@@ -1,6 +1,6 @@
 //! How rows of the tables are written.
 
-use super::{Effect, Importance, Kind, Range, Setting, Synonym, Update};
+use super::{Effect, Importance, Range, Setting, SettingType, Synonym, Update};
 
 const INT: i64 = i32::MAX as i64;
 const SHORT: i64 = i16::MAX as i64;
@@ -20,11 +20,11 @@ pub(super) const TIMESTAMP: &[&str] = &["CreateTime", "LogAppendTime"];
 /// What `security.inter.broker.protocol` may be: other ways to log in say nothing about brokers.
 pub(super) const BETWEEN_BROKERS: &[&str] = &["PLAINTEXT", "SSL"];
 /// Levels of gzip; 0, no compression at all, is none.
-pub(super) const GZIP: Kind = Kind::Int(Range { min: -1, max: 9, except: Some(0) });
+pub(super) const GZIP: SettingType = SettingType::Int(Range { min: -1, max: 9, except: Some(0) });
 /// Levels of lz4.
-pub(super) const LZ4: Kind = Kind::Int(Range::new(1, 17));
+pub(super) const LZ4: SettingType = SettingType::Int(Range::new(1, 17));
 /// Levels of zstd.
-pub(super) const ZSTD: Kind = Kind::Int(Range::new(-131_072, 22));
+pub(super) const ZSTD: SettingType = SettingType::Int(Range::new(-131_072, 22));
 
 /// Why settings of tiered storage change nothing.
 pub(super) const NO_TIERS: &str = "there is no tiered storage";
@@ -47,7 +47,7 @@ pub(super) const NO_PURGATORY: &str = "waiting requests need no purging";
 /// A row whose setting works and can change while brokers run.
 pub(super) const fn setting(
     name: &'static str,
-    kind: Kind,
+    kind: SettingType,
     default: &'static str,
     doc: &'static str,
 ) -> Setting {
@@ -91,23 +91,23 @@ const fn same_text(mut a: &[u8], mut b: &[u8]) -> bool {
 }
 
 /// 16 bits, at least `min`.
-pub(super) const fn short(min: i64) -> Kind {
-    Kind::Short(Range::new(min, SHORT))
+pub(super) const fn short(min: i64) -> SettingType {
+    SettingType::Short(Range::new(min, SHORT))
 }
 
 /// 32 bits, at least `min`.
-pub(super) const fn int(min: i64) -> Kind {
-    Kind::Int(Range::new(min, INT))
+pub(super) const fn int(min: i64) -> SettingType {
+    SettingType::Int(Range::new(min, INT))
 }
 
 /// Any 32-bit number.
-pub(super) const fn any_int() -> Kind {
-    Kind::Int(Range::new(i32::MIN as i64, INT))
+pub(super) const fn any_int() -> SettingType {
+    SettingType::Int(Range::new(i32::MIN as i64, INT))
 }
 
 /// 64 bits, at least `min`.
-pub(super) const fn long(min: i64) -> Kind {
-    Kind::Long(Range::new(min, LONG))
+pub(super) const fn long(min: i64) -> SettingType {
+    SettingType::Long(Range::new(min, LONG))
 }
 
 /// A broker setting in the unit of the topic setting.

@@ -4,7 +4,7 @@
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use super::{BROKER_SETTINGS, Effect, GROUP_SETTINGS, Kind, Range, Setting, TOPIC_SETTINGS};
+use super::{BROKER_SETTINGS, Effect, GROUP_SETTINGS, Range, Setting, SettingType, TOPIC_SETTINGS};
 use crate::cluster::MAX_BROKERS;
 
 /// Schema of KafkaTopic's `spec.config`.
@@ -50,7 +50,7 @@ fn schema_by_key(properties: impl Iterator<Item = (String, Value)>) -> Schema {
 /// check, a bound of a number that is given as text, the operator does.
 fn own_property(setting: &Setting) -> Value {
     let mut schema = match setting.kind {
-        Kind::Short(range) | Kind::Int(range) | Kind::Long(range) => {
+        SettingType::Short(range) | SettingType::Int(range) | SettingType::Long(range) => {
             let pattern = if range.min >= 0 { NATURAL } else { INTEGER };
             let (min, max) = (range.min, range.max);
             json!({ "x-kubernetes-int-or-string": true, "pattern": pattern, "minimum": min, "maximum": max })
@@ -78,21 +78,23 @@ const DOUBLE: &str = "^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$";
 /// One setting. A YAML scalar comes as text, number or boolean; each form is checked, as far as a schema can.
 fn property(setting: &Setting) -> Value {
     let mut schema = match setting.kind {
-        Kind::Bool => scalar(json!({ "enum": booleans(setting) })),
-        Kind::Short(range) | Kind::Int(range) | Kind::Long(range) => integer(setting, range),
-        Kind::Double(min, max) => scalar(json!({
+        SettingType::Bool => scalar(json!({ "enum": booleans(setting) })),
+        SettingType::Short(range) | SettingType::Int(range) | SettingType::Long(range) => {
+            integer(setting, range)
+        }
+        SettingType::Double(min, max) => scalar(json!({
             "minimum": min, "maximum": max, "pattern": DOUBLE, "not": { "enum": [true, false] }
         })),
-        Kind::Enum(values) => json!({ "type": "string", "enum": values }),
-        Kind::List(values) if !values.is_empty() => {
+        SettingType::Enum(values) => json!({ "type": "string", "enum": values }),
+        SettingType::List(values) if !values.is_empty() => {
             let any = values.join("|");
             json!({ "type": "string", "pattern": format!("^(({any})( *, *({any}))*)?$") })
         }
-        Kind::ThrottledReplicas => {
+        SettingType::ThrottledReplicas => {
             json!({ "type": "string", "pattern": "^([*]|[0-9]+:[0-9]+( *, *[0-9]+:[0-9]+)*)?$" })
         }
-        Kind::Class => json!({ "type": "string", "maxLength": 0 }),
-        Kind::String | Kind::List(_) => json!({ "type": "string" }),
+        SettingType::Class => json!({ "type": "string", "maxLength": 0 }),
+        SettingType::String | SettingType::List(_) => json!({ "type": "string" }),
     };
     if let Some(fields) = schema.as_object_mut() {
         fields.insert("description".to_owned(), json!(description(setting)));

@@ -3,13 +3,13 @@
 use super::row::{
     CLEANUP, COMPRESSION, GZIP, HOUR, LZ4, MINUTE, NO_TIERS, TIMESTAMP, ZSTD, int, long, same, setting,
 };
-use super::{Kind, Setting, Synonym};
+use super::{Setting, SettingType, Synonym};
 
 /// Every setting of topics, sorted by name.
 pub const TOPIC_SETTINGS: &[Setting] = &[
     setting(
         "cleanup.policy",
-        Kind::List(CLEANUP),
+        SettingType::List(CLEANUP),
         "delete",
         "What happens to old records: `delete` drops segments beyond the retention, `compact` keeps the last record \
          of each key, both together do both, an empty list keeps everything.",
@@ -21,7 +21,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         .from(&[same("compression.lz4.level")]),
     setting(
         "compression.type",
-        Kind::Enum(COMPRESSION),
+        SettingType::Enum(COMPRESSION),
         "producer",
         "How records are compressed on disk. `producer` keeps what the producer sent, which costs least.",
     )
@@ -49,7 +49,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         .from(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]),
     setting(
         "follower.replication.throttled.replicas",
-        Kind::ThrottledReplicas,
+        SettingType::ThrottledReplicas,
         "",
         "Replicas whose fetching is throttled, as partition:broker; * is all.",
     ),
@@ -63,7 +63,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
     .from(&[same("log.index.interval.bytes")]),
     setting(
         "leader.replication.throttled.replicas",
-        Kind::ThrottledReplicas,
+        SettingType::ThrottledReplicas,
         "",
         "Replicas whose sending is throttled, as partition:broker; * is all.",
     ),
@@ -113,14 +113,14 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
     .from(&[same("log.message.timestamp.before.max.ms")]),
     setting(
         "message.timestamp.type",
-        Kind::Enum(TIMESTAMP),
+        SettingType::Enum(TIMESTAMP),
         "CreateTime",
         "Whose time a record carries: the producer's (`CreateTime`) or the broker's at the append (`LogAppendTime`).",
     )
     .from(&[same("log.message.timestamp.type")]),
     setting(
         "min.cleanable.dirty.ratio",
-        Kind::Double(0.0, 1.0),
+        SettingType::Double(0.0, 1.0),
         "0.5",
         "Share of a log that is not compacted yet from which on compaction is worth while.",
     )
@@ -137,17 +137,17 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
     .from(&[same("min.insync.replicas")]),
     setting(
         "preallocate",
-        Kind::Bool,
+        SettingType::Bool,
         "false",
         "Take all of a segment's space on disk with its first records, rather than bit by bit as it grows. What is not used \
          is given back when the segment is complete.",
     )
     .from(&[same("log.preallocate")]),
-    setting("remote.log.copy.disable", Kind::Bool, "false", "Make a tiered topic's tiers read-only.")
+    setting("remote.log.copy.disable", SettingType::Bool, "false", "Make a tiered topic's tiers read-only.")
         .without_effect(NO_TIERS),
-    setting("remote.log.delete.on.disable", Kind::Bool, "false", "Drop a topic's tiers when they are disabled.")
+    setting("remote.log.delete.on.disable", SettingType::Bool, "false", "Drop a topic's tiers when they are disabled.")
         .without_effect(NO_TIERS),
-    setting("remote.storage.enable", Kind::Bool, "false", "Keep old segments in an object store.")
+    setting("remote.storage.enable", SettingType::Bool, "false", "Keep old segments in an object store.")
         .default_only("there is no tiered storage; leave it out or set it to false"),
     setting(
         "retention.bytes",
@@ -181,7 +181,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         .from(&[same("log.roll.ms"), Synonym { name: "log.roll.hours", unit: HOUR }]),
     setting(
         "unclean.leader.election.enable",
-        Kind::Bool,
+        SettingType::Bool,
         "false",
         "Let a replica lead that may lack acknowledged records, when no other is left. Each such election is reported.",
     )

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 /// So long is waited for the API server, however slow the machine is: only a failure takes it.
-const PATIENCE: Duration = Duration::from_secs(240);
+const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 const TOKEN: &str = "crds-test";
 /// The P-256 key of RFC 6979, A.2.5: published, and good for nothing. The API server asks for some key.
 const SCALAR: &str = "MDECAQEEIMmvqdhFunVRa1xXZ7G5PYsKN7XpLkyTHaR+7iuT3GFyoAoGCCqGSM49AwEH";
@@ -76,7 +76,7 @@ impl ControlPlane {
     pub async fn start_api_server(&mut self) {
         self.api_server =
             Some(spawn(&self.assets.join("kube-apiserver"), self.directory.path(), &self.flags));
-        tokio::time::timeout(PATIENCE, wait_until_ready(&self.client))
+        tokio::time::timeout(TEST_TIMEOUT, wait_until_ready(&self.client))
             .await
             .expect("kube-apiserver did not start");
     }
@@ -115,7 +115,7 @@ impl ControlPlane {
             let established = kube::runtime::conditions::is_crd_established();
             let name = definition.name_any();
             let wait = kube::runtime::wait::await_condition(api.clone(), &name, established);
-            tokio::time::timeout(PATIENCE, wait).await.expect("not established").unwrap();
+            tokio::time::timeout(TEST_TIMEOUT, wait).await.expect("not established").unwrap();
         }
     }
 }

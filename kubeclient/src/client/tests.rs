@@ -30,7 +30,7 @@ use crate::{Identity, Secret, Token, Trust};
 /// How long a slow answer takes after it has begun.
 const SLOW: Duration = Duration::from_millis(500);
 /// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
-const PATIENCE: Duration = Duration::from_secs(240);
+const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// An authority of certificates.
 struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -149,7 +149,7 @@ async fn ask_until_answered(client: &kube::Client, path: &str) -> String {
             }
         }
     };
-    timeout(PATIENCE, answered).await.expect("never answered")
+    timeout(TEST_TIMEOUT, answered).await.expect("never answered")
 }
 
 /// Whose files are read again every time.
@@ -202,7 +202,7 @@ async fn who_was_never_reached_has_done_nothing() {
 async fn an_answer_has_to_begin_soon_and_may_then_take_its_time() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { answer: Some(SLOW / 2), ..server.access.clone() });
-    let refused = timeout(PATIENCE, ask(&client, "/silent")).await.unwrap().unwrap_err();
+    let refused = timeout(TEST_TIMEOUT, ask(&client, "/silent")).await.unwrap().unwrap_err();
     assert!(format!("{refused:?}").contains("no answer within"), "{refused:?}");
     // As a watch, of which nothing comes at first.
     assert_eq!(ask_until_answered(&client, "/slow").await, "/below/slow , test/1");

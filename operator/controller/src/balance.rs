@@ -15,7 +15,7 @@ use crate::topics::is_paused;
 use crate::writes::Writes;
 
 /// Most partitions that move at a time for the sake of balance.
-const AT_ONCE: usize = 8;
+const MAX_BALANCING_MOVES: usize = 8;
 
 /// Brokers that partitions may go to, with their sites.
 pub(crate) type Hosts<'a> = BTreeMap<i32, Site<'a>>;
@@ -64,7 +64,7 @@ impl Controller {
             self.settled = settled;
             return;
         }
-        let mut free = AT_ONCE.saturating_sub(chunks.totals().moving);
+        let mut free = MAX_BALANCING_MOVES.saturating_sub(chunks.totals().moving);
         let mut calm = true;
         if chunks.load().ids().any(|id| cluster.is_leaving(id)) {
             let evacuation = self.evacuate(cluster, chunks, &mut free, writes);

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::broker::Liveness;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
-use crate::gathering::PATIENCE;
+use crate::gathering::FIRST_BROKERS_TIMEOUT;
 use crate::status::Standing;
 use crate::writes::Writes;
 
@@ -119,7 +119,7 @@ impl Controller {
     pub(crate) fn wait_for_disk_topics(&mut self, now: Timestamp) {
         let mut unheard = self.wanted_disk_topics();
         unheard.retain(|id| !self.disks.listings.contains_key(id));
-        let last = now.saturating_add(PATIENCE).unwrap_or(Timestamp::MAX);
+        let last = now.saturating_add(FIRST_BROKERS_TIMEOUT).unwrap_or(Timestamp::MAX);
         self.disks.unheard.retain(|broker, _| unheard.contains(broker));
         for broker in unheard {
             // A clock that was put back makes no topic wait longer.

@@ -8,7 +8,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use crate::broker::{Brokers, Liveness};
 
 /// How long the first topics wait from the moment when a broker could hold them.
-pub(crate) const PATIENCE: SignedDuration = SignedDuration::from_secs(20);
+pub(crate) const FIRST_BROKERS_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
 
 /// Whether a cluster without any partition waits for brokers that have never been there.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,7 +25,7 @@ impl Gathering {
         if !empty || alive(brokers, wanted.clone()) == 0 || !wanted.into_iter().any(to_come) {
             return Self::default();
         }
-        let last = now.saturating_add(PATIENCE).unwrap_or(Timestamp::MAX);
+        let last = now.saturating_add(FIRST_BROKERS_TIMEOUT).unwrap_or(Timestamp::MAX);
         // A clock that was put back makes no topic wait longer.
         let until = self.until.map_or(last, |until| until.min(last));
         Self { until: Some(until), waits: now < until }

@@ -13,7 +13,7 @@ use crate::broker::Liveness;
 use crate::chunks::{Chunks, Found};
 use crate::controller::{Controller, Entry};
 use crate::deleted::BroughtBack;
-use crate::gathering::{PATIENCE, alive};
+use crate::gathering::{FIRST_BROKERS_TIMEOUT, alive};
 use crate::plan::{Note, Plan, StatusWrite};
 use crate::restore::ADOPTED;
 use crate::status::{self, Standing};
@@ -183,7 +183,7 @@ impl Controller {
             let (alive, wanted) = (alive(&self.brokers, cluster.ids()), cluster.brokers);
             let message = format!(
                 "{alive} of {wanted} brokers are up; the first topics of a cluster wait up to {} s for all of them",
-                PATIENCE.as_secs()
+                FIRST_BROKERS_TIMEOUT.as_secs()
             );
             return Created::Wait(Standing::not_ready("WaitingForBrokers", message));
         }

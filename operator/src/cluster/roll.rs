@@ -29,7 +29,7 @@ const REVISION: &str = "controller-revision-hash";
 /// So long after a pod was to have ended its node is taken for gone. A wrong clock restarts no broker that partitions need.
 const LOST: SignedDuration = SignedDuration::from_secs(60);
 /// What is waited for so long without any change does not come by itself.
-const PATIENCE: Duration = Duration::from_secs(15 * 60);
+const STALLED_ROLL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// How a roll stands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub async fn step(
     let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let found = within(api.list(&ListParams::default().labels(&labels.join(",")))).await?.items;
     let mut pods = read(set, resolved, &found, Timestamp::now());
-    pods.stuck = waiting.as_ref().is_some_and(|(_, since)| since.elapsed() >= PATIENCE);
+    pods.stuck = waiting.as_ref().is_some_and(|(_, since)| since.elapsed() >= STALLED_ROLL_TIMEOUT);
     let mut next = handle.state().controller.next_restart(&pods);
     if matches!(next, Next::Restart(_)) && is_evicting(handle, resolved) {
         next = Next::Wait("a broker is being evicted".to_owned());

@@ -21,11 +21,11 @@ use crate::error::Error;
 use crate::secrets::text;
 
 /// Wait after something failed.
-const RETRY: Duration = Duration::from_millis(250);
+const RECREATE_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Wait for a definition that is missing.
 const MISSING: Duration = Duration::from_secs(1);
 /// Objects that are made at once.
-const AT_ONCE: usize = 16;
+const CONCURRENT_RECREATIONS: usize = 16;
 
 /// Lets this replica work, once it has `held` the Lease, as soon as everything is there that it is to look after: what is
 /// missing must not count as deleted.
@@ -52,7 +52,7 @@ pub async fn lead_once_all_is_back(
 
 async fn bring_all_back(client: &Client, scope: &Scope) {
     loop {
-        match look_everywhere(client, scope).await {
+        match recreate_in_all_clusters(client, scope).await {
             Ok(()) => return,
             Err(Error::Refused(reason)) => {
                 tracing::warn!(reason, "objects whose definitions were deleted are not made again");
@@ -61,13 +61,13 @@ async fn bring_all_back(client: &Client, scope: &Scope) {
             Err(Error::NotFound) => sleep(MISSING).await,
             Err(error) => {
                 tracing::warn!(%error, "it is not known yet whether objects are to be made again");
-                sleep(RETRY).await;
+                sleep(RECREATE_RETRY_DELAY).await;
             }
         }
     }
 }
 
-async fn look_everywhere(client: &Client, scope: &Scope) -> Result<(), Error> {
+async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), Error> {
     let uids = Uids::read(client).await?;
     // What brokers run in tells where clusters are: the operator sees Secrets in their namespaces alone. It comes from the cache of
     // the API server, for elections wait for this.
@@ -77,12 +77,19 @@ async fn look_everywhere(client: &Client, scope: &Scope) -> Result<(), Error> {
         let found = within(api.list_metadata(&ours)).await?.into_iter();
         clusters.extend(found.filter_map(|set| Some((set.namespace()?, set.name_any()))));
     }
-    let looks: Vec<_> =
-        clusters.iter().map(|(namespace, cluster)| look_at(client, namespace, cluster, &uids)).collect();
-    stream::iter(looks).buffer_unordered(AT_ONCE).try_collect().await
+    let looks: Vec<_> = clusters
+        .iter()
+        .map(|(namespace, cluster)| recreate_if_definitions_ended(client, namespace, cluster, &uids))
+        .collect();
+    stream::iter(looks).buffer_unordered(CONCURRENT_RECREATIONS).try_collect().await
 }
 
-async fn look_at(client: &Client, namespace: &str, cluster: &str, uids: &Uids) -> Result<(), Error> {
+async fn recreate_if_definitions_ended(
+    client: &Client,
+    namespace: &str,
+    cluster: &str,
+    uids: &Uids,
+) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let first = match within(api.get_metadata(&secret_name(cluster, 0))).await {
         Ok(first) => first,
@@ -118,8 +125,8 @@ async fn bring_back(client: &Client, namespace: &str, cluster: &str, uids: &Uids
         });
         let copies: Vec<String> = copies.collect();
         tracing::info!(namespace, cluster, resource = plural, count = copies.len(), "making objects again");
-        let made = stream::iter(copies).map(|copy| make(client, namespace, copy));
-        made.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        let made = stream::iter(copies).map(|copy| create_from_copy(client, namespace, copy));
+        made.buffer_unordered(CONCURRENT_RECREATIONS).try_collect::<()>().await?;
     }
     let patch = Patch::Merge(json!({ "metadata": { "annotations": note(uids)? } }));
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
@@ -128,7 +135,7 @@ async fn bring_back(client: &Client, namespace: &str, cluster: &str, uids: &Uids
 }
 
 /// Makes one object, unless its user was quicker.
-async fn make(client: &Client, namespace: &str, copy: String) -> Result<(), Error> {
+async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Result<(), Error> {
     let object: DynamicObject = serde_json::from_str(&copy)?;
     let (name, kind) =
         (object.name_any(), object.types.as_ref().map_or("", |types| types.kind.as_str()).to_owned());

@@ -19,7 +19,7 @@ use super::{Identity, Process};
 /// How long a connection may take.
 const CONNECT: Duration = Duration::from_secs(1);
 /// Wait between attempts that tell nothing.
-const RETRY: Duration = Duration::from_millis(250);
+const PROBE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A process that is gone: broker id and broker epoch.
 pub type Gone = (i32, i64);
@@ -106,7 +106,7 @@ impl Drop for Connections {
 
 /// What an attempt to connect says.
 #[derive(Debug)]
-pub enum Probed {
+pub enum ProbeOutcome {
     /// A process listens.
     Listens(TcpStream),
     /// The machine answers, and no process listens.
@@ -116,11 +116,11 @@ pub enum Probed {
 }
 
 /// Tries to connect to a broker.
-pub async fn probe(address: SocketAddr) -> Probed {
+pub async fn probe(address: SocketAddr) -> ProbeOutcome {
     match timeout(CONNECT, TcpStream::connect(address)).await {
-        Ok(Ok(stream)) => Probed::Listens(stream),
-        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Probed::Refused,
-        Ok(Err(_)) | Err(_) => Probed::Silence,
+        Ok(Ok(stream)) => ProbeOutcome::Listens(stream),
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => ProbeOutcome::Refused,
+        Ok(Err(_)) | Err(_) => ProbeOutcome::Silence,
     }
 }
 
@@ -135,7 +135,7 @@ pub async fn keep_connected(
     let (mut connected, mut haste) = (false, Haste::default());
     loop {
         match probe(address).await {
-            Probed::Listens(stream) => {
+            ProbeOutcome::Listens(stream) => {
                 connected = true;
                 let begun = Instant::now();
                 match &proves {
@@ -156,12 +156,12 @@ pub async fn keep_connected(
                     sleep(pause).await;
                 }
             }
-            Probed::Refused if connected => {
+            ProbeOutcome::Refused if connected => {
                 // The receiver ends with the task that looks after the cluster.
                 let _ = tell.send(process).await;
                 return;
             }
-            Probed::Refused | Probed::Silence => sleep(RETRY).await,
+            ProbeOutcome::Refused | ProbeOutcome::Silence => sleep(PROBE_RETRY_DELAY).await,
         }
     }
 }
@@ -178,9 +178,9 @@ pub struct Haste {
 impl Haste {
     /// The pause after a connection that was held for so long, if there is to be one.
     pub fn pause_after(&mut self, held: Duration) -> Option<Duration> {
-        let is_brief = held < RETRY;
+        let is_brief = held < PROBE_RETRY_DELAY;
         let was_brief = std::mem::replace(&mut self.was_brief, is_brief);
-        (is_brief && was_brief).then_some(RETRY)
+        (is_brief && was_brief).then_some(PROBE_RETRY_DELAY)
     }
 }
 

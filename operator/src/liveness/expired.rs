@@ -9,10 +9,10 @@ use kube::Api;
 use milena_crds::names;
 use tokio::time::timeout;
 
-use super::{Gone, Liveness, Probed, Process, probe};
+use super::{Gone, Liveness, ProbeOutcome, Process, probe};
 
 /// How long the API server may take to show one Lease.
-const PATIENCE: Duration = Duration::from_secs(1);
+const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Liveness {
     /// Confirms Leases that have expired since. `false`: the API server does not answer now, and no election could be
@@ -40,19 +40,19 @@ impl Liveness {
     async fn confirm_expired_lease(&self, id: i32, process: Process, is_suspicious: bool) -> Option<Gone> {
         let (namespace, cluster) = &self.handle.name;
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
-        let lease = timeout(PATIENCE, api.get_opt(&names::pod(cluster, id))).await.ok()?.ok()?;
+        let lease = timeout(LEASE_READ_TIMEOUT, api.get_opt(&names::pod(cluster, id))).await.ok()?.ok()?;
         let is_renewed = lease.is_some_and(|lease| {
             self.handle.state().brokers.apply_lease(cluster, &lease, false, self.clock.now())
         });
         if is_suspicious && !is_renewed {
             let probed = match process.address() {
                 Some(address) => probe(address).await,
-                None => Probed::Silence,
+                None => ProbeOutcome::Silence,
             };
             let mut state = self.handle.state();
             match probed {
-                Probed::Listens(_) => state.brokers.apply_answer(id, self.clock.now()),
-                Probed::Refused | Probed::Silence => {
+                ProbeOutcome::Listens(_) => state.brokers.apply_answer(id, self.clock.now()),
+                ProbeOutcome::Refused | ProbeOutcome::Silence => {
                     state.brokers.apply_end(id, process.epoch, self.clock.now());
                 }
             }

@@ -11,7 +11,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// How long both ends may take: the broker waits for its Lease where that does not name this operator yet.
-const PATIENCE: Duration = Duration::from_secs(5);
+const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// By what brokers know this operator. A clone is the same thing.
 #[derive(Clone)]
@@ -57,7 +57,7 @@ impl Identity {
                 .await?;
             Ok(stream)
         };
-        timeout(PATIENCE, shake_hands).await?
+        timeout(INTRODUCTION_TIMEOUT, shake_hands).await?
     }
 
     /// The key that whatever listens there proves to have.
@@ -67,7 +67,7 @@ impl Identity {
     pub async fn key_behind(&self, stream: TcpStream) -> io::Result<PublicKey> {
         let name = Tls::server_name().map_err(io::Error::other)?;
         let connector = TlsConnector::from(self.tls.client.clone());
-        let stream = timeout(PATIENCE, connector.connect(name, stream)).await??;
+        let stream = timeout(INTRODUCTION_TIMEOUT, connector.connect(name, stream)).await??;
         let shown = stream.get_ref().1.peer_certificates().and_then(proven_key);
         shown.ok_or_else(|| io::ErrorKind::InvalidData.into())
     }

@@ -16,14 +16,14 @@ use milena_internal::{Endpoint, Member};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Liveness, Probed, probe};
+use super::{Liveness, ProbeOutcome, probe};
 use crate::api::{MANAGER, owner, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::world::Handle;
 
 /// Wait after something has failed.
-const RETRY: Duration = Duration::from_millis(250);
+const MEMBERS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A broker whose Lease names another key than the one by which it is known, or that is not known at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Liveness {
                 let (namespace, name) = &handle.name;
                 tracing::warn!(namespace, name, %error, "brokers cannot be told who belongs to their cluster; trying again");
             }
-            sleep(RETRY).await;
+            sleep(MEMBERS_WRITE_RETRY_DELAY).await;
             keeping.0.store(false, Ordering::Release);
             handle.wake_partitions.notify_one();
         });
@@ -119,15 +119,15 @@ async fn prove(context: &Context, unproven: &Unproven) -> Option<(i32, Registrat
     let Unproven { broker, epoch, address, port } = *unproven;
     let at = SocketAddr::new(address, port.unwrap_or(names::INTERNAL_PORT));
     let endpoint = match probe(at).await {
-        Probed::Listens(stream) => {
+        ProbeOutcome::Listens(stream) => {
             let key = context.identity.key_behind(stream).await;
             let key =
                 key.inspect_err(|error| tracing::debug!(broker, %error, "a broker does not prove its key"));
             Some(Endpoint { port: at.port(), key: key.ok()? })
         }
         // Brokers of the first release have no such port.
-        Probed::Refused if port.is_none() => None,
-        Probed::Refused | Probed::Silence => return None,
+        ProbeOutcome::Refused if port.is_none() => None,
+        ProbeOutcome::Refused | ProbeOutcome::Silence => return None,
     };
     Some((broker, Registration { epoch, address: Some(address), endpoint }))
 }

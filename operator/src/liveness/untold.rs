@@ -22,9 +22,9 @@ use crate::error::Error;
 use crate::world::Handle;
 
 /// Leases that are written at once: elections write, too.
-const AT_ONCE: usize = 8;
+const CONCURRENT_KEY_WRITES: usize = 8;
 /// Wait after a write that failed.
-const RETRY: Duration = Duration::from_millis(250);
+const KEY_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A broker whose Lease does not name this operator's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,13 +52,13 @@ impl Liveness {
         tokio::spawn(async move {
             let untold = handle.state().brokers.untold(key);
             let all = untold.into_iter().map(|untold| tell_broker(&handle, &context, clock, untold, key));
-            let mut told = futures::stream::iter(all).buffer_unordered(AT_ONCE);
+            let mut told = futures::stream::iter(all).buffer_unordered(CONCURRENT_KEY_WRITES);
             let mut are_all = true;
             while let Some(is_told) = told.next().await {
                 are_all &= is_told;
             }
             if !are_all {
-                sleep(RETRY).await;
+                sleep(KEY_WRITE_RETRY_DELAY).await;
             }
             telling.0.store(false, Ordering::Release);
             // Others may have come meanwhile.

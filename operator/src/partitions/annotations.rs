@@ -16,9 +16,9 @@ use crate::requests::{Done, finish};
 use crate::world::Handle;
 
 /// Annotations that asked for elections, taken away at once.
-const AT_ONCE: usize = 16;
+const CONCURRENT_ANNOTATION_WRITES: usize = 16;
 /// Wait after one that stays.
-const RETRY: Duration = Duration::from_millis(500);
+const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Takes out a request that the plan has carried out.
 pub async fn take_out_answered(context: &Context, handle: &Handle, answer: &Answer) -> Result<(), Error> {
@@ -49,7 +49,7 @@ pub async fn take_out_answered(context: &Context, handle: &Handle, answer: &Answ
 /// Takes out requests for elections that were held or cannot be, while the next plans are made.
 pub async fn take_out_elections(context: Context, handle: Arc<Handle>, done: Vec<WishesDone>) {
     let all = futures::stream::iter(done).map(|done| take_out_election(&context, &handle, done));
-    all.buffer_unordered(AT_ONCE).for_each(|()| std::future::ready(())).await;
+    all.buffer_unordered(CONCURRENT_ANNOTATION_WRITES).for_each(|()| std::future::ready(())).await;
     handle.wake_partitions.notify_one();
 }
 
@@ -72,7 +72,7 @@ async fn take_out_election(context: &Context, handle: &Handle, done: WishesDone)
         if !error.is_harmless() {
             tracing::warn!(topic = name, %error, "the annotation {} stays for now", names::ELECT_LEADERS);
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(ANNOTATION_RETRY_DELAY).await;
     }
     let mut state = handle.state();
     if let Ok(topic) = topic {

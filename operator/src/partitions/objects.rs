@@ -117,7 +117,7 @@ fn number(version: &str) -> u64 {
 }
 
 /// Wait for an API server that does not answer.
-const RETRY: Duration = Duration::from_millis(250);
+const PARTITIONS_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Writes one object, and hands in what is there then.
 ///
@@ -143,7 +143,7 @@ pub async fn write_and_apply(
                     let name = names::partitions_object(&handle.name.1, change.chunk);
                     handle.state().remove_chunk(&handle.name.1, &name, None);
                 }
-                Err(_) => tokio::time::sleep(RETRY).await,
+                Err(_) => tokio::time::sleep(PARTITIONS_READ_RETRY_DELAY).await,
             }
             handle.state().controller.chunk_failed(&change);
             Err(error)

@@ -15,13 +15,13 @@ use milena_internal::{Endpoint, MAX_FRAME, Unreadable, disk_topics, log_ends, re
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 
-use crate::liveness::{Identity, Probed, Process, probe};
+use crate::liveness::{Identity, ProbeOutcome, Process, probe};
 use crate::world::{Handle, State};
 
 /// Wait before a broker is asked again.
-const PAUSE: Duration = Duration::from_millis(300);
+const QUESTION_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// No election waits longer for a broker to say that it runs. Without that, a leader takes the dead out itself, a moment later.
 const SHORT_PATIENCE: Duration = Duration::from_millis(50);
 
@@ -80,7 +80,7 @@ impl Questions {
             tokio::spawn(async move {
                 broker.ask_all(&handle, wanted).await;
                 // What it did not know yet is asked again.
-                sleep(PAUSE).await;
+                sleep(QUESTION_RETRY_DELAY).await;
                 questions.under_way().remove(&id);
                 handle.wake_partitions.notify_one();
             });
@@ -196,7 +196,7 @@ impl Broker {
         answers: impl FnOnce(&T) -> i32,
     ) -> Option<T> {
         let broker = self.id;
-        let frame = match timeout(PATIENCE, self.exchange(question)).await {
+        let frame = match timeout(QUESTION_TIMEOUT, self.exchange(question)).await {
             Ok(Ok(frame)) => frame,
             Ok(Err(error)) => {
                 tracing::debug!(broker, %error, "a broker does not answer what it is asked");
@@ -220,7 +220,7 @@ impl Broker {
 
     /// Sends a question's frame; the frame of the answer.
     async fn exchange(&self, question: &[u8]) -> io::Result<Vec<u8>> {
-        let Probed::Listens(mut stream) = probe(self.address).await else {
+        let ProbeOutcome::Listens(mut stream) = probe(self.address).await else {
             return Err(io::ErrorKind::NotConnected.into());
         };
         match self.endpoint {

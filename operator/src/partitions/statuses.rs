@@ -22,7 +22,7 @@ use crate::watch::trim;
 use crate::world::Handle;
 
 /// Writes under way at once. The API server takes about 1,000 small writes a second from sixteen writers.
-const AT_ONCE: usize = 16;
+const CONCURRENT_STATUS_WRITES: usize = 16;
 /// Of those that tell of replicas out of sync alone: after a failure there are thousands of them, while the changes of
 /// partitions that end it are waited for.
 const MINOR_AT_ONCE: usize = 2;
@@ -30,7 +30,7 @@ const MINOR_AT_ONCE: usize = 2;
 /// them, and unmakes them a moment later.
 const MINOR_WAIT: Duration = Duration::from_secs(5);
 /// Wait after a write that failed.
-const RETRY: Duration = Duration::from_millis(500);
+const STATUS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Fields that may be absent: a merge patch has to say so.
 const OPTIONAL: [&str; 3] = ["observedGeneration", "topicId", "topicName"];
 
@@ -68,7 +68,7 @@ impl Lines {
     fn next(&mut self, under_way: usize) -> Option<StatusWrite> {
         match under_way {
             ..MINOR_AT_ONCE => self.due.pop_front().or_else(|| self.due_minor.pop_front()),
-            MINOR_AT_ONCE..AT_ONCE => self.due.pop_front(),
+            MINOR_AT_ONCE..CONCURRENT_STATUS_WRITES => self.due.pop_front(),
             _ => None,
         }
     }
@@ -121,7 +121,7 @@ impl Statuses {
             }
             tokio::select! {
                 Some((name, answer)) = under_way.next() => hand_in(&handle, &name, answer),
-                () = self.more.notified(), if under_way.len() < AT_ONCE => {}
+                () = self.more.notified(), if under_way.len() < CONCURRENT_STATUS_WRITES => {}
                 () = until(next), if next.is_some() => {}
             }
         }
@@ -168,7 +168,7 @@ async fn carry_out(
                 tracing::warn!(topic = write.name, %error, "the status of a topic could not be written");
             }
             // An object that is gone, or not ours to write, is no reason to hurry.
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(STATUS_WRITE_RETRY_DELAY).await;
             None
         }
     };
@@ -228,7 +228,7 @@ mod tests {
         lines.put(write("passing", true), begun + 3 * MINOR_WAIT);
         assert_eq!((lines.due_minor.len(), lines.minor.len()), (1, 1));
         let name = |write: Option<StatusWrite>| write.map(|write| write.name);
-        assert_eq!(name(lines.next(AT_ONCE)), None);
+        assert_eq!(name(lines.next(CONCURRENT_STATUS_WRITES)), None);
         assert_eq!(name(lines.next(MINOR_AT_ONCE)).as_deref(), Some("offline"));
         assert_eq!(
             name(lines.next(MINOR_AT_ONCE)),

@@ -19,8 +19,8 @@ use crate::context::Context;
 use crate::error::Error;
 
 /// A new right counts a moment later: it is looked so often whether it does, with this pause.
-const LOOKS: u32 = 40;
-const PAUSE: Duration = Duration::from_millis(100);
+const NEW_RIGHT_CHECKS: u32 = 40;
+const NEW_RIGHT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Waits between two looks whether another replica has obtained it.
 const MISSING_RIGHT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
@@ -45,11 +45,11 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
         }
         Err(error) => return Err(error),
     }
-    for _ in 0..LOOKS {
+    for _ in 0..NEW_RIGHT_CHECKS {
         if is_there(&context.client, namespace).await? {
             break;
         }
-        sleep(PAUSE).await;
+        sleep(NEW_RIGHT_CHECK_INTERVAL).await;
     }
     Ok(())
 }
@@ -73,7 +73,7 @@ pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
 }
 
 /// Waits until the right is there, whoever has obtained it.
-pub async fn await_it(client: &Client, namespace: &str) {
+pub async fn wait_until_granted(client: &Client, namespace: &str) {
     let mut waits = MISSING_RIGHT_WAITS.build();
     while !matches!(is_there(client, namespace).await, Ok(true)) {
         sleep(waits.next().unwrap_or_default()).await;

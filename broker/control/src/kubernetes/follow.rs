@@ -30,13 +30,13 @@ use members::Members;
 use registrar::Registrar;
 
 /// A start waits so long for the API server before it goes by what is remembered.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FIRST_PICTURE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Two pictures lie so far apart at least: what comes together is shown together.
-const GATHER: Duration = Duration::from_millis(10);
+const MIN_PICTURE_INTERVAL: Duration = Duration::from_millis(10);
 /// Most changes that are taken in at a time.
 const BATCH: usize = 1024;
 /// What could not be kept on disk is tried again after so long.
-const RETRY: Duration = Duration::from_secs(1);
+const REMEMBER_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Follows one cluster.
 pub struct Follower {
@@ -65,7 +65,7 @@ impl Follower {
         let mut seen: Option<Arc<ClusterImage>> = None;
         let (mut patient, mut registering, mut restores) = (true, true, 0);
         let behind = self.memory.behind();
-        let mut retry = interval(RETRY);
+        let mut retry = interval(REMEMBER_RETRY_DELAY);
         retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let mut again = false;
@@ -87,7 +87,7 @@ impl Follower {
                 }
                 () = sleep(judgement) => {}
                 _ = retry.tick(), if behind.load(Ordering::Acquire) => again = true,
-                () = sleep_until((begun + PATIENCE).into()), if patient => {
+                () = sleep_until((begun + FIRST_PICTURE_TIMEOUT).into()), if patient => {
                     patient = false;
                     self.go_by_memory();
                 }
@@ -114,7 +114,7 @@ impl Follower {
                 self.reporter.forget_deletions(|topic, uid| self.picture.is_leaving(topic, uid));
                 self.show(shown);
                 seen = Some(image);
-                sleep(GATHER).await;
+                sleep(MIN_PICTURE_INTERVAL).await;
             }
         }
     }

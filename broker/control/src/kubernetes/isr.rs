@@ -23,7 +23,7 @@ use super::{MANAGER, place::Place, refusal::Failure};
 use crate::{Answered, IsrChange};
 
 /// A write or a read is given up after so long; what a write has done is not known then.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// So often changes of one object are written together, without those that were in the way the last time.
 const ROUNDS: u32 = 4;
 /// Objects that are written at a time: what the first ones hold goes on while the last ones wait.
@@ -115,7 +115,7 @@ impl Isr {
                 return outcomes;
             }
             // Some of them are in the way of the others.
-            let Ok(Ok(there)) = timeout(PATIENCE, self.api.get(object)).await else { break };
+            let Ok(Ok(there)) = timeout(ISR_REQUEST_TIMEOUT, self.api.get(object)).await else { break };
             let (stand, fall) = left
                 .into_iter()
                 .partition(|index| changes.get(*index).is_some_and(|change| is_there(&there, change)));
@@ -136,10 +136,11 @@ impl Isr {
         let patch: Patch<()> = Patch::Json(operations);
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         // The watch brings the object; the API server need not write it out here, too.
-        let answer = match timeout(PATIENCE, self.api.patch_metadata(object, &parameters, &patch)).await {
-            Ok(answer) => answer.map(|_| ()).map_err(Failure::from),
-            Err(_) => Err(Failure::Unknown(format!("nothing came within {PATIENCE:?}"))),
-        };
+        let answer =
+            match timeout(ISR_REQUEST_TIMEOUT, self.api.patch_metadata(object, &parameters, &patch)).await {
+                Ok(answer) => answer.map(|_| ()).map_err(Failure::from),
+                Err(_) => Err(Failure::Unknown(format!("nothing came within {ISR_REQUEST_TIMEOUT:?}"))),
+            };
         match answer {
             Ok(()) => Outcome::Succeeded,
             Err(Failure::Refused(status)) => {
@@ -241,7 +242,7 @@ mod tests {
         let changes = [0, 1].map(|partition| IsrChange { key: key(partition), change: change.clone() });
         let mut ended = Vec::new();
         let answered = Box::new(|_, outcome| ended.push(outcome));
-        timeout(3 * PATIENCE, isr.change(&changes, answered)).await.expect("it is given up");
+        timeout(3 * ISR_REQUEST_TIMEOUT, isr.change(&changes, answered)).await.expect("it is given up");
         assert_eq!(ended, [Outcome::Unknown; 2]);
     }
 

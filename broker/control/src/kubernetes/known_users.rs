@@ -26,7 +26,7 @@ const FILE: &str = "last-known-users";
 /// Largest file that is read, in bytes.
 const MAX_BYTES: u64 = 256 * 1024 * 1024;
 /// The file is written so often at most: users may change by the thousand.
-const PAUSE: Duration = Duration::from_secs(1);
+const MIN_USERS_FILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The file.
 #[derive(Clone, Debug)]
@@ -75,7 +75,7 @@ impl KnownUsers {
                     warn!(path = %self.0.display(), %error, "users are not kept for a start without the API server");
                 }
             }
-            let next = Instant::now() + PAUSE;
+            let next = Instant::now() + MIN_USERS_FILE_INTERVAL;
             if images.changed().await.is_err() {
                 return;
             }

@@ -32,7 +32,7 @@ const FILE: &str = "last-known-listeners";
 /// Largest file that is read, in bytes: a Secret holds no more.
 const MAX_BYTES: u64 = 1024 * 1024;
 /// The API server is waited for so long before a broker goes by what it remembers.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FIRST_LISTENERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Follows the Secret.
 pub struct Listeners {
@@ -86,7 +86,7 @@ impl Listeners {
             }
         };
         // Without it the ports that are remembered are opened, which may be the wrong ones for a moment.
-        let _ = timeout(PATIENCE, first).await;
+        let _ = timeout(FIRST_LISTENERS_TIMEOUT, first).await;
         async move {
             while let Some(change) = changes.next().await {
                 self.take(change);

@@ -21,9 +21,9 @@ use super::{
 use crate::{ConfigChanges, Earlier, NewTopic, Refusal, wanted};
 
 /// A request is given up after so long, attempts and pauses together.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TOPIC_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two attempts at an API server that cannot be reached.
-const PAUSE: Duration = Duration::from_millis(250);
+const TOPIC_REQUEST_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How often a change is tried that others keep overtaking.
 const CONFLICTS: usize = 8;
 
@@ -261,12 +261,12 @@ pub(super) enum Repeat {
     Undone,
 }
 
-/// Calls the API server, again where that may help, within [`PATIENCE`].
+/// Calls the API server, again where that may help, within [`TOPIC_REQUEST_TIMEOUT`].
 pub(super) async fn within<T, F>(repeat: Repeat, call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = kube::Result<T>>,
 {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TOPIC_REQUEST_TIMEOUT;
     let mut last = None;
     loop {
         let failure = match timeout_at(deadline, call()).await {
@@ -275,7 +275,7 @@ where
             Err(_) => {
                 // What the attempt that was cut off has done does not matter where it can be repeated.
                 let known = last.filter(|_| repeat == Repeat::Always);
-                let silence = || Failure::Unknown(format!("nothing came within {PATIENCE:?}"));
+                let silence = || Failure::Unknown(format!("nothing came within {TOPIC_REQUEST_TIMEOUT:?}"));
                 return Err(known.unwrap_or_else(silence));
             }
         };
@@ -284,11 +284,11 @@ where
             Failure::Unknown(_) => repeat == Repeat::Always,
             Failure::Refused(_) => false,
         };
-        if !again || Instant::now() + PAUSE >= deadline {
+        if !again || Instant::now() + TOPIC_REQUEST_RETRY_DELAY >= deadline {
             return Err(failure);
         }
         last = Some(failure);
-        sleep(PAUSE).await;
+        sleep(TOPIC_REQUEST_RETRY_DELAY).await;
     }
 }
 

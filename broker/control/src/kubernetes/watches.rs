@@ -3,7 +3,6 @@
 use std::{
     collections::{HashSet, VecDeque},
     fmt::Debug,
-    hash::{BuildHasher as _, RandomState},
     time::{Duration, Instant},
 };
 
@@ -16,7 +15,7 @@ use kube::{
     Api, Client, Resource, ResourceExt as _,
     runtime::{
         WatchStreamExt as _, watcher,
-        watcher::{Config, Event, watcher},
+        watcher::{Config, Event},
     },
 };
 use milena_crds::{GROUP, KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser, names};

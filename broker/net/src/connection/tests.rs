@@ -115,7 +115,7 @@ async fn both_sides_leave_tls_and_no_byte_is_lost() {
     let (one, other) = encrypted_pair().await;
     one.write_all(&mut [IoSlice::new(b"secret")]).await.unwrap();
     assert_eq!(read(&other, 6, &[64]).await, b"secret");
-    let patience = crate::testing::PATIENCE;
+    let patience = crate::testing::TEST_TIMEOUT;
     // One that is through earlier begins to speak at once.
     let speak = |connection: Connection| async move {
         let mut connection = connection.leave_tls(patience).await.unwrap();
@@ -138,7 +138,7 @@ async fn plain_text_is_told_from_a_handshake() {
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let (cert, key) = (cert.pem(), signing_key.serialize_pem());
     let server = milena_tls::config::server_config(cert.as_bytes(), key.as_bytes(), None).unwrap();
-    let error = other.accept_tls(server, crate::testing::PATIENCE).await.unwrap_err();
+    let error = other.accept_tls(server, crate::testing::TEST_TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("plain text"), "{error}");
     one.readable().await.unwrap();
     assert!(one.is_closed());

@@ -13,7 +13,7 @@ pub struct Shape {
 #[derive(Debug, Clone, Copy)]
 pub struct Field {
     pub(super) name: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: WireType,
     since: i16,
     until: i16,
     nullable_since: i16,
@@ -22,7 +22,7 @@ pub struct Field {
 
 /// What a field looks like on the wire.
 #[derive(Debug, Clone, Copy)]
-pub enum Kind {
+pub enum WireType {
     /// As many bytes as it says.
     Fixed(usize),
     /// A 16-bit length, or a compact one, and UTF-8.
@@ -30,41 +30,41 @@ pub enum Kind {
     /// A 32-bit length, or a compact one, and anything: bytes and records.
     Blob,
     /// A 32-bit count, or a compact one, and that many plain values.
-    ArrayOf(&'static Kind),
+    ArrayOf(&'static WireType),
     /// A 32-bit count, or a compact one, and that many structures.
     Array(&'static [Field]),
     /// Fields in order, then in flexible versions the tagged ones.
     Structure(&'static [Field]),
 }
 
-pub(super) const BOOL: Kind = Kind::Fixed(1);
-pub(super) const INT8: Kind = Kind::Fixed(1);
-pub(super) const INT16: Kind = Kind::Fixed(2);
-pub(super) const INT32: Kind = Kind::Fixed(4);
-pub(super) const INT64: Kind = Kind::Fixed(8);
-pub(super) const FLOAT64: Kind = Kind::Fixed(8);
-pub(super) const UUID: Kind = Kind::Fixed(16);
-pub(super) const STRING: Kind = Kind::Text;
-pub(super) const BYTES: Kind = Kind::Blob;
+pub(super) const BOOL: WireType = WireType::Fixed(1);
+pub(super) const INT8: WireType = WireType::Fixed(1);
+pub(super) const INT16: WireType = WireType::Fixed(2);
+pub(super) const INT32: WireType = WireType::Fixed(4);
+pub(super) const INT64: WireType = WireType::Fixed(8);
+pub(super) const FLOAT64: WireType = WireType::Fixed(8);
+pub(super) const UUID: WireType = WireType::Fixed(16);
+pub(super) const STRING: WireType = WireType::Text;
+pub(super) const BYTES: WireType = WireType::Blob;
 pub(super) const NEVER: i16 = i16::MAX;
 
 pub(super) const fn shape(flexible_since: i16, fields: &'static [Field]) -> Shape {
     Shape { flexible_since, fields }
 }
 
-pub(super) const fn array_of(element: &'static Kind) -> Kind {
-    Kind::ArrayOf(element)
+pub(super) const fn array_of(element: &'static WireType) -> WireType {
+    WireType::ArrayOf(element)
 }
 
-pub(super) const fn array(fields: &'static [Field]) -> Kind {
-    Kind::Array(fields)
+pub(super) const fn array(fields: &'static [Field]) -> WireType {
+    WireType::Array(fields)
 }
 
-pub(super) const fn structure(fields: &'static [Field]) -> Kind {
-    Kind::Structure(fields)
+pub(super) const fn structure(fields: &'static [Field]) -> WireType {
+    WireType::Structure(fields)
 }
 
-pub(super) const fn field(name: &'static str, kind: Kind) -> Field {
+pub(super) const fn field(name: &'static str, kind: WireType) -> Field {
     Field { name, kind, since: 0, until: NEVER, nullable_since: NEVER, tag: None }
 }
 

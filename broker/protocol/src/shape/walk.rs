@@ -1,6 +1,6 @@
 //! The walk over a request's bytes along its shape.
 
-use super::notation::{Field, Kind, Shape};
+use super::notation::{Field, Shape, WireType};
 use super::{MAX_ELEMENTS, Problem, ShapeError};
 
 /// Where a walk is.
@@ -38,7 +38,7 @@ impl<'a> Walk<'a> {
     fn field(&mut self, field: &Field) -> Result<(), ShapeError> {
         let nullable = field.may_be_null(self.version);
         // A nullable structure is preceded by a byte, -1 for null.
-        if nullable && matches!(field.kind, Kind::Structure(_)) && self.is_null_structure(field)? {
+        if nullable && matches!(field.kind, WireType::Structure(_)) && self.is_null_structure(field)? {
             return Ok(());
         }
         match self.value(&field.kind, field.name)? {
@@ -49,16 +49,16 @@ impl<'a> Walk<'a> {
     }
 
     /// Walks over one value; `None` is null.
-    fn value(&mut self, kind: &Kind, name: &'static str) -> Result<Option<()>, ShapeError> {
+    fn value(&mut self, kind: &WireType, name: &'static str) -> Result<Option<()>, ShapeError> {
         match kind {
-            Kind::Fixed(size) => self.skip(*size, name).map(Some),
-            Kind::Structure(fields) => self.fields(fields).map(Some),
-            Kind::ArrayOf(element) => self.array_of(element, name),
-            Kind::Array(fields) => self.array(fields, name),
-            Kind::Text | Kind::Blob => {
+            WireType::Fixed(size) => self.skip(*size, name).map(Some),
+            WireType::Structure(fields) => self.fields(fields).map(Some),
+            WireType::ArrayOf(element) => self.array_of(element, name),
+            WireType::Array(fields) => self.array(fields, name),
+            WireType::Text | WireType::Blob => {
                 let length = match kind {
                     _ if self.flexible => self.compact_length(name)?,
-                    Kind::Text => self.length16(name)?,
+                    WireType::Text => self.length16(name)?,
                     _ => self.length32(name)?,
                 };
                 length.map(|length| self.skip(length, name)).transpose()
@@ -66,9 +66,9 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn array_of(&mut self, element: &Kind, name: &'static str) -> Result<Option<()>, ShapeError> {
+    fn array_of(&mut self, element: &WireType, name: &'static str) -> Result<Option<()>, ShapeError> {
         let Some(count) = self.count(name)? else { return Ok(None) };
-        if let Kind::Fixed(size) = element {
+        if let WireType::Fixed(size) = element {
             return self.skip(count.saturating_mul(*size), name).map(Some);
         }
         for _ in 0..count {

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::*;
-use crate::testing::{PATIENCE, until};
+use crate::testing::{TEST_TIMEOUT, until};
 
 /// A runtime of two threads that are watched, and of which none was held up lately. One test has it at a time, for it holds up
 /// both.
@@ -53,7 +53,7 @@ fn is_answered(client: &mut TcpStream) {
 
 fn connect(address: SocketAddr) -> TcpStream {
     let mut client = TcpStream::connect(address).unwrap();
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     client.write_all(&[0]).unwrap();
     is_answered(&mut client);
     client

@@ -2,7 +2,7 @@
 
 use super::log::Record;
 use super::network::Message;
-use super::node::{MAX_LAG_MS, PATIENCE_MS, Patch};
+use super::node::{MAX_LAG_MS, Patch, TEST_TIMEOUT_MS};
 use super::rules::Broken;
 use super::world::World;
 use crate::{Belief, Change, FollowerFetch, FollowerStep, LeaderAnswer, LogView, Outcome, Refusal, Source};
@@ -48,7 +48,7 @@ impl World {
             };
             let fetch = follower.next_fetch(&node.disk.logs[partition]);
             let to = usize::try_from(follower.leader()).unwrap();
-            part.fetching_until = now + PATIENCE_MS;
+            part.fetching_until = now + TEST_TIMEOUT_MS;
             let message = Message::Fetch { partition, life: process.life, to, fetch };
             self.net.send(message, now, &mut self.rng);
         }
@@ -84,7 +84,7 @@ impl World {
             let process = self.nodes[broker].process.as_mut().unwrap();
             process.next_patch += 1;
             let (id, life) = (process.next_patch, process.life);
-            process.patches.push(Patch { id, until: now + PATIENCE_MS, changes: changes.clone() });
+            process.patches.push(Patch { id, until: now + TEST_TIMEOUT_MS, changes: changes.clone() });
             self.net.send(Message::Patch { from: broker, life, id, changes }, now, &mut self.rng);
         }
     }

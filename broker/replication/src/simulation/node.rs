@@ -94,7 +94,7 @@ pub struct Part {
 /// `replica.lag.time.max.ms`.
 pub const MAX_LAG_MS: i64 = 700;
 /// A request is given up after so long.
-pub const PATIENCE_MS: i64 = 400;
+pub const TEST_TIMEOUT_MS: i64 = 400;
 
 impl Part {
     pub fn new(replica: Replica) -> Part {

@@ -19,7 +19,7 @@ use super::world::World;
 /// leaseDurationSeconds, shorter.
 const LEASE: Duration = Duration::from_millis(1000);
 /// A write is given up after so long.
-const PATIENCE_MS: i64 = 500;
+const TEST_TIMEOUT_MS: i64 = 500;
 /// The number of the one KafkaPartitions object.
 const CHUNK: u32 = 0;
 
@@ -285,7 +285,7 @@ impl World {
             }
         }
         let operator = &mut self.operators[at];
-        operator.writing = Some((write.clone(), now + PATIENCE_MS));
+        operator.writing = Some((write.clone(), now + TEST_TIMEOUT_MS));
         operator.writes += 1;
         let put = Message::Put { from: at, life, id: operator.writes, decided_on, write };
         self.net.send(put, now, &mut self.rng);

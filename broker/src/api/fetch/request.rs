@@ -57,7 +57,7 @@ impl Fetch {
             });
             Of::Itself { session, keep: epoch == INITIAL_EPOCH }
         } else {
-            go_on(fetch_sessions, request, by_id)?
+            continue_session(fetch_sessions, request, by_id)?
         };
         Ok(Fetch { of, found: None })
     }
@@ -96,7 +96,7 @@ impl Fetch {
         match &mut self.of {
             Of::Itself { session, .. } => {
                 let is_late = is_late || session.len() == 0;
-                Ok(look(session, found, view, asking, Patience { min_bytes, is_late, all: true }))
+                Ok(look(session, found, view, asking, AnswerWhen { min_bytes, is_late, all: true }))
             }
             Of::Kept { session, epoch } => {
                 let mut state = session.state();
@@ -105,8 +105,8 @@ impl Fetch {
                     state.session.mailbox().pass_on();
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }
-                let patience = Patience { min_bytes, is_late, all: false };
-                Ok(look(&mut state.session, found, view, asking, patience))
+                let answer_when = AnswerWhen { min_bytes, is_late, all: false };
+                Ok(look(&mut state.session, found, view, asking, answer_when))
             }
         }
     }
@@ -125,7 +125,11 @@ impl Fetch {
 }
 
 /// A request of a session that there is.
-fn go_on(fetch_sessions: &SessionCache, request: &FetchRequest, by_id: bool) -> Result<Of, ResponseError> {
+fn continue_session(
+    fetch_sessions: &SessionCache,
+    request: &FetchRequest,
+    by_id: bool,
+) -> Result<Of, ResponseError> {
     let cache = fetch_sessions;
     let kept = cache.get(request.session_id).ok_or(ResponseError::FetchSessionIdNotFound)?;
     let mut state = kept.state();
@@ -155,7 +159,7 @@ fn go_on(fetch_sessions: &SessionCache, request: &FetchRequest, by_id: bool) -> 
 }
 
 /// How long a request may still wait, and for what.
-struct Patience {
+struct AnswerWhen {
     min_bytes: usize,
     is_late: bool,
     /// Whether the answer has every partition, news or not.
@@ -167,7 +171,7 @@ fn look(
     found: &mut Option<usize>,
     view: &View,
     asking: &Asking,
-    Patience { min_bytes, is_late, all }: Patience,
+    AnswerWhen { min_bytes, is_late, all }: AnswerWhen,
 ) -> Option<Vec<Answered>> {
     if let Some(before) = *found
         && !is_late

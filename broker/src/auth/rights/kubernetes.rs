@@ -41,9 +41,9 @@ const AT_A_TIME: usize = 16;
 /// Most names that one request asks about; lists leave out the others.
 const MOST_NAMES: usize = 1000;
 /// A request waits for an answer no longer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const ACCESS_REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
 /// An API server that has not answered is asked again after so long.
-const PAUSE: Duration = Duration::from_secs(2);
+const ACCESS_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// What is known is looked over so often.
 const LOOKS: Duration = Duration::from_secs(1);
 
@@ -129,9 +129,9 @@ impl Kubernetes {
         if self.silent_until.lock().is_some_and(|until| Instant::now() < until) {
             return Err("it has just not answered".to_owned());
         }
-        let answer = timeout(PATIENCE, (self.reviewer)(principal, question)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}")));
-        *self.silent_until.lock() = answer.is_err().then(|| Instant::now() + PAUSE);
+        let answer = timeout(ACCESS_REVIEW_TIMEOUT, (self.reviewer)(principal, question)).await;
+        let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ACCESS_REVIEW_TIMEOUT:?}")));
+        *self.silent_until.lock() = answer.is_err().then(|| Instant::now() + ACCESS_REVIEW_RETRY_DELAY);
         answer
     }
 

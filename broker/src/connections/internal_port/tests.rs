@@ -7,7 +7,7 @@ use milena_internal::{
 };
 use milena_replicas::{
     Partition,
-    testing::{PATIENCE, leads, until},
+    testing::{TEST_TIMEOUT, leads, until},
 };
 use milena_replication::{Source, Successor};
 use tempfile::TempDir;
@@ -125,7 +125,7 @@ async fn hear(mut stream: impl AsyncRead + AsyncWrite + Unpin, said: &[u8]) -> V
     // The other side may have hung up already.
     let _ = stream.write_all(said).await;
     let _ = stream.flush().await;
-    let _ = timeout(PATIENCE, stream.read_to_end(&mut heard)).await.expect("it hangs up");
+    let _ = timeout(TEST_TIMEOUT, stream.read_to_end(&mut heard)).await.expect("it hangs up");
     heard
 }
 
@@ -202,7 +202,7 @@ async fn a_connection_ends_when_another_process_has_taken_the_place_of_its_end()
     let connection = reach(&other.peers, 0).await.unwrap();
     assert!(!connection.is_encrypted(), "records go without a copy");
     scene.register(1, info(Some((1, KeyPair::generate().unwrap().public()))));
-    timeout(PATIENCE, connection.readable()).await.expect("it hangs up").unwrap();
+    timeout(TEST_TIMEOUT, connection.readable()).await.expect("it hangs up").unwrap();
     assert!(connection.is_closed());
 }
 

@@ -2,7 +2,7 @@
 
 use milena_crds::listeners::{ServedListeners, ServerCertificate};
 use milena_internal::KeyPair;
-use milena_replicas::testing::PATIENCE;
+use milena_replicas::testing::TEST_TIMEOUT;
 use milena_tls::{config::client_config, rustls::pki_types::ServerName};
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 
@@ -16,7 +16,7 @@ async fn answers(connection: &Connection) -> bool {
     let asked = connection.write_all(&mut [io::IoSlice::new(&QUESTION)]).await;
     let mut answer = bytes::BytesMut::with_capacity(4096);
     while asked.is_ok() && answer.len() < 8 {
-        let readable = tokio::time::timeout(PATIENCE, connection.readable()).await.unwrap();
+        let readable = tokio::time::timeout(TEST_TIMEOUT, connection.readable()).await.unwrap();
         match readable.and_then(|()| connection.try_read(&mut answer)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Ok(read) if read > 0 => {}
@@ -27,7 +27,7 @@ async fn answers(connection: &Connection) -> bool {
 }
 
 async fn connect(port: u16) -> io::Result<Connection> {
-    Connection::open("127.0.0.1", port, PATIENCE).await
+    Connection::open("127.0.0.1", port, TEST_TIMEOUT).await
 }
 
 /// A connection, once that port is open.
@@ -40,7 +40,7 @@ async fn patiently(port: u16) -> Connection {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, connected).await.unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, connected).await.unwrap()
 }
 
 fn certificate() -> (ServerCertificate, String) {
@@ -51,7 +51,7 @@ fn certificate() -> (ServerCertificate, String) {
 
 async fn encrypted(port: u16, authority: &str) -> io::Result<Connection> {
     let name = ServerName::try_from("localhost").unwrap();
-    patiently(port).await.connect_tls(client_config(authority.as_bytes()).unwrap(), name, PATIENCE).await
+    patiently(port).await.connect_tls(client_config(authority.as_bytes()).unwrap(), name, TEST_TIMEOUT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -80,14 +80,14 @@ async fn listeners_are_opened_changed_and_closed_while_the_others_go_on() {
     let (new, new_authority) = certificate();
     want(vec![Entrance::plain(first), with_tls(new.clone())]);
     let renewed = async { while encrypted(free, &new_authority).await.is_err() {} };
-    tokio::time::timeout(PATIENCE, renewed).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, renewed).await.unwrap();
     assert!(answers(&before).await);
 
     // The port in plain text goes, with its connections.
     want(vec![with_tls(new)]);
     let closed = async { while answers(&plain).await || connect(first).await.is_ok() {} };
-    tokio::time::timeout(PATIENCE, closed).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, closed).await.unwrap();
     assert!(answers(&before).await);
     stop.send_replace(true);
-    tokio::time::timeout(PATIENCE, server).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, server).await.unwrap().unwrap();
 }

@@ -22,7 +22,7 @@ use crate::{
     cli::Cli,
     disks::generation,
     node::Node,
-    process::Probed,
+    process::BrokerProcess,
     reports,
     run::{Running, control::Order},
     zookeeper::Serving,
@@ -57,7 +57,7 @@ impl Fleet {
     }
 
     /// What is asked over HTTP.
-    pub fn probed(&self) -> Arc<dyn Probed> {
+    pub fn probed(&self) -> Arc<dyn BrokerProcess> {
         self.probed.clone()
     }
 
@@ -200,7 +200,7 @@ impl Fleet {
 #[derive(Default)]
 struct Probes(Mutex<Vec<Arc<Broker>>>);
 
-impl Probed for Probes {
+impl BrokerProcess for Probes {
     fn not_ready(&self) -> Option<String> {
         let brokers = self.0.lock();
         let waiting = brokers.iter().find(|broker| !broker.node.is_ready())?;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::node::Node;
 
 /// One that gets no further for so long is taken for ready: a roll may be what mends it.
-const PATIENCE: Duration = Duration::from_secs(300);
+const STALLED_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How far a broker has caught up since its start.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ impl Stage {
         match self {
             _ if now_got.0 == 0 => Stage::Done,
             Stage::Behind { got, since } if got == now_got => {
-                if now.duration_since(since) < PATIENCE {
+                if now.duration_since(since) < STALLED_CATCH_UP_TIMEOUT {
                     return Stage::Behind { got, since };
                 }
                 tracing::warn!(

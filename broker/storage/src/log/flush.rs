@@ -20,7 +20,7 @@ use crate::{
 #[must_use = "nothing is durable before it has run"]
 pub struct FlushTask {
     shared: Arc<Shared>,
-    /// Those with unflushed records that are written no more.
+    /// Segments with unflushed records that are written no more.
     sealed: Vec<Arc<Segment>>,
     /// The one that is appended to, unless the others are enough.
     active: Option<Arc<Segment>>,
@@ -47,7 +47,7 @@ impl FlushTask {
         let point = *shared.recovery_point.lock();
         let segments = shared.segments();
         let (active, sealed) = segments.split_last()?;
-        // One that ends at the recovery point may have got its indexes since.
+        // A segment that ends at the recovery point may have got its indexes since.
         let first = segments.partition_point(|segment| segment.base_offset < point).saturating_sub(1);
         let sealed = sealed.get(first..).unwrap_or_default().to_vec();
         Some(FlushTask { shared: shared.clone(), sealed, active: Some(active.clone()), up_to, truncations })

@@ -32,7 +32,7 @@ use crate::{
 /// How much of a log can be relied on when it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// It was closed in order: nothing is verified.
+    /// The log was closed in order: nothing is verified.
     Clean,
     /// The process died, the operating system did not: all that was written is there, but the last write may be
     /// torn. The tail is verified.
@@ -201,7 +201,7 @@ impl Log {
         let of_lost_records = snapshots.latest().is_some_and(|at| at > offsets.log_end);
         let producers = load_producers(&dir, &segments, &mut snapshots, range, &config, now_ms)?;
         if of_lost_records {
-            // They must not come back once there are other records.
+            // The removed files must not come back once there are other records.
             fs::sync_dir(&dir)?;
         }
         // 10,000 logs that were looked over must not hold 10,000 files.

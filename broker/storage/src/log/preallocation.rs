@@ -12,7 +12,7 @@ use crate::fs;
 /// A log of less than this takes nothing ahead.
 const SMALL: u64 = 4 << 20;
 /// Most that is taken at a time.
-const MOST: u64 = 256 << 20;
+const MAX_PREALLOCATION_BYTES: u64 = 256 << 20;
 /// What is less than this part of a segment is not worth giving back: a file system that is mounted with `discard` has
 /// its disk forget it at once, and appends wait for that.
 const WORTH_A_CUT: u64 = 64;
@@ -45,7 +45,11 @@ impl Preallocation {
         if batch.end <= self.up_to || !(limits.whole || size >= SMALL && !fs::is_slow_with_space()) {
             return 0;
         }
-        let goal = if limits.whole { limits.segment } else { batch.end.saturating_add(size.min(MOST)) };
+        let goal = if limits.whole {
+            limits.segment
+        } else {
+            batch.end.saturating_add(size.min(MAX_PREALLOCATION_BYTES))
+        };
         let from = self.up_to.max(batch.start);
         let missing = goal.min(limits.segment).saturating_sub(from).min(limits.room);
         if missing == 0 {
@@ -87,7 +91,7 @@ mod tests {
         assert_eq!(take(SMALL, ANY), SMALL + 1000);
         assert_eq!(take(2 * SMALL, ANY), 0, "it is there");
         assert_eq!(take(2 * SMALL + 1, Limits { room: 5000, ..ANY }), 5000);
-        assert_eq!(take(2 * MOST, ANY), MOST + 1000);
+        assert_eq!(take(2 * MAX_PREALLOCATION_BYTES, ANY), MAX_PREALLOCATION_BYTES + 1000);
         assert_eq!(take(ANY.segment - 10, ANY), 1010, "a segment has an end");
         ahead.release(&file, 2 * SMALL);
         assert_eq!(

@@ -1,5 +1,5 @@
-//! What a start cuts from a log's end is kept beside the log for a while: that nobody can read it here does not mean that
-//! nobody can.
+//! What a start cuts from a log's end is kept beside the log for a while: a person or another tool may
+//! read what this broker cannot.
 
 use std::path::{Path, PathBuf};
 
@@ -200,7 +200,7 @@ fn begins_with_batch(bytes: &[u8], next_offset: i64) -> bool {
 }
 
 impl Log {
-    /// Lets go of what starts had cut, once somebody had the time to look at it.
+    /// Lets go of what starts had cut, once a person has had the time to look at it.
     pub(super) fn drop_old_cuts(&mut self, now_ms: i64, garbage: &mut Garbage) {
         let is_full = self.shared.disk.get().is_some_and(|disk| disk.is_full());
         let kept_ms = if is_full { KEPT_ON_FULL_DISK_MS } else { KEPT_MS };

@@ -39,12 +39,12 @@ pub(crate) struct Shared {
     poison: OnceLock<String>,
     /// The data directory that the log lies in; none for a log by itself.
     pub(crate) disk: OnceLock<Arc<Disk>>,
-    /// Its place among the logs to sync.
+    /// The log's place among the logs to sync.
     pub(crate) flush: FlushTurn,
     /// Leader epochs.
     pub(crate) epochs: RwLock<LeaderEpochs>,
     undecided: Mutex<Undecided>,
-    /// Whether there is anything in it: most logs have no transactions.
+    /// Whether any transaction is undecided: most logs have no transactions.
     has_undecided: AtomicBool,
     /// Everything below is on disk.
     pub(crate) recovery_point: Mutex<i64>,
@@ -54,11 +54,11 @@ pub(crate) struct Shared {
     pub(crate) dir_synced: AtomicBool,
     /// The data directory that the log is in, if it is in one.
     home: OnceLock<Home>,
-    /// It is being copied, and must not be cleaned on the way.
+    /// The log is being copied, and must not be cleaned on the way.
     pub(crate) cleaning_paused: AtomicBool,
     /// Bytes that starts have cut from the log and that are kept beside it.
     set_aside_bytes: AtomicU64,
-    /// It was cleaned since it was opened.
+    /// The log was cleaned since it was opened.
     pub(crate) cleaned: AtomicBool,
     /// Held by each cleaning from its beginning until all of it is in place, or thrown away.
     pub(crate) cleaning: Arc<()>,

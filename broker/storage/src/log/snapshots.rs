@@ -26,7 +26,7 @@ impl Snapshots {
         self.bytes_since = self.bytes_since.saturating_add(bytes);
     }
 
-    /// Whether it is time for another one.
+    /// Whether it is time for another snapshot.
     pub(super) fn due(&self) -> bool {
         self.bytes_since >= INTERVAL_BYTES
     }

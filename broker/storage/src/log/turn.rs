@@ -10,9 +10,9 @@ use std::{
 
 /// What a log waits for, and the listener that hears when a round that it was in has ended.
 pub(crate) struct FlushTurn {
-    /// It is in the next round.
+    /// The log is in the next round.
     queued: AtomicBool,
-    /// Its sealed segments are to be synced.
+    /// The log's sealed segments are to be synced.
     sealed: AtomicBool,
     /// When `flush.ms` is over, in milliseconds of the directory's clock; `u64::MAX` while it does not run.
     due_ms: AtomicU64,
@@ -32,12 +32,12 @@ impl Default for FlushTurn {
 }
 
 impl FlushTurn {
-    /// Whether it was in the next round already; it is now.
+    /// Whether the log was in the next round already; it is now.
     pub(crate) fn asked(&self) -> bool {
         self.queued.swap(true, Ordering::AcqRel)
     }
 
-    /// Its round begins. A swap, so that the round sees what was appended while it was queued.
+    /// The log's round begins. A swap, so that the round sees what was appended while it was queued.
     pub(crate) fn taken(&self) {
         self.queued.swap(false, Ordering::AcqRel);
     }
@@ -47,7 +47,7 @@ impl FlushTurn {
         self.sealed.swap(true, Ordering::AcqRel)
     }
 
-    /// They wait no more.
+    /// The log's sealed segments wait no more.
     pub(crate) fn sealed_taken(&self) {
         self.sealed.swap(false, Ordering::AcqRel);
     }

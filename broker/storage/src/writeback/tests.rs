@@ -17,7 +17,7 @@ use crate::{
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 0 };
 const NOW: i64 = 1_700_000_000_000;
 /// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
-const PATIENCE: Duration = Duration::from_secs(240);
+const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 fn open(path: &Path) -> LogDir {
     LogDir::open(path, OWNER).unwrap()
@@ -49,7 +49,7 @@ fn is_done(segment: &Segment) -> bool {
 }
 
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "never: {what}");
         std::thread::sleep(Duration::from_millis(5));

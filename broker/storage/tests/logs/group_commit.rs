@@ -25,10 +25,10 @@ fn logs(dir: &LogDir, count: i32, config: LogConfig) -> Vec<Log> {
 }
 
 /// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
-const PATIENCE: Duration = Duration::from_secs(240);
+const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "never: {what}");
         thread::sleep(Duration::from_millis(1));

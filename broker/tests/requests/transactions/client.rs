@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::support::{Client, PATIENCE_MS, Process, name, wait_for};
+use crate::support::{Client, Process, TEST_TIMEOUT_MS, name, wait_for};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -183,7 +183,7 @@ impl<'a> Producer<'a> {
         let request = ProduceRequest::default()
             .with_transactional_id(Some(transactional(self.id)))
             .with_acks(-1)
-            .with_timeout_ms(PATIENCE_MS)
+            .with_timeout_ms(TEST_TIMEOUT_MS)
             .with_topic_data(vec![data]);
         let code = |answer: &ProduceResponse| {
             let partition = &answer.responses[0].partition_responses[0];

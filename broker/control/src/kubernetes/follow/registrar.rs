@@ -21,9 +21,9 @@ use tracing::{debug, info, warn};
 use super::super::{MANAGER, place::Place};
 
 /// A write that takes longer is given up.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// What was written is seen by then, and what was not is tried again.
-const PAUSE: Duration = Duration::from_millis(500);
+const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Writes one at a time.
 pub struct Registrar {
@@ -56,7 +56,12 @@ impl Registrar {
         self.under_way.spawn(async move {
             let parameters =
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-            match timeout(PATIENCE, api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await {
+            match timeout(
+                REGISTRATION_TIMEOUT,
+                api.patch_metadata(&object, &parameters, &Patch::Merge(patch)),
+            )
+            .await
+            {
                 Ok(Ok(_)) => info!(object, %registration, "the others know this broker"),
                 // The operator makes it anew.
                 Ok(Err(kube::Error::Api(status))) if status.code == 404 => debug!(object, "it is gone"),
@@ -68,7 +73,7 @@ impl Registrar {
                     "the others cannot be told who this broker is: the API server does not answer"
                 ),
             }
-            sleep(PAUSE).await;
+            sleep(REGISTRATION_RETRY_DELAY).await;
         });
     }
 }

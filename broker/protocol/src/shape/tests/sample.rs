@@ -1,7 +1,7 @@
 //! Writes bytes that follow a shape: the choices come from `entropy`, and are the simplest ones
 //! once that is used up.
 
-use crate::shape::notation::{Field, Kind, Shape};
+use crate::shape::notation::{Field, Shape, WireType};
 
 pub struct Sample<'a> {
     entropy: std::slice::Iter<'a, u8>,
@@ -39,8 +39,8 @@ impl Sample<'_> {
         let nullable = field.may_be_null(self.version);
         let null = nullable && self.choose(4) == 3;
         match field.kind {
-            Kind::Structure(_) if null => self.out.push(0xff),
-            Kind::Structure(_) if nullable => {
+            WireType::Structure(_) if null => self.out.push(0xff),
+            WireType::Structure(_) if nullable => {
                 self.out.push(1);
                 self.value(&field.kind);
             }
@@ -49,40 +49,40 @@ impl Sample<'_> {
         }
     }
 
-    fn null(&mut self, kind: &Kind) {
+    fn null(&mut self, kind: &WireType) {
         match kind {
             _ if self.flexible => self.out.push(0),
-            Kind::Text => self.out.extend_from_slice(&[0xff; 2]),
+            WireType::Text => self.out.extend_from_slice(&[0xff; 2]),
             _ => self.out.extend_from_slice(&[0xff; 4]),
         }
     }
 
-    fn value(&mut self, kind: &Kind) {
+    fn value(&mut self, kind: &WireType) {
         match kind {
-            Kind::Fixed(1) => {
+            WireType::Fixed(1) => {
                 // Booleans are among them, and the crate writes those as 0 or 1.
                 let byte = self.choose(2);
                 self.out.push(byte);
             }
-            Kind::Fixed(size) => {
+            WireType::Fixed(size) => {
                 for _ in 0..*size {
                     let byte = self.choose(120);
                     self.out.push(byte);
                 }
             }
-            Kind::Structure(fields) => self.fields(fields),
-            Kind::Array(fields) => {
+            WireType::Structure(fields) => self.fields(fields),
+            WireType::Array(fields) => {
                 for _ in 0..self.length(4, false) {
                     self.fields(fields);
                 }
             }
-            Kind::ArrayOf(element) => {
+            WireType::ArrayOf(element) => {
                 for _ in 0..self.length(4, false) {
                     self.value(element);
                 }
             }
-            Kind::Text | Kind::Blob => {
-                let length = self.length(200, matches!(kind, Kind::Text));
+            WireType::Text | WireType::Blob => {
+                let length = self.length(200, matches!(kind, WireType::Text));
                 self.out.extend(std::iter::repeat_n(b'x', length));
             }
         }

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The leader epochs in which this broker has led one after the other, up to this one: no other broker has led between them, and
 /// nothing that it appended in them was cut off.
 #[derive(Debug, Default)]
-pub struct Reign(AtomicU64);
+pub struct LeadershipEpochs(AtomicU64);
 
-impl Reign {
-    /// It leads in that epoch, which goes on with the one before where there is none between them.
+impl LeadershipEpochs {
+    /// This broker leads in that epoch, which goes on with the one before where there is none between them.
     pub fn begin(&self, epoch: i32) {
         let since = self.epochs().filter(|(_, last)| last.checked_add(1) == Some(epoch));
         let since = since.map_or(epoch, |(since, _)| since);
@@ -16,30 +16,30 @@ impl Reign {
         self.0.store((since << 32) | (last + 1), Ordering::Release);
     }
 
-    /// Ends it unless that epoch is the next one: before anything is shown that belongs to the next reign.
+    /// Ends the leadership unless that epoch is the next one: before anything is shown that belongs to the next leadership.
     pub fn end_before(&self, epoch: i32) {
         if self.epochs().is_some_and(|(_, last)| last.checked_add(1) != Some(epoch)) {
             self.end();
         }
     }
 
-    /// It does not lead any more; answers whether it did.
+    /// This broker does not lead any more; answers whether it did.
     pub fn end(&self) -> bool {
         self.0.swap(0, Ordering::AcqRel) != 0
     }
 
-    /// Whether it leads.
-    pub fn is_on(&self) -> bool {
+    /// Whether this broker leads.
+    pub fn is_leader(&self) -> bool {
         self.0.load(Ordering::Acquire) != 0
     }
 
-    /// Whether it has led without a break since that epoch. A move that ends begins a leader epoch and changes no leader,
+    /// Whether this broker has led without a break since that epoch. A move that ends begins a leader epoch and changes no leader,
     /// and no producer needs to notice.
     pub fn covers(&self, epoch: i32) -> bool {
         self.epochs().is_some_and(|(since, last)| (since..=last).contains(&epoch))
     }
 
-    /// The first and the last one.
+    /// The first and the last epoch.
     fn epochs(&self) -> Option<(i32, i32)> {
         let both = self.0.load(Ordering::Acquire);
         let last = u32::try_from(both & u64::from(u32::MAX)).ok()?.checked_sub(1)?;
@@ -52,21 +52,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn epochs_without_a_gap_are_one_reign() {
-        let reign = Reign::default();
-        assert!(!reign.is_on() && !reign.covers(0));
+    fn epochs_without_a_gap_are_one_leadership() {
+        let leadership = LeadershipEpochs::default();
+        assert!(!leadership.is_leader() && !leadership.covers(0));
         for epoch in [0, 1, 2] {
-            reign.begin(epoch);
+            leadership.begin(epoch);
         }
-        assert!(reign.is_on() && reign.covers(0) && reign.covers(2) && !reign.covers(3));
-        reign.end_before(3);
-        assert!(reign.is_on());
-        reign.end_before(4);
-        assert!(!reign.is_on());
-        reign.begin(4);
-        assert!(!reign.covers(2) && !reign.covers(3) && reign.covers(4));
-        assert!(reign.end() && !reign.end() && !reign.covers(4));
-        reign.begin(i32::MAX);
-        assert!(reign.covers(i32::MAX) && !reign.covers(4));
+        assert!(
+            leadership.is_leader() && leadership.covers(0) && leadership.covers(2) && !leadership.covers(3)
+        );
+        leadership.end_before(3);
+        assert!(leadership.is_leader());
+        leadership.end_before(4);
+        assert!(!leadership.is_leader());
+        leadership.begin(4);
+        assert!(!leadership.covers(2) && !leadership.covers(3) && leadership.covers(4));
+        assert!(leadership.end() && !leadership.end() && !leadership.covers(4));
+        leadership.begin(i32::MAX);
+        assert!(leadership.covers(i32::MAX) && !leadership.covers(4));
     }
 }

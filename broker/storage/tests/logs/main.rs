@@ -27,6 +27,9 @@ mod leader_epochs;
 mod log;
 mod model;
 mod moves;
+#[path = "../support/mutate.rs"]
+mod mutate;
+mod mutations;
 mod newer_format;
 mod old_formats;
 mod remote;

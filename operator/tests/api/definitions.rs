@@ -1,11 +1,5 @@
 //! The end of the definitions, and their return, against a real API server. It has no garbage collector: what would go is seen by
 //! the owners of what is there.
-#![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
-
-#[path = "../../../crds/tests/api/control_plane.rs"]
-mod control_plane;
-#[path = "../listeners/operator.rs"]
-mod operator;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -17,8 +11,8 @@ use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names, rules};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use control_plane::ControlPlane;
-use operator::{Operator, apply, text, until};
+use crate::control_plane::{self, ControlPlane};
+use crate::operator::{Operator, apply, text, until};
 
 const ID: &str = "11111111-2222-3333-4444-555555555555";
 

@@ -1,22 +1,18 @@
 //! Producers that write to partitions in transactions, in any order, with a coordinator that moves or loses what is not
 //! written, and markers that are late: a transaction is committed everywhere or nowhere, and as its producer was told.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking"
-)]
-
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::sync::Arc;
-
-use milena_coordinators::transactions::{
-    Add, Config, Coordinator, Effects, End, Error, Generation, Init, Marker, Producer, Replay, Response,
-    State, Topics,
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
+    sync::Arc,
 };
-use milena_coordinators::{LogRecord, Machine, Replay as _, Unavailable, Write};
+
+use milena_coordinators::{
+    LogRecord, Machine, Replay as _, Unavailable, Write,
+    transactions::{
+        Add, Config, Coordinator, Effects, End, Error, Generation, Init, Marker, Producer, Replay, Response,
+        State, Topics,
+    },
+};
 use proptest::prelude::*;
 
 const PARTITIONS: usize = 3;

@@ -15,27 +15,24 @@
 //! Writes and work elsewhere are done at once, unless the script says `hold`; then `written` and `work` do the oldest.
 //! `moved` reads the log into another coordinator. `-` is no partition.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking"
-)]
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
-mod support;
-
-use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
-
-use milena_coordinators::Guard;
-use milena_coordinators::groups::consumer::{HeartbeatRequest, JOINING, TopicRegex};
-use milena_coordinators::groups::log::Partitions;
-use milena_coordinators::groups::offsets::{CommitPartition, CommitRequest, CommitTopic};
-use milena_coordinators::groups::{Response, Timeouts};
-use milena_coordinators::transactions::Producer;
-use support::{TopicList, World, eager};
+use milena_coordinators::{
+    Guard,
+    groups::{
+        Response, Timeouts,
+        consumer::{HeartbeatRequest, JOINING, TopicRegex},
+        log::Partitions,
+        offsets::{CommitPartition, CommitRequest, CommitTopic},
+    },
+    transactions::Producer,
+};
 use uuid::Uuid;
+
+use crate::support::{TopicList, World, eager};
 
 macro_rules! scripts {
     ($($name:ident)*) => {$(

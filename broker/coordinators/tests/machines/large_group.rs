@@ -1,25 +1,20 @@
 //! A group of 500 members over 5,000 partitions: how many rounds of heartbeats a rebalance takes. What it costs is printed:
-//! `cargo test --release -p milena-coordinators --test large_group -- --nocapture`.
+//! `cargo test --release -p milena-coordinators large_group -- --nocapture`.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking"
-)]
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Instant,
+};
 
-mod support;
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Instant;
-
-use milena_coordinators::groups::Response;
-use milena_coordinators::groups::consumer::{HeartbeatRequest, JOINING, LEAVING};
-use milena_coordinators::groups::log::Partitions;
-use support::{TopicList, World, eager};
+use milena_coordinators::groups::{
+    Response,
+    consumer::{HeartbeatRequest, JOINING, LEAVING},
+    log::Partitions,
+};
 use uuid::Uuid;
+
+use crate::support::{TopicList, World, eager};
 
 const MEMBERS: usize = 500;
 const TOPICS: i32 = 50;

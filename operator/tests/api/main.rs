@@ -3,6 +3,7 @@
 
 #[path = "../../../crds/tests/api/control_plane.rs"]
 mod control_plane;
+mod definitions;
 mod operator;
 mod rights;
 mod users;

@@ -1,10 +1,5 @@
 //! Every decoder of what lies in a data directory, fed with files that are nearly right: none panics, none takes
 //! memory or time for what is not there, and no read gives a batch whose checksum is wrong.
-#![allow(missing_docs, clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
-
-#[path = "support/mutate.rs"]
-mod mutate;
-mod support;
 
 use std::{
     fs,
@@ -14,9 +9,12 @@ use std::{
 
 use milena_records::{BatchBuilder, Batches};
 use milena_storage::{LogConfig, LogDir, Origin, Owner, ProducerState, StorageError, TopicPartition};
-use mutate::{Random, cases, mutate};
-use support::{NOW, append, batch, built, idempotent, scratch};
 use uuid::Uuid;
+
+use crate::{
+    mutate::{Random, cases, mutate},
+    support::{NOW, append, batch, built, idempotent, scratch},
+};
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 3 };
 

@@ -1,13 +1,10 @@
 //! Records of `__consumer_offsets` that are nearly right: a decoder answers with a record or an error, and what it takes
 //! for a record it can write again.
-#![allow(missing_docs, clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
-
-#[path = "../../storage/tests/support/mutate.rs"]
-mod mutate;
 
 use bytes::Bytes;
 use milena_coordinators::groups::log::{GroupValue, MemberValue, OffsetKey, OffsetValue, Record};
-use mutate::{Random, cases, mutate};
+
+use crate::mutate::{Random, cases, mutate};
 
 fn samples() -> Vec<(Vec<u8>, Vec<u8>)> {
     let key = OffsetKey { group_id: "group".into(), topic: "topic".into(), partition: 3 };

@@ -1,7 +1,5 @@
 //! A coordinator with a log behind it that can be held up, fail, and be read back by another coordinator.
 
-#![allow(dead_code, reason = "each test program uses its part")]
-
 pub mod classic_consumer;
 
 use std::collections::{BTreeMap, VecDeque};

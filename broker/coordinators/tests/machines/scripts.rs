@@ -13,31 +13,23 @@
 //! `moved N` reads the log, and the first N writes under way, into another coordinator; so does
 //! `refused`, where the log does not take the oldest write.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking"
-)]
-
-mod support;
-
-use std::collections::HashMap;
-use std::fmt::Write as _;
+use std::{collections::HashMap, fmt::Write as _};
 
 use bytes::Bytes;
-use milena_coordinators::groups::classic::{
-    HeartbeatRequest, JoinRequest, JoinResponse, LeavingMember, Protocol, SyncRequest, SyncResponse,
+use milena_coordinators::{
+    DeletedTopic, Guard,
+    groups::{
+        Config, Error, Response,
+        classic::{
+            HeartbeatRequest, JoinRequest, JoinResponse, LeavingMember, Protocol, SyncRequest, SyncResponse,
+        },
+        offsets::{CommitPartition, CommitRequest, CommitTopic, DeleteOffsetsRequest, FetchTopic},
+    },
+    transactions::{Marker, Producer},
 };
-use milena_coordinators::groups::offsets::{
-    CommitPartition, CommitRequest, CommitTopic, DeleteOffsetsRequest, FetchTopic,
-};
-use milena_coordinators::groups::{Config, Error, Response};
-use milena_coordinators::transactions::{Marker, Producer};
-use milena_coordinators::{DeletedTopic, Guard};
-use support::World;
 use uuid::Uuid;
+
+use crate::support::World;
 
 const GROUP: &str = "g";
 

@@ -1,28 +1,20 @@
 //! Consumers of both protocols in one group, in any order, with answers that are lost, sessions that end, topics that
 //! grow, and coordinators that move: no partition ever has two owners, and once things are quiet each has one.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking"
-)]
-
-mod support;
-
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
-
-use milena_coordinators::groups::consumer::{
-    AWAY, Heartbeat, HeartbeatRequest, JOINING, LEAVING, TopicRegex,
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
 };
-use milena_coordinators::groups::log::Partitions;
-use milena_coordinators::groups::{Config, Effects, Error, Response};
+
+use milena_coordinators::groups::{
+    Config, Effects, Error, Response,
+    consumer::{AWAY, Heartbeat, HeartbeatRequest, JOINING, LEAVING, TopicRegex},
+    log::Partitions,
+};
 use proptest::prelude::*;
-use support::classic_consumer::{self, Classic};
-use support::{TopicList, World, replay};
 use uuid::Uuid;
+
+use crate::support::{TopicList, World, classic_consumer, classic_consumer::Classic, replay};
 
 const CLIENTS: usize = 5;
 const SESSION_MS: i64 = 45_000;

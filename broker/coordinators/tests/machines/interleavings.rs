@@ -1,27 +1,20 @@
 //! Members that follow the protocol, in any order, with sessions that end, writes that fail or are late, and
 //! coordinators that move: whatever happens, the promises of a group hold.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking"
-)]
-
-mod support;
-
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use milena_coordinators::groups::classic::{
-    HeartbeatRequest, JoinRequest, JoinResponse, LeavingMember, Protocol, SyncRequest, SyncResponse,
+use milena_coordinators::groups::{
+    Config, Error, Response,
+    classic::{
+        HeartbeatRequest, JoinRequest, JoinResponse, LeavingMember, Protocol, SyncRequest, SyncResponse,
+    },
+    offsets::{CommitPartition, CommitRequest, CommitTopic, FetchTopic},
 };
-use milena_coordinators::groups::offsets::{CommitPartition, CommitRequest, CommitTopic, FetchTopic};
-use milena_coordinators::groups::{Config, Error, Response};
 use proptest::prelude::*;
-use support::World;
 use uuid::Uuid;
+
+use crate::support::World;
 
 const CLIENTS: usize = 4;
 const SESSION_MS: i32 = 10_000;

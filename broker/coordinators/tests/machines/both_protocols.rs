@@ -1,28 +1,24 @@
 //! Consumers of the classic protocol and of the consumer protocol that come to one group: who may, and what each is told.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking"
-)]
-
-mod support;
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use milena_coordinators::groups::classic::{
-    HeartbeatRequest, JoinRequest, JoinResponse, LeavingMember, Protocol, SyncRequest, SyncResponse,
+use milena_coordinators::groups::{
+    Config, Error, Migration, Response,
+    classic::{
+        HeartbeatRequest, JoinRequest, JoinResponse, LeavingMember, Protocol, SyncRequest, SyncResponse,
+    },
+    consumer,
+    consumer::{Heartbeat, JOINING, Refusal},
+    log::Partitions,
 };
-use milena_coordinators::groups::consumer::{self, Heartbeat, JOINING, Refusal};
-use milena_coordinators::groups::log::Partitions;
-use milena_coordinators::groups::{Config, Error, Migration, Response};
-use support::classic_consumer::{assignment, subscription};
-use support::{TopicList, World, eager};
 use uuid::Uuid;
+
+use crate::support::{
+    TopicList, World,
+    classic_consumer::{assignment, subscription},
+    eager,
+};
 
 /// A group, and a topic of four partitions.
 struct Group(World<()>);

@@ -1,0 +1,21 @@
+//! The state machines of groups and transactions, by scripts and by chance. One program, for each takes seconds to link.
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::unwrap_used,
+    missing_docs,
+    reason = "a test fails by panicking"
+)]
+
+mod both_protocols;
+mod consumer_scripts;
+mod consumers;
+mod interleavings;
+mod large_group;
+#[path = "../../../storage/tests/support/mutate.rs"]
+mod mutate;
+mod mutations;
+mod scripts;
+mod support;
+mod transactions;

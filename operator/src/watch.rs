@@ -1,25 +1,24 @@
 //! Watches: each change of an object once, trimmed to what is of use, and told apart where it matters: an object that
 //! was seen to go, and one that is only found missing.
 
-use std::collections::HashMap;
-use std::collections::HashSet;
-use std::fmt::Debug;
-use std::time::Duration;
+use std::{
+    collections::{HashMap, HashSet},
+    fmt::Debug,
+    time::Duration,
+};
 
 use futures::StreamExt as _;
-use kube::Api;
-use kube::Resource;
-use kube::ResourceExt as _;
-use kube::runtime::WatchStreamExt as _;
-use kube::runtime::watcher;
-use kube::runtime::watcher::Config;
-use kube::runtime::watcher::Event;
-use milena_kubeclient::Guarded;
-use milena_kubeclient::WatchBackoff;
+use kube::{
+    Api, Resource, ResourceExt as _,
+    runtime::{
+        WatchStreamExt as _, watcher,
+        watcher::{Config, Event},
+    },
+};
+use milena_kubeclient::{Guarded, WatchBackoff};
 use serde::de::DeserializeOwned;
 
-use crate::definitions::Definition;
-use crate::metrics::Metrics;
+use crate::{definitions::Definition, metrics::Metrics};
 
 /// What kubectl keeps of what it last applied.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";

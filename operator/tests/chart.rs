@@ -35,6 +35,12 @@ fn the_chart_has_the_definitions() {
 }
 
 #[test]
+fn the_changelog_begins_with_the_version_of_the_workspace() {
+    let changelog = fs::read_to_string(root().join("CHANGELOG.md")).unwrap();
+    assert_eq!(changelog.lines().find_map(|line| line.strip_prefix("## ")), Some(env!("CARGO_PKG_VERSION")));
+}
+
+#[test]
 fn the_chart_has_the_version_of_the_workspace() {
     let chart = fs::read_to_string(root().join("charts/milena/Chart.yaml")).unwrap();
     let chart: serde_yaml::Value = serde_yaml::from_str(&chart).unwrap();

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from . import client, report, servers, wire
 from .plan import QUICK, Plan
-from .rows import ROWS
+from .rows import HEADLINES, ROWS
 from .runner import Runner
 
 OUT = servers.REPOSITORY / "target/bench"
@@ -22,7 +22,7 @@ def arguments():
     parser.add_argument("--rounds", type=int, help="times that each row is measured with each server")
     parser.add_argument("--steady", type=int, metavar="SECONDS", help="length of the load at 100 MB/s (300)")
     parser.add_argument("--without-kafka", action="store_true", help="Milena alone, though Kafka is there")
-    parser.add_argument("--write", action="store_true", help="puts the results into docs/")
+    parser.add_argument("--write", action="store_true", help="measures the rows of docs/benchmarks.md, and renews it")
     parser.add_argument("--keep", action="store_true", help="adds to the results of the last run")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="where servers keep their data (/var/tmp)")
     parser.add_argument("--port", type=int, help="first port; Kafka's are 50 further on")
@@ -32,6 +32,8 @@ def arguments():
 def main():
     options = arguments()
     wanted = [row for row in ROWS if re.search(options.rows or "", f"{row.group}: {row.title}", re.IGNORECASE)]
+    if options.write:
+        wanted = [row for row in wanted if any(name == f"{row.group}: {row.title}" for name, _, _ in HEADLINES)]
     if options.list:
         print(*(f"{row.group}: {row.title}" for row in wanted), sep="\n")
         return 0
@@ -54,7 +56,9 @@ def main():
         text = report.page(results, plan, home)
         print(text)
         (OUT / "benchmarks.md").write_text(text)
-        report.write(results, text, servers.REPOSITORY / "docs" if options.write else OUT)
+        report.write_plot(results, OUT)
+    if options.write and not runner.failures:
+        report.write_headlines(results, plan, home, servers.REPOSITORY / "docs/benchmarks.md")
     return 1 if runner.failures else 0
 
 

@@ -5,25 +5,30 @@ import re
 import statistics
 
 from . import machine, plot
-from .rows import ROWS
+from .rows import HEADLINES, ROWS
 
 # A part of the processors' time that is worth a word.
 DISTURBED = 0.1
 BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 
 
-def page(results, plan, home):
-    """What was measured, as Markdown."""
+def head(plan, home):
+    """How it was measured, and the head of the table."""
     date = datetime.datetime.now(datetime.UTC).strftime("%d %B %Y").lstrip("0")
-    lines = [
+    return [
         f"Measured on {date} by `tests/bench/run`: {machine.describe(home)}. Medians of {plan.rounds} alternating "
-        f"rounds, with the smallest and the largest value; {plan.large / 1e9:.1f} GB a round of 1 KB records and "
-        f"{plan.small / 1e9:.1f} GB of 100 B; {plan.steady_seconds} s at 100 MB/s. Kafka was warmed up with "
-        f"{plan.warm / 1e9:.0f} GB. A GB is 10^9 bytes of records.",
+        f"rounds, with the smallest and the largest value; {plan.large / 1e9:.1f} GB a round of 1 KB records. "
+        f"Kafka was warmed up with {plan.warm / 1e9:.0f} GB. A GB is 10^9 bytes of records.",
         "",
         "| | Milena | Apache Kafka | Milena / Kafka | to reach | |",
         "|---|---|---|---|---|---|",
     ]
+
+
+def page(results, plan, home):
+    """All that was measured, as Markdown."""
+    lines = head(plan, home)
+    lines[0] += f" {plan.small / 1e9:.1f} GB a round of 100 B records; {plan.steady_seconds} s at 100 MB/s."
     group = None
     for row in ROWS:
         found = results.get(f"{row.group}: {row.title}")
@@ -33,21 +38,21 @@ def page(results, plan, home):
             group = row.group
             lines.append(f"| **{group}** | | | | | |")
         for quantity in row.quantities:
-            lines.append(line(row, quantity, found))
+            # A row's title stands once.
+            title = f"{row.title}: " if quantity is row.quantities[0] else "… "
+            lines.append(line(title + quantity.title, quantity, found))
     if series_of(results):
         lines += ["", "![End-to-end latency over time](latency.svg)"]
     return "\n".join(lines) + "\n"
 
 
-def line(row, quantity, found):
+def line(title, quantity, found):
     ours, theirs = (values(found, name, quantity.key) for name in ("Milena", "Kafka"))
     ratio = None
     if ours and theirs and statistics.median(theirs) > 0:
         ratio = statistics.median(ours) / statistics.median(theirs)
-    # A row's title stands once.
-    title = f"{row.title}: " if quantity is row.quantities[0] else "… "
     cells = [
-        f"{title}{quantity.title}, {quantity.unit}",
+        f"{title}, {quantity.unit}",
         shown(ours),
         shown(theirs),
         "" if ratio is None else f"{ratio:.2f}",
@@ -111,15 +116,16 @@ def verdict(bound, ours, ratio):
     return ", ".join(said)
 
 
-def write(results, text, folder):
-    """Puts the table between the marks of benchmarks.md, and draws the plot, where it was measured."""
-    file = folder / "benchmarks.md"
-    old = file.read_text() if file.exists() else ""
-    if BEGIN in old and END in old:
-        block = f"{BEGIN}\n{text}{END}"
-        file.write_text(re.sub(f"{BEGIN}.*{END}", lambda _: block, old, flags=re.DOTALL))
-    else:
-        file.write_text(text)
+def write_headlines(results, plan, home, file):
+    """Puts the headlines between the marks of that page."""
+    quantities = {(f"{row.group}: {row.title}", one.key): one for row in ROWS for one in row.quantities}
+    lines = [line(title, quantities[row, key], results.get(row, {})) for row, key, title in HEADLINES]
+    block = "\n".join([BEGIN, *head(plan, home), *lines, END])
+    file.write_text(re.sub(f"{BEGIN}.*{END}", lambda _: block, file.read_text(), flags=re.DOTALL))
+
+
+def write_plot(results, folder):
+    """Draws latency over time, where that was measured."""
     series = series_of(results)
     if series:
         (folder / "latency.svg").write_text(plot.latency(series))

@@ -155,6 +155,15 @@ ROWS = [
     ),
     Row(
         "Replication 3",
+        "the same by TLS from the client alone",
+        throughput.produce,
+        [cpu(None), RATE],
+        needs="three with plain links",
+        options={"size": 1000, "acks": -1, "codec": "none", "partitions": 1, "part": 0.5},
+        kafka=False,
+    ),
+    Row(
+        "Replication 3",
         "the same by TLS, from the client and from broker to broker",
         throughput.produce,
         [cpu(Bound(1 / 2, 1 / 3)), RATE],
@@ -267,4 +276,20 @@ ROWS = [
         [Quantity("p50", "p50", "ms"), Quantity("p99", "p99", "ms"), Quantity("p999", "p99.9", "ms")],
         rounds=1,
     ),
+]
+
+# What docs/benchmarks.md shows: the row, its quantity, and their title there. All else is the output of the run.
+HEADLINES = [
+    ("Produce: 1 KB records, acks=1", "cpu", "produce: broker CPU"),
+    ("Produce: 1 KB records, acks=1, lz4", "cpu", "… lz4, every record checked"),
+    ("TLS 1.3: produce, 1 KB records", "cpu", "… through TLS 1.3"),
+    ("Consume: catch-up, 1 KB records", "cpu", "consume: broker CPU"),
+    ("Replication 3: 1 KB records, acks=all, all brokers", "cpu", "three replicas, acks=all: CPU of all brokers"),
+    ("Replication 3: 1 KB records, acks=all, all brokers", "rate", "… throughput"),
+    ("Replication 3: the same by TLS from the client alone", "cpu", "… CPU with TLS from the client"),
+    ("Replication 3: the same by TLS, from the client and from broker to broker", "cpu", "… and between brokers"),
+    ("Replication 3: transactions of 100 records, one after the other", "rate", "transactions of 100 records"),
+    ("Latency: end to end at a tenth of full load (30 MB/s of 1 KB records)", "p99", "end to end at 30 MB/s: p99"),
+    ("Memory: a fresh broker", "idle", "memory of an idle broker"),
+    ("Start: from exec to the first answer, empty data", "seconds", "from exec to the first answer"),
 ]

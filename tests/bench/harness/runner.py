@@ -15,6 +15,7 @@ SHARED = {
     "running": {"brokers": 1},
     "tls": {"brokers": 1, "tls": True},
     "three": {"brokers": 3},
+    "three with plain links": {"brokers": 3, "tls": True, "config": {"security.inter.broker.protocol": "PLAINTEXT"}},
     "three by tls": {"brokers": 3, "tls": True},
 }
 
@@ -37,7 +38,8 @@ class Runner:
             if not chosen:
                 continue
             if needs in SHARED:
-                self.begin(**SHARED[needs])
+                kinds = [kind for kind in self.kinds if kind is not Kafka or any(row.kafka for row in chosen)]
+                self.begin(kinds, **SHARED[needs])
             for row in chosen:
                 self.measure(row)
             self.close()
@@ -45,8 +47,8 @@ class Runner:
     def make(self, kind, brokers=1, **options):
         return kind(self.port + (KAFKA_PORTS if kind is Kafka else 0), brokers, self.home, **options)
 
-    def begin(self, brokers, **options):
-        for kind in self.kinds:
+    def begin(self, kinds, brokers, **options):
+        for kind in kinds:
             server = self.make(kind, brokers, **options)
             self.running[kind] = server
             try:

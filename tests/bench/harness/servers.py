@@ -107,7 +107,7 @@ class Milena(Server):
         super().__init__(port, brokers, Path(tempfile.mkdtemp(prefix="milena-bench-", dir=home)), tls)
         self.config = {**SETTINGS, **(config or {})}
         if tls:
-            self.config["security.inter.broker.protocol"] = "SSL"
+            self.config.setdefault("security.inter.broker.protocol", "SSL")
         names = ["data"] if directories == 1 else [f"data-{number}" for number in range(directories)]
         self.directories = [self.home / name for name in names]
         self.process = None

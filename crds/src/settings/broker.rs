@@ -1,8 +1,8 @@
 //! Settings of brokers that work here, or that users commonly set and that do no harm, sorted by name.
 
 use super::row::{
-    BETWEEN_BROKERS, NO_KERBEROS, NO_POOLS, NO_PURGATORY, NO_REPLICATION, OFFLOADED, ONE_EXCHANGE, OWN_SIZE,
-    any_int, inherited, int, long, setting, short,
+    BETWEEN_BROKERS, NO_KERBEROS, NO_POOLS, NO_PURGATORY, OFFLOADED, ONE_EXCHANGE, OWN_SIZE, any_int,
+    inherited, int, long, setting, short,
 };
 use super::{Setting, SettingType};
 
@@ -634,7 +634,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting("request.timeout.ms", any_int(), "30000", "How long a broker waits for another.")
         .high()
         .restart()
-        .without_effect(NO_REPLICATION),
+        .without_effect("each exchange between brokers has a time limit of its own"),
     setting(
         "sasl.kerberos.min.time.before.relogin",
         long(i64::MIN),

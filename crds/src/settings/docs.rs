@@ -81,6 +81,10 @@ Kafka's settings that may stay in a configuration, and change nothing here.
 const REFUSED_HEAD: &str = "
 ## Refused
 
+These are refused in a KafkaCluster and from `kafka-configs.sh`, unless a table above has them. A broker without Kubernetes
+does take `listeners`, `advertised.listeners`, `listener.security.protocol.map` and [the `ssl.*` settings for PEM
+files](security.md#on-a-laptop) behind `--config`, and `broker.rack`, too.
+
 | why, and what to do | settings |
 |---|---|
 ";

@@ -28,8 +28,6 @@ pub(super) const ZSTD: SettingType = SettingType::Int(Range::new(-131_072, 22));
 
 /// Why settings of tiered storage change nothing.
 pub(super) const NO_TIERS: &str = "there is no tiered storage";
-/// Why settings of replication change nothing.
-pub(super) const NO_REPLICATION: &str = "comes with a later version";
 /// Why settings of followers' fetches change nothing.
 pub(super) const ONE_EXCHANGE: &str =
     "each pair of brokers has one connection, on which records are sent as they come";

@@ -82,7 +82,7 @@ impl Controller {
     ) -> Option<Standing> {
         if self.cluster.is_none() {
             let message =
-                format!("there is no KafkaCluster {} in this namespace: create it", object.spec.cluster);
+                format!("there is no KafkaCluster {} in this namespace: create it", object.cluster_name());
             return no("ClusterNotFound", message);
         }
         let Some(id) = id else {
@@ -163,7 +163,9 @@ impl Controller {
         // A topic that gets its records back has all the partitions that it had.
         let had = if found.is_empty() { self.disks.partitions(id).min(MAX_PARTITIONS) } else { 0 };
         let new = from..object.spec.partitions.max(had);
-        if new.is_empty() || is_paused(object) {
+        // Groups and transactions are found by the number of partitions. The status tells that once all of them are made.
+        let was_whole = from > 0 && object.status.as_ref().is_some_and(|status| status.partitions == from);
+        if new.is_empty() || is_paused(object) || was_whole && names::is_internal(object.topic_name()) {
             return Created::Nothing;
         }
         if cluster.restored.is_some() {
@@ -270,22 +272,6 @@ fn refuse_spec(object: &KafkaTopic, id: Uuid, found: &[Found]) -> Option<Standin
     }
     if !(1..=MAX_PARTITIONS).contains(&spec.partitions) {
         return no("InvalidPartitions", format!("partitions: {}: 1 to {MAX_PARTITIONS}", spec.partitions));
-    }
-    let existing = i32::try_from(found.len()).unwrap_or(i32::MAX);
-    if spec.partitions < existing {
-        let message = format!(
-            "the topic has {existing} partitions, and partitions never go: set partitions to {existing}"
-        );
-        return no("InvalidPartitions", message);
-    }
-    // Its status tells of partitions once all of them are made.
-    let was_whole =
-        existing > 0 && object.status.as_ref().is_some_and(|status| status.partitions == existing);
-    if was_whole && spec.partitions > existing && names::is_internal(object.topic_name()) {
-        let message = format!(
-            "groups and transactions are found by the number of partitions of this topic: set partitions to {existing}"
-        );
-        return no("InvalidPartitions", message);
     }
     None
 }

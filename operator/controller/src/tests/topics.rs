@@ -195,17 +195,20 @@ fn what_can_never_be_is_said() {
 }
 
 #[test]
-fn internal_topics_do_not_grow() {
+fn partitions_do_not_go_and_those_of_internal_topics_do_not_grow() {
     let mut world = World::new(1);
     let mut offsets = World::spec(4);
     offsets.topic_name = Some("__consumer_offsets".to_owned());
     world.create_with("offsets", offsets, None);
     world.settle();
     assert_eq!(world.reason("offsets"), "Ready");
-    world.change("offsets", |object| object.spec.partitions = 8);
-    world.settle();
-    assert_eq!(world.reason("offsets"), "InvalidPartitions");
-    assert!(world.condition("offsets").message.contains("set partitions to 4"));
+    for asked in [8, 2] {
+        world.change("offsets", |object| object.spec.partitions = asked);
+        world.settle();
+        let status = world.topics["offsets"].status.clone().unwrap();
+        let reasons: Vec<&str> = status.conditions.iter().map(|one| one.reason.as_str()).collect();
+        assert_eq!((status.partitions, reasons), (4, vec!["Ready", "PartitionsStay"]), "{asked}");
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kube::ResourceExt as _;
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::error::Error;
@@ -30,7 +30,7 @@ const MADE_ANEW: Duration = Duration::from_secs(5);
 /// Wait after something failed.
 const COPY_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Wait where the operator may not do it.
-const REFUSED: Duration = Duration::from_secs(300);
+const REFUSED_COPY_DELAY: Duration = Duration::from_secs(60);
 
 /// Keeps the copies of one cluster's objects for as long as the operator runs.
 pub async fn run(handle: Arc<Handle>, context: Context) {
@@ -54,7 +54,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
             Err(Error::Refused(reason)) => {
                 let (namespace, name) = &handle.name;
                 tracing::warn!(namespace, name, reason, "the cluster would not outlive its definition");
-                let _ = timeout(REFUSED, handle.wake_copies.notified()).await;
+                sleep(REFUSED_COPY_DELAY).await;
                 continue;
             }
             Err(error) => {

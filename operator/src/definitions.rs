@@ -111,6 +111,11 @@ impl Uids {
         Ok(Self(all.filter_map(|(plural, uid)| Some((plural.to_owned(), uid?))).collect()))
     }
 
+    /// Whether one of these definitions is not back yet: they are installed one after the other.
+    pub fn lacks_one_in(&self, now: &Self) -> bool {
+        self.0.keys().any(|plural| !now.0.contains_key(plural))
+    }
+
     /// The kinds whose definitions have ended since, in the order of [`KINDS`].
     pub fn ended_by(&self, now: &Self) -> impl Iterator<Item = &'static str> {
         KINDS

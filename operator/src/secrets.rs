@@ -60,6 +60,11 @@ pub struct Known {
 }
 
 impl Known {
+    /// Whether the Secret has changed since that resourceVersion.
+    pub fn is_newer_than(&self, version: &str) -> bool {
+        self.version.parse::<u64>().ok() > version.parse().ok()
+    }
+
     /// What its metadata says.
     pub fn of(metadata: &ObjectMeta) -> Self {
         let label = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));

@@ -246,8 +246,13 @@ async fn look_after(
         cluster: cluster.cluster.clone(),
         reference: user.controller_owner_ref(&()).unwrap_or_default(),
     };
-    // What this process made is known before the watch brings it.
-    let remember = |secret: Known| drop(handle.state().secrets.insert(user.name_any(), secret));
+    // What this process made is known before the watch brings it; a person's change that the watch has brought since stays.
+    let remember = |secret: Known| {
+        let mut state = handle.state();
+        if !state.secrets.get(&user.name_any()).is_some_and(|known| known.is_newer_than(&secret.version)) {
+            state.secrets.insert(user.name_any(), secret);
+        }
+    };
     let mut entry = None;
     let result = match step {
         Step::Settled => Ok(()),

@@ -29,8 +29,8 @@ const WATCH_SECONDS: u32 = 30;
 /// Most events that are looked at together.
 const BATCH: usize = 256;
 
-/// Wait before a watch is asked for again that was refused.
-const REFUSED: Duration = Duration::from_secs(60);
+/// Wait before a watch is asked for again that was refused: definitions come back, and so does the right to Secrets.
+const REFUSED_WATCH_DELAY: Duration = Duration::from_secs(10);
 
 /// Namespace and name of an object.
 pub type ObjectName = (String, String);
@@ -115,7 +115,7 @@ where
                              its version"
                         );
                     }
-                    tokio::time::sleep(REFUSED).await;
+                    tokio::time::sleep(REFUSED_WATCH_DELAY).await;
                 }
                 Err(error) => {
                     tracing::warn!(resource = watch.resource, %error, "a watch broke; trying again");

@@ -6,7 +6,7 @@ import yaml
 from harness import client, prometheus
 from harness.kube import helm, topic
 from harness.operators import CHART, holder
-from harness.wait import until
+from harness.wait import Refused, until
 
 
 def monitoring():
@@ -27,9 +27,14 @@ def test_every_query_finds_what_it_is_about(demo, operator):
     rules = [rule["expr"] for group in objects["PrometheusRule"]["spec"]["groups"] for rule in group["rules"]]
     # An alert finds nothing while all is well; what it looks at is there all the same.
     figures = sorted({name for rule in rules for name in re.findall(r"milena_\w+", rule)})
-    found = until("groups have their lag", lambda: (
-        found := prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)) and all(
-        found[query] for query in shown + figures if "elections_total" not in query) and found)
+
+    def all_find_something():
+        found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)
+        if empty := [query for query in shown + figures if not found[query] and "elections_total" not in query]:
+            raise Refused(f"no series: {empty}")
+        return found
+
+    found = until("groups have their lag", all_find_something)
     assert not [rule for rule in rules if found[rule]], "no alert while nothing is wrong"
     demo.delete("kafkatopic", "watched")
 

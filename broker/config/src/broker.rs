@@ -206,7 +206,9 @@ mod tests {
     fn every_name_is_in_the_table_with_a_default_that_reads() {
         for name in BrokerConfig::NAMES {
             let setting = milena_crds::settings::broker_setting(name);
-            assert!(setting.is_some_and(|setting| setting.default.is_some()), "{name}");
+            // Where that one is left out, the listeners decide.
+            let has_default = *name != "security.inter.broker.protocol";
+            assert_eq!(setting.map(|setting| setting.default.is_some()), Some(has_default), "{name}");
         }
         let config = BrokerConfig::new(Values::default());
         assert_eq!(config.num_partitions, 1);

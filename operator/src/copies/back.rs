@@ -117,6 +117,9 @@ async fn bring_back(client: &Client, namespace: &str, cluster: &str, uids: &Uids
     let secrets = within(api.list(&selector(cluster))).await?.items;
     let first = secrets.iter().find_map(|secret| Some((secret.name_any(), noted(secret.annotations())?)));
     let Some((first, before)) = first else { return Ok(()) };
+    if before.lacks_one_in(uids) {
+        return Err(Error::NotFound);
+    }
     for plural in before.ended_by(uids) {
         let prefix = format!("{plural}.");
         let copies = secrets.iter().flat_map(|secret| {

@@ -85,7 +85,9 @@ impl Entries {
         let name = names::credentials_secret(&cluster.cluster);
         let patch = json!({ "data": data });
         self.version = Secrets::new(context, &cluster.namespace).patch(&name, patch).await?;
-        if let Some(known) = handle.state().secrets.get_mut(&name) {
+        if let Some(known) = handle.state().secrets.get_mut(&name)
+            && !known.is_newer_than(&self.version)
+        {
             known.version.clone_from(&self.version);
         }
         for (key, text) in changes {

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Parser;
-use milena_control::kubernetes::KubernetesArgs;
+use milena_control_kubernetes::KubernetesArgs;
 
 /// Kafka for Kubernetes, in Rust: the broker.
 ///

@@ -3,10 +3,8 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use milena_control::{
-    embedded::kafka::quorum,
-    kubernetes::memory::{Home, Memory},
-};
+use milena_control::embedded::kafka::quorum;
+use milena_control_kubernetes::memory::{Home, Memory};
 use milena_crds::partition::{Generation, Member};
 use milena_protocol::{FramePiece, Records};
 

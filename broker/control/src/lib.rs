@@ -1,5 +1,6 @@
 //! Where the cluster's state lives and what decides on it: one trait, two implementations. In Kubernetes the
-//! objects are in the API server and the operator decides; embedded, they are files and this process decides.
+//! objects are in the API server and the operator decides (`milena-control-kubernetes`);
+//! embedded, they are files and this process decides.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,10 +27,9 @@ use crate::{
     users::{AclChanges, CredentialEdit},
 };
 
-mod assembler;
+pub mod assembler;
 pub mod cluster;
 pub mod embedded;
-pub mod kubernetes;
 pub mod listeners;
 #[cfg(test)]
 #[path = "../../storage/tests/support/mutate.rs"]
@@ -37,7 +37,7 @@ mod mutate;
 pub mod private_file;
 pub mod quotas;
 pub mod users;
-mod wanted;
+pub mod wanted;
 
 /// What a broker needs from the control plane.
 ///
@@ -175,7 +175,7 @@ pub struct Earlier {
 
 impl NewTopic {
     /// What its KafkaTopic tells the operator beside its spec.
-    fn annotations(&self) -> Option<BTreeMap<String, String>> {
+    pub fn annotations(&self) -> Option<BTreeMap<String, String>> {
         if let Some(earlier) = &self.earlier {
             return Some(earlier.annotations.clone());
         }

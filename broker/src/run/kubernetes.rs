@@ -13,10 +13,8 @@ use std::{
 };
 
 use milena_config::{BrokerConfig, Values};
-use milena_control::{
-    ControlPlane as _,
-    kubernetes::{Kubernetes, Place, StartError},
-};
+use milena_control::ControlPlane as _;
+use milena_control_kubernetes::{Kubernetes, Place, StartError};
 use milena_crds::names;
 use milena_kubeclient::Access;
 use milena_net::Listener;

@@ -26,8 +26,9 @@ use kube::{
 };
 use milena_control::{
     ConfigChanges, ControlPlane as _, IsrChange, NewTopic, Refusal, cluster::ClusterImage,
-    kubernetes::Kubernetes, listeners::WantedListeners,
+    listeners::WantedListeners,
 };
+use milena_control_kubernetes::Kubernetes;
 use milena_crds::{
     KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic,
     moves::Moves,

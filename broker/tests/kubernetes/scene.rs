@@ -7,11 +7,8 @@ use kube::{
     Api, Resource, ResourceExt as _,
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
-use milena_control::{
-    ControlPlane as _, NewTopic,
-    cluster::ClusterImage,
-    kubernetes::{Kubernetes, Place},
-};
+use milena_control::{ControlPlane as _, NewTopic, cluster::ClusterImage};
+use milena_control_kubernetes::{Kubernetes, Place};
 use milena_crds::{
     KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names,
     partition::Generation,

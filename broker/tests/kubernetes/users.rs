@@ -16,11 +16,11 @@ use milena_broker::auth::{Requester, rights, rights::Authorizer};
 use milena_control::{
     ControlPlane as _,
     cluster::{ClusterImage, Users},
-    kubernetes::Kubernetes,
     quotas,
     quotas::{Quota, QuotaChanges, QuotaEntity, Whose},
     users::{AclChanges, CredentialEdit},
 };
+use milena_control_kubernetes::Kubernetes;
 use milena_crds::{KafkaCluster, KafkaUser, credentials::ScramCredential, names, user::Authorization};
 use milena_net::Peer;
 use serde_json::json;

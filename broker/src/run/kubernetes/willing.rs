@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use milena_control::kubernetes::Kubernetes;
+use milena_control_kubernetes::Kubernetes;
 use milena_storage::LogDirs;
 use tokio::{sync::watch, time::interval};
 use tracing::{info, warn};

@@ -10,6 +10,7 @@ use std::{
 
 use futures::StreamExt as _;
 use kube::Client;
+use milena_control::cluster::ClusterImage;
 use tokio::{
     sync::{oneshot, watch},
     task::block_in_place,
@@ -25,7 +26,6 @@ use super::{
     place::Place,
     watches,
 };
-use crate::cluster::ClusterImage;
 use members::Members;
 use registrar::Registrar;
 

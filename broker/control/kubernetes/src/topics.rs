@@ -7,6 +7,7 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions},
 };
+use milena_control::{ConfigChanges, Earlier, NewTopic, Refusal, wanted};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, moves::Moves, names};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -18,7 +19,6 @@ use super::{
     index::{Entry, Index},
     refusal::Failure,
 };
-use crate::{ConfigChanges, Earlier, NewTopic, Refusal, wanted};
 
 /// A request is given up after so long, attempts and pauses together.
 const TOPIC_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,12 +7,15 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, OpenOptions},
-    io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _},
+    fs,
+    fs::OpenOptions,
+    io,
+    io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
+use milena_control::cluster::{BrokerInfo, ClusterImage, Settings, Topic};
 use milena_crds::{
     partition::{Generation, PartitionState},
     settings::Config,
@@ -22,8 +25,6 @@ use milena_crds::{
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use uuid::Uuid;
-
-use crate::cluster::{BrokerInfo, ClusterImage, Settings, Topic};
 
 /// Version of the format.
 const VERSION: u32 = 1;

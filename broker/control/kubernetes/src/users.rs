@@ -14,6 +14,13 @@ use kube::{
     Api, Client, Resource, ResourceExt as _,
     api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions, ValidationDirective},
 };
+use milena_control::{
+    Refusal,
+    cluster::ClusterImage,
+    quotas,
+    quotas::{QuotaChanges, QuotaEntity, Whose},
+    users::{CredentialEdit, UserEdit, edited_credentials, is_empty, new_spec, object_names},
+};
 use milena_crds::{
     KafkaCluster, KafkaUser,
     credentials::{UserCredentials, entry_key},
@@ -27,12 +34,6 @@ use super::{
     MANAGER, Place,
     refusal::Failure,
     topics::{CREATED_BY, Repeat, within},
-};
-use crate::{
-    Refusal,
-    cluster::ClusterImage,
-    quotas::{self, QuotaChanges, QuotaEntity, Whose},
-    users::{CredentialEdit, UserEdit, edited_credentials, is_empty, new_spec, object_names},
 };
 
 /// How often a change is tried that others keep overtaking.

@@ -13,6 +13,9 @@ mod known_users;
 mod lease;
 mod listeners;
 pub mod memory;
+#[cfg(test)]
+#[path = "../../../storage/tests/support/mutate.rs"]
+mod mutate;
 mod outage;
 mod picture;
 mod place;
@@ -35,6 +38,13 @@ use arc_swap::ArcSwap;
 use futures::{FutureExt as _, future::BoxFuture};
 use kafka_protocol::ResponseError;
 use kube::Client;
+use milena_control::{
+    Answered, ConfigChanges, ControlPlane, IsrChange, NewTopic, Refusal,
+    cluster::{ClusterImage, Entity, Topic},
+    listeners::WantedListeners,
+    quotas::{QuotaChanges, QuotaEntity},
+    users::{AclChanges, CredentialEdit, UserEdit},
+};
 use milena_crds::{
     elections::Wish,
     moves::Moves,
@@ -50,13 +60,6 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Answered, ConfigChanges, ControlPlane, IsrChange, NewTopic, Refusal};
-use crate::{
-    cluster::{ClusterImage, Entity, Topic},
-    listeners::WantedListeners,
-    quotas::{QuotaChanges, QuotaEntity},
-    users::{AclChanges, CredentialEdit, UserEdit},
-};
 use follow::Follower;
 use isr::Isr;
 use known_users::KnownUsers;

@@ -2,11 +2,12 @@ mod copies;
 
 use std::{fs, io::Write as _, path::PathBuf};
 
+use milena_control::cluster::BrokerInfo;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::*;
-use crate::{cluster::BrokerInfo, mutate};
+use crate::mutate;
 
 const GENERATION: Generation = Generation { disk: 10, unclean_starts: 0 };
 const LOST: Generation = Generation { disk: 10, unclean_starts: 1 };

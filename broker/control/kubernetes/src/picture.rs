@@ -4,6 +4,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::Secret};
 use kube::ResourceExt as _;
+use milena_control::{
+    assembler::Assembler,
+    cluster::{BrokerInfo, ClusterImage, Features, Settings},
+};
 use milena_controller::{
     Liveness,
     lease::{Instant, Leases, Sight, Verdict},
@@ -23,10 +27,6 @@ use super::{
     lease::record,
     place::Place,
     watches::{Change, ObjectChange},
-};
-use crate::{
-    assembler::Assembler,
-    cluster::{BrokerInfo, ClusterImage, Features, Settings},
 };
 
 /// What the objects of a cluster say together.

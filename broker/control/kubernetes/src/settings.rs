@@ -10,6 +10,7 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{Patch, PatchParams, ValidationDirective},
 };
+use milena_control::{ConfigChanges, Refusal, cluster, cluster::Entity};
 use milena_crds::{KafkaCluster, KafkaClusterSpec};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -18,10 +19,6 @@ use super::{
     MANAGER, Place,
     refusal::Failure,
     topics::{Repeat, within},
-};
-use crate::{
-    ConfigChanges, Refusal,
-    cluster::{self, Entity},
 };
 
 /// How often a change is tried that others keep overtaking. All brokers may write at once, when a tool throttles each.

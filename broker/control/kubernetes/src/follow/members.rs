@@ -5,14 +5,14 @@ use std::{net::IpAddr, sync::Arc};
 
 use imbl::OrdMap;
 use kube::ResourceExt as _;
+use milena_control::cluster::{BrokerInfo, ClusterImage};
 use milena_crds::names;
-use milena_internal::introduction::members::{self, Registration};
+use milena_internal::introduction::{members, members::Registration};
 
 use super::super::{
     place::Place,
     watches::{Change, ObjectChange},
 };
-use crate::cluster::{BrokerInfo, ClusterImage};
 
 type Brokers = OrdMap<i32, BrokerInfo>;
 
@@ -100,12 +100,12 @@ impl Members {
 
 #[cfg(test)]
 mod tests {
+    use milena_control::cluster::Features;
     use milena_crds::{KafkaCluster, KafkaPartitions};
     use milena_internal::{Endpoint, PublicKey};
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::Features;
 
     fn key(digit: char) -> PublicKey {
         digit.to_string().repeat(64).parse().unwrap()

@@ -22,12 +22,12 @@ use std::{
 
 use arc_swap::ArcSwap;
 use imbl::{HashMap, ordmap::DiffItem};
+use milena_control::cluster::{ClusterImage, Settings, Topic, Users};
 use milena_crds::partition::{Generation, Offline, PartitionKey, PartitionState};
 use tracing::{error, info};
 use uuid::Uuid;
 
 use super::outage::Outage;
-use crate::cluster::{ClusterImage, Settings, Topic, Users};
 use copies::Copies;
 use file::Record;
 

@@ -8,6 +8,10 @@ use std::{
     time::Duration,
 };
 
+use milena_control::{
+    cluster::{ClusterImage, Users},
+    private_file,
+};
 use milena_crds::{KafkaUser, KafkaUserSpec, credentials::UserCredentials, user::SharedQuotas};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -16,11 +20,6 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 use tracing::warn;
-
-use crate::{
-    cluster::{ClusterImage, Users},
-    private_file,
-};
 
 const FILE: &str = "last-known-users";
 /// Largest file that is read, in bytes.
@@ -111,7 +110,7 @@ mod tests {
         assert!(file.add_to(&image).users.objects.is_empty());
 
         let mut users = image.users.as_ref().clone();
-        let spec = crate::users::new_spec("demo", "alice--1", "Alice");
+        let spec = milena_control::users::new_spec("demo", "alice--1", "Alice");
         users.apply(&KafkaUser::new("alice--1", spec));
         users.set_credentials(
             [UserCredentials { user: "Alice".to_owned(), ..Default::default() }].into_iter(),

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
+use milena_control::cluster::Features;
 use milena_crds::{
     names,
     partition::{Generation, Offline},
 };
 
 use super::lease::record::{LeaseReport, Phase};
-use crate::cluster::Features;
 
 /// The environment that the operator gives a broker's container.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -1,6 +1,7 @@
 //! Elections that Kafka clients ask for: written into the KafkaTopic's annotation, held and taken away by the operator.
 
 use kafka_protocol::ResponseError;
+use milena_control::Refusal;
 use milena_crds::{
     KafkaTopic,
     elections::{MAX_WISHES, Wish},
@@ -10,7 +11,6 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::topics::{Merge, Topics};
-use crate::Refusal;
 
 impl Topics {
     /// Asks the operator for elections in a topic, beside those that it is asked for already.

@@ -12,6 +12,7 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{Patch, PatchParams},
 };
+use milena_control::{Answered, IsrChange};
 use milena_crds::{KafkaPartitions, partition::PartitionKey};
 use milena_replication::Outcome;
 use parking_lot::RwLock;
@@ -20,7 +21,6 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::{MANAGER, place::Place, refusal::Failure};
-use crate::{Answered, IsrChange};
 
 /// A write or a read is given up after so long; what a write has done is not known then.
 const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

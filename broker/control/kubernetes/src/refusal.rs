@@ -2,10 +2,10 @@
 
 use kafka_protocol::ResponseError;
 use kube::core::Status;
+use milena_control::Refusal;
 use milena_kubeclient::never_connected;
 
 use super::outage::causes;
-use crate::Refusal;
 
 /// Longest message that is handed on, in characters.
 const MAX_MESSAGE: usize = 500;

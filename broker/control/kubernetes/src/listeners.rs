@@ -11,6 +11,7 @@ use std::{
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, runtime::watcher::Config};
+use milena_control::{listeners, listeners::WantedListeners, private_file};
 use milena_crds::{KafkaCluster, names};
 use tokio::{sync::watch, task::block_in_place, time::timeout};
 use tracing::{error, info, warn};
@@ -19,10 +20,6 @@ use super::{
     lease::Registered,
     place::Place,
     watches::{ObjectChange, watch_objects},
-};
-use crate::{
-    listeners::{self, WantedListeners},
-    private_file,
 };
 
 /// Key of the Secret.

@@ -82,14 +82,13 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """10,000 topics and 1,000 groups, and records of every kind. It is only read."""
     objects = tmp_path_factory.mktemp("objects") / "topics.yaml"
     objects.write_text("".join(TOPIC.format(number) for number in range(9_998)))
-    with running(["--apply", str(objects)]) as site:
+    with running(["--apply", str(objects)], **{"milena.page.changes": "false"}) as site:
         fill(site, groups=1_000)
         yield site
 
 
 @pytest.fixture(scope="module")
 def three() -> Iterator[Site]:
-    """Three brokers on which changes are switched on."""
-    changes = {"milena.page.changes": "true", "default.replication.factor": "3"}
-    with running(["--brokers", "3"], **changes) as site:
+    """Three brokers, as they start on a laptop."""
+    with running(["--brokers", "3"]) as site:
         yield site

@@ -86,7 +86,7 @@ pub async fn run(cli: Cli) -> Result<(), String> {
                     tools that ask ZooKeeper do not say who they are"
             .to_owned());
     }
-    let values = settings(&embedded, &given)?;
+    let values = settings(&cli, &embedded, &given)?;
     embedded.set_brokers(brokers, values.all().clone()).map_err(|error| error.to_string())?;
     let values = Arc::new(values);
     let served = Listeners::of(&cli, from_kafka, &embedded, secrets, (first_id, brokers))?;
@@ -244,8 +244,13 @@ fn check_racks(cli: &Cli, brokers: i32) -> Result<(), String> {
 const LAPTOP: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "0")];
 
 /// Those of the KafkaCluster, with those of the command line on top.
-fn settings(embedded: &Embedded, given: &Values) -> Result<Values, String> {
-    let laptop = LAPTOP.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
+fn settings(cli: &Cli, embedded: &Embedded, given: &Values) -> Result<Values, String> {
+    let mut laptop: Config =
+        LAPTOP.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
+    // A page that other machines reach only reads, until a setting says otherwise.
+    if cli.http_listen.is_none_or(|address| address.ip().is_loopback()) {
+        laptop.insert("milena.page.changes".to_owned(), "true".into());
+    }
     let laptop = Values::new(laptop).map_err(|error| error.to_string())?;
     let cluster =
         Values::new(embedded.cluster().spec.config).map_err(|error| format!("KafkaCluster: {error}"))?;

@@ -19,7 +19,7 @@ use milena_crds::{
     elections::Wish,
     names,
     partition::{Offline, PartitionKey},
-    settings::Config,
+    settings::{Config, usual},
     user::SharedQuotas,
 };
 use milena_replication::Outcome;
@@ -400,7 +400,10 @@ impl Store {
     }
 
     fn show_cluster(&mut self) {
-        self.assembler.set_settings(self.settings.clone());
+        // `min.insync.replicas` stays 1: on a laptop people stop two of three brokers, and go on writing.
+        let mut usual = usual(self.cluster.spec.brokers);
+        usual.retain(|name, _| name == "default.replication.factor");
+        self.assembler.set_settings(Settings { usual: usual.clone(), ..self.settings.clone() });
         let (authorization, quotas) = (self.cluster.spec.authorization.as_ref(), &self.quotas);
         self.assembler.change_users(|users| users.set_shared(authorization, quotas));
         let mut config = self.started.clone();
@@ -412,7 +415,7 @@ impl Store {
             first_broker,
             restored: None,
             names_ids: false,
-            usual: Config::new(),
+            usual,
             ..Cluster::from(&self.cluster)
         };
         self.controller.apply_cluster(Some(cluster));

@@ -22,7 +22,7 @@ use crate::{
     fetch::{CacheLimits, SessionCache},
     lag,
     metrics::Metrics,
-    net::Limits,
+    net::{ConnectedClients, Limits},
     partitions::{Hosted, Partition},
     peers::{Callers, Identity, Replication},
     throttle::Throttles,
@@ -37,6 +37,8 @@ pub struct Broker {
     pub advertised: Advertised,
     /// Budgets that all connections share.
     pub limits: Limits,
+    /// The clients that are connected.
+    pub connected: Arc<ConnectedClients>,
     /// Who is at the other ends of connections.
     pub logins: Logins,
     /// Who may do what.
@@ -104,6 +106,7 @@ impl Broker {
             id,
             advertised,
             limits: Limits::new(config.queued_request_bytes, config.queued_response_bytes),
+            connected: Arc::default(),
             logins: Logins::default(),
             authorizer: Authorizer::new(trail.clone()),
             fetch_sessions: SessionCache::new(

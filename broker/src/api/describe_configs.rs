@@ -1,6 +1,9 @@
 //! DescribeConfigs: every setting with its value, where the value comes from, and what it means.
 
+mod connections;
 mod deleted_topics;
+mod json_list;
+mod offsets_reached;
 
 use std::borrow::Cow;
 
@@ -55,6 +58,10 @@ pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeCon
             .with_resource_name(resource.resource_name.clone());
         let described = if deleted_topics::is_asked(&resource) {
             deleted_topics::describe(call, &resource).await
+        } else if connections::is_asked(&resource) {
+            connections::describe(call, &resource).await
+        } else if offsets_reached::is_asked(&resource) {
+            offsets_reached::describe(call, &resource).await
         } else {
             let (kind, name) = (resource.resource_type, &resource.resource_name);
             let may = check_rights(call, AclOperation::DescribeConfigs, kind, name).await;

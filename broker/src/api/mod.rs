@@ -75,6 +75,9 @@ pub use table::TABLE;
 
 use table::Row;
 
+/// A connection keeps so much of a `client.id`, which may have 32 KiB.
+const KEPT_CLIENT_ID_CHARS: usize = 255;
+
 /// A request that is being answered: who asks, what, in which version.
 #[derive(Clone)]
 pub struct Call {
@@ -162,6 +165,9 @@ impl Call {
     fn begin(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &mut Bytes) -> Result<Call, CallError> {
         let head = RequestHead::parse(frame)?;
         broker.metrics.requests.count(head.api_key);
+        if let Some(client_id) = &head.client_id {
+            peer.client_id.get_or_init(|| client_id.chars().take(KEPT_CLIENT_ID_CHARS).collect());
+        }
         let rights = broker.authorizer.of(peer);
         Ok(Call { broker: broker.clone(), peer: peer.clone(), head, rights })
     }

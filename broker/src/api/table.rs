@@ -139,7 +139,7 @@ apis! {
     CreateAcls 0..=3 CreateAclsRequest => super::acls::create, only for Alter;
     DeleteAcls 0..=3 DeleteAclsRequest => super::acls::delete, only for Alter;
     DescribeConfigs 0..=4 DescribeConfigsRequest => super::describe_configs::handle,
-        needs [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster];
+        needs [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Topic, Describe Group];
     AlterConfigs 0..=2 AlterConfigsRequest => super::alter_configs::handle,
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
     AlterReplicaLogDirs 0..=2 AlterReplicaLogDirsRequest => super::alter_replica_log_dirs::handle,

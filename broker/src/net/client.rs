@@ -65,6 +65,7 @@ pub async fn serve(
         () = super::stopped(&mut stop) => return Ok(()),
     };
     let Some((connection, mut login)) = entered else { return Ok(()) };
+    let _listed = broker.connected.add(connection.peer());
     let (pipeline, share) = Default::default();
     let mut client = Client { connection, broker, pipeline, share, muted_until: None };
     // Nothing more is read: what waits is answered yet.

@@ -75,6 +75,8 @@ pub struct Peer {
     pub listener: Arc<ServedListener>,
     /// What clients of that listener are told now as the addresses of brokers.
     pub addresses: Addresses,
+    /// The beginning of the first `client.id` that it sent.
+    pub client_id: OnceLock<String>,
     /// Client software and version, where it told (KIP-511).
     pub software: Mutex<Option<(String, String)>>,
     /// Who it is, as far as it has proven that.
@@ -97,6 +99,7 @@ impl Peer {
             local,
             listener: Arc::new(Entrance::plain(local.port())),
             addresses: Addresses::default(),
+            client_id: OnceLock::new(),
             software: Mutex::default(),
             principal: ArcSwap::from_pointee(Principal::anonymous()),
             member: OnceLock::new(),

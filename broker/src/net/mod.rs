@@ -3,6 +3,7 @@
 
 mod admission;
 mod client;
+mod connected;
 mod connection;
 mod entrance;
 mod fair_share;
@@ -23,6 +24,7 @@ mod write;
 use tokio::sync::watch;
 
 pub use admission::{ConnectionLimits, Connections, Slot};
+pub use connected::ConnectedClients;
 pub use connection::{Connection, Peer};
 #[cfg(test)]
 pub use connection::{encrypted_pair, pair};

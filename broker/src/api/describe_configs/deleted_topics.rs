@@ -7,7 +7,6 @@ use kafka_protocol::{
         describe_configs_request::DescribeConfigsResource,
         describe_configs_response::DescribeConfigsResourceResult,
     },
-    protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_crds::deleted::{self, DeletedTopic};
@@ -15,15 +14,14 @@ use serde::Serialize;
 use tokio::task::block_in_place;
 use uuid::Uuid;
 
-use super::{BROKER, Call, DEFAULT_SOURCE, check_broker_name, read_only};
+use super::{
+    BROKER, Call, check_broker_name,
+    json_list::{is_asked_alone, json_list},
+};
 use crate::{control::Refusal, disks::sizes_of_deleted};
 
 /// The setting's name.
 const NAME: &str = "milena.deleted.topics";
-/// Type of the value, as clients know it.
-const STRING: i8 = 2;
-/// Longest value that older versions of the answer have room for, and the first that has more.
-const SHORT: (usize, i16) = (32_000, 4);
 
 /// A topic that can be brought back.
 #[derive(Serialize)]
@@ -41,8 +39,7 @@ struct Row<'a> {
 
 /// Whether that setting of a broker is asked for, and no other.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-    resource.resource_type == BROKER && matches!(keys, [key] if **key == *NAME)
+    is_asked_alone(resource, BROKER, NAME)
 }
 
 /// The setting, with the topics that were deleted last first.
@@ -70,18 +67,6 @@ pub async fn describe(
         until: until(topic).to_string(),
         bytes: sizes.get(*id).copied().unwrap_or(0),
     });
-    let (most, from) = SHORT;
-    let mut room = if call.head.api_version < from { most } else { usize::MAX };
-    let texts = rows.filter_map(|row| serde_json::to_string(&row).ok());
-    let fits = |text: &String| room.checked_sub(text.len() + 1).map(|left| room = left).is_some();
-    let value = format!("[{}]", texts.take_while(fits).collect::<Vec<_>>().join(","));
     let doc = "Deleted topics that can be brought back by CreateTopics with the setting milena.topic.id.";
-    Ok(vec![read_only(
-        DescribeConfigsResourceResult::default()
-            .with_name(StrBytes::from_static_str(NAME))
-            .with_config_source(DEFAULT_SOURCE)
-            .with_value(Some(StrBytes::from_string(value)))
-            .with_config_type(STRING)
-            .with_documentation(Some(StrBytes::from_static_str(doc))),
-    )])
+    Ok(json_list(call, NAME, doc, rows))
 }

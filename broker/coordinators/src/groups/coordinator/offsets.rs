@@ -85,6 +85,15 @@ impl<R> Coordinator<R> {
         self.groups.get(group_id).map(|slot| slot.offsets.fetch_all(require_stable)).unwrap_or_default()
     }
 
+    /// Topic, partition and offset of all that a group has committed, each with the time at which the group got there.
+    #[must_use]
+    pub fn offsets_reached(&self, group_id: &str) -> Vec<(String, i32, i64, i64)> {
+        let offsets = self.groups.get(group_id).into_iter().flat_map(|slot| slot.offsets.iter());
+        offsets
+            .map(|(topic, partition, at)| (topic.to_string(), partition, at.value.offset, at.reached_ms))
+            .collect()
+    }
+
     /// OffsetDelete. The answer is a [`Response::DeleteOffsets`].
     pub fn delete_offsets(
         &mut self,

@@ -14,6 +14,8 @@ pub struct CommittedOffset {
     pub value: OffsetValue,
     /// The offset of its record in `__consumer_offsets`.
     pub record_offset: i64,
+    /// When the group first committed this offset: consumers that stand still commit the same one again and again.
+    pub reached_ms: i64,
 }
 
 /// The offsets of one group.
@@ -43,7 +45,9 @@ impl Offsets {
         }
         match value {
             Some(value) => {
-                let committed = Box::new(CommittedOffset { value, record_offset });
+                let unmoved = known.filter(|known| known.value.offset == value.offset);
+                let reached_ms = unmoved.map_or(value.commit_timestamp_ms, |known| known.reached_ms);
+                let committed = Box::new(CommittedOffset { value, record_offset, reached_ms });
                 self.committed.entry(key.topic.clone()).or_default().insert(key.partition, committed);
             }
             None => {

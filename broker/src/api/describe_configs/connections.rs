@@ -1,0 +1,43 @@
+//! `milena.connections`: the clients that are connected to a broker, for users that may read the broker's settings.
+
+use kafka_protocol::messages::{
+    describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::DescribeConfigsResourceResult,
+};
+use milena_auth::acl::AclOperation;
+use serde_json::json;
+
+use super::{
+    BROKER, Call, check_broker_name, check_rights,
+    json_list::{is_asked_alone, json_list},
+};
+use crate::control::Refusal;
+
+const CONNECTIONS_SETTING: &str = "milena.connections";
+
+/// Whether the client asks for this list.
+pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
+    is_asked_alone(resource, BROKER, CONNECTIONS_SETTING)
+}
+
+/// The list, the oldest connection first.
+pub async fn describe(
+    call: &Call,
+    resource: &DescribeConfigsResource,
+) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    check_rights(call, AclOperation::DescribeConfigs, BROKER, &resource.resource_name).await?;
+    check_broker_name(call, &resource.resource_name)?;
+    let rows = call.broker.connected.list().into_iter().map(|(peer, since_ms)| {
+        let software = peer.software.lock().as_ref().map(|(name, version)| format!("{name} {version}"));
+        json!({
+            "broker": call.broker.id,
+            "address": peer.remote.to_string(),
+            "client": peer.client_id.get(),
+            "software": software,
+            "login": peer.principal.load().name(),
+            "listener": peer.listener.name,
+            "since": since_ms,
+        })
+    });
+    Ok(json_list(call, CONNECTIONS_SETTING, "Clients that are connected to this broker.", rows))
+}

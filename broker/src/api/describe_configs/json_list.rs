@@ -1,0 +1,47 @@
+//! Lists for which Kafka's protocol has no request. Each is a read-only setting with JSON as its value, and a client gets it by
+//! asking for that setting alone.
+
+use kafka_protocol::{
+    messages::{
+        describe_configs_request::DescribeConfigsResource,
+        describe_configs_response::DescribeConfigsResourceResult,
+    },
+    protocol::StrBytes,
+};
+use serde::Serialize;
+
+use super::{Call, DEFAULT_SOURCE};
+
+/// Type of the value, as clients know it.
+const STRING_CONFIG_TYPE: i8 = 2;
+/// Before this version of the answer a value has room for [`SHORT_VALUE_BYTES`].
+const LONG_VALUES_VERSION: i16 = 4;
+const SHORT_VALUE_BYTES: usize = 32_000;
+
+/// Whether the client asks for this setting, and for no other.
+pub fn is_asked_alone(resource: &DescribeConfigsResource, resource_type: i8, name: &str) -> bool {
+    let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+    resource.resource_type == resource_type && matches!(keys, [key] if **key == *name)
+}
+
+/// The setting, with as many rows as the answer has room for. It has no synonym, which would repeat the list.
+pub fn json_list(
+    call: &Call,
+    name: &'static str,
+    documentation: &'static str,
+    rows: impl Iterator<Item = impl Serialize>,
+) -> Vec<DescribeConfigsResourceResult> {
+    let mut room = if call.head.api_version < LONG_VALUES_VERSION { SHORT_VALUE_BYTES } else { usize::MAX };
+    let texts = rows.filter_map(|row| serde_json::to_string(&row).ok());
+    let fits = |text: &String| room.checked_sub(text.len() + 1).map(|left| room = left).is_some();
+    let value = format!("[{}]", texts.take_while(fits).collect::<Vec<_>>().join(","));
+    vec![
+        DescribeConfigsResourceResult::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_config_source(DEFAULT_SOURCE)
+            .with_read_only(true)
+            .with_value(Some(StrBytes::from_string(value)))
+            .with_config_type(STRING_CONFIG_TYPE)
+            .with_documentation(Some(StrBytes::from_static_str(documentation))),
+    ]
+}

@@ -1,0 +1,42 @@
+//! `milena.offsets.reached`: since when a group stands at each of its offsets. The group's coordinator answers, and asks for the
+//! same rights as OffsetFetch does.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::DescribeConfigsResourceResult,
+};
+use milena_auth::acl::{AclOperation, AclResourceType};
+
+use super::{
+    Call, GROUP,
+    json_list::{is_asked_alone, json_list},
+};
+use crate::{auth::rights::unauthorized, control::Refusal};
+
+const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
+
+/// Whether the client asks for this list.
+pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
+    is_asked_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
+}
+
+/// The list, of the topics that the client may describe.
+pub async fn describe(
+    call: &Call,
+    resource: &DescribeConfigsResource,
+) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    let (describe, group) = (AclOperation::Describe, resource.resource_name.as_str());
+    if !call.may(describe, AclResourceType::Group, group).await {
+        return Err(unauthorized(AclResourceType::Group));
+    }
+    let offsets = call.broker.groups.with(&call.broker, group, |groups, _, _| groups.offsets_reached(group));
+    let mut offsets = offsets.await.map_err(|error| {
+        let code = ResponseError::try_from_code(error.code()).unwrap_or(ResponseError::NotCoordinator);
+        Refusal::new(code, "This broker does not coordinate the group just now.")
+    })?;
+    call.learn(describe, AclResourceType::Topic, offsets.iter().map(|(topic, ..)| topic.as_str())).await;
+    offsets.retain(|(topic, ..)| call.would_allow(describe, AclResourceType::Topic, topic));
+    let documentation = "Topic, partition, committed offset, and when the group first committed it.";
+    Ok(json_list(call, OFFSETS_REACHED_SETTING, documentation, offsets.iter()))
+}

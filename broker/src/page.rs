@@ -11,18 +11,18 @@ use futures::{
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::{Request, body::Bytes, client::conn::http1, header::HOST};
 use hyper_util::rt::TokioIo;
-use milena_admin::{Config, Sasl};
+use milena_admin::Config;
 use milena_crds::names;
-use milena_page::{Host, LogIn, Page, Traffic};
+use milena_page::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
 use tokio::{net::TcpStream, time::timeout};
 
 use crate::{http::Probed, node::Broker, traffic::Recorder};
-use reach::{SameCluster, choose};
+use reach::{SameCluster, choose, login_ways, sasl_for};
 
 /// What another broker counted is waited for so long.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
 /// More than what it counted takes.
-const MAX_TRAFFIC: usize = 64 * 1024;
+const MAX_TRAFFIC_BYTES: usize = 64 * 1024;
 
 /// The brokers of this process, as the page sees them.
 pub struct Served {
@@ -38,7 +38,7 @@ impl Served {
 }
 
 impl Host for Served {
-    fn client(&self, token: Option<&str>) -> Result<Config, LogIn> {
+    fn client(&self, credentials: Option<&Credentials>) -> Result<Config, LogIn> {
         let brokers = self.probed.brokers();
         let mut addresses = Vec::new();
         let mut config = Config::new("");
@@ -48,15 +48,13 @@ impl Host for Served {
                 addresses.extend(own_address(broker, None));
                 continue;
             };
-            let listener = choose(&served.listeners, token.is_some())?;
+            let listener = choose(&served.listeners, credentials)?;
             addresses.extend(own_address(broker, Some(listener.port)));
             if listener.tls.is_some() {
                 let listener = listener.name.clone();
                 config.dial = Arc::new(SameCluster { broker: Arc::downgrade(broker), listener });
             }
-            if listener.authentication.is_some() {
-                config.sasl = token.map(|token| Sasl::Token(token.to_owned()));
-            }
+            config.sasl = credentials.and_then(|credentials| sasl_for(listener, credentials));
         }
         config.bootstrap = Config::new(&addresses.join(",")).bootstrap;
         config.client_id = "milena-page".to_owned();
@@ -64,6 +62,12 @@ impl Host for Served {
         config.patience = Duration::from_secs(3);
         config.answer = Duration::from_secs(20);
         Ok(config)
+    }
+
+    fn login_ways(&self) -> LoginWays {
+        let Some(broker) = self.probed.brokers().pop() else { return LoginWays::default() };
+        let wanted = broker.control.listeners(broker.id).borrow().clone();
+        wanted.served.map(|served| login_ways(&served.listeners)).unwrap_or_default()
     }
 
     fn allows_changes(&self) -> bool {
@@ -110,8 +114,8 @@ impl Served {
     }
 }
 
-/// Where this broker takes clients. In a pod it is the pod's own address: who comes over loopback there is taken for somebody
-/// with a port-forward, and sent to ports of their machine.
+/// Where this broker takes clients. In a pod it is the pod's own address: a client that comes over loopback there is taken for
+/// a port-forward, and sent to ports of its own machine.
 fn own_address(broker: &Broker, port: Option<u16>) -> Option<String> {
     let view = broker.view();
     let info = view.image.brokers.get(&broker.id)?;
@@ -128,7 +132,7 @@ async fn ask_traffic(pod: Arc<str>) -> Option<Traffic> {
         let request = Request::get("/traffic").header(HOST, pod.as_ref()).body(Empty::<Bytes>::new()).ok()?;
         let exchange = async {
             let response = requests.send_request(request).await.ok()?;
-            let body = Limited::new(response.into_body(), MAX_TRAFFIC).collect().await.ok()?;
+            let body = Limited::new(response.into_body(), MAX_TRAFFIC_BYTES).collect().await.ok()?;
             Traffic::decode(&body.to_bytes())
         };
         tokio::select! {
@@ -136,5 +140,5 @@ async fn ask_traffic(pod: Arc<str>) -> Option<Traffic> {
             _ = connection => None,
         }
     };
-    timeout(PATIENCE, ask).await.ok().flatten()
+    timeout(TRAFFIC_TIMEOUT, ask).await.ok().flatten()
 }

@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, error::Error, str::FromStr};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::{HeaderMap, Method, Request, StatusCode, body::Body, header::AUTHORIZATION};
 use serde::de::DeserializeOwned;
 
-use crate::answer::Refusal;
+use crate::{Credentials, answer::Refusal};
 
 /// A record of the usual `max.message.bytes`, written as JSON with every byte escaped.
 const MAX_BODY: usize = 8 << 20;
@@ -39,10 +40,19 @@ impl Call {
         Ok(Call { method: head.method, headers: head.headers, query, body })
     }
 
-    /// The token that somebody has logged in with.
-    pub fn token(&self) -> Option<&str> {
-        let value = self.headers.get(AUTHORIZATION)?.to_str().ok()?;
-        value.strip_prefix("Bearer ").map(str::trim).filter(|token| !token.is_empty())
+    /// What the person has logged in with.
+    pub fn credentials(&self) -> Option<Credentials> {
+        let (scheme, value) = self.headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+        match (scheme, value.trim()) {
+            (_, "") => None,
+            ("Bearer", token) => Some(Credentials::Token(token.to_owned())),
+            // Not `Basic`: a proxy's own login arrives by that scheme, and names may have colons.
+            ("Password", encoded) => {
+                let (username, password) = serde_json::from_slice(&STANDARD.decode(encoded).ok()?).ok()?;
+                Some(Credentials::Password { username, password })
+            }
+            _ => None,
+        }
     }
 
     /// A parameter, none where it is empty.

@@ -6,12 +6,14 @@ use serde::{Deserialize, Serialize};
 
 /// What the page needs of the broker that serves it.
 pub trait Host: Send + Sync + 'static {
-    /// How somebody reaches the cluster as a Kafka client: with a token as themselves, without one as anybody does who does
-    /// not log in.
+    /// How somebody reaches the cluster as a Kafka client: with credentials as themselves, else anonymously.
     ///
     /// # Errors
-    /// [`LogIn`]: nobody gets in without a token.
-    fn client(&self, token: Option<&str>) -> Result<Config, LogIn>;
+    /// [`LogIn`]: no listener lets this person in.
+    fn client(&self, credentials: Option<&Credentials>) -> Result<Config, LogIn>;
+
+    /// How people can log in.
+    fn login_ways(&self) -> LoginWays;
 
     /// Whether the page may change the cluster.
     fn allows_changes(&self) -> bool;
@@ -23,7 +25,30 @@ pub trait Host: Send + Sync + 'static {
     fn traffic(&self) -> BoxFuture<'_, Traffic>;
 }
 
-/// Whoever looks has to log in first.
+/// What a person logs in with. It has no `Debug`, so that it gets into no log.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub enum Credentials {
+    /// A token of a ServiceAccount, or of an OAuth issuer.
+    Token(String),
+    /// A user's name and password.
+    Password {
+        /// The name.
+        username: String,
+        /// The password.
+        password: String,
+    },
+}
+
+/// Which credentials the listeners of a cluster take.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct LoginWays {
+    /// Tokens.
+    pub token: bool,
+    /// Names and passwords.
+    pub password: bool,
+}
+
+/// The person at the page has to log in first.
 #[derive(Clone, Copy, Debug)]
 pub struct LogIn;
 

@@ -7,7 +7,6 @@
 mod answer;
 mod call;
 mod changes;
-
 mod files;
 mod fresh;
 mod groups;
@@ -25,7 +24,7 @@ use http_body_util::Full;
 use hyper::{Method, Request, Response, body::Body};
 use std::{error::Error, sync::Arc};
 
-pub use host::{Host, LogIn, Traffic};
+pub use host::{Credentials, Host, LogIn, LoginWays, Traffic};
 
 use call::Call;
 use sessions::Sessions;

@@ -17,7 +17,10 @@ pub fn answer<'a>(page: &'a Page, route: &'a str, call: Call) -> BoxFuture<'a, A
 }
 
 async fn find(page: &Page, route: &str, call: Call) -> Answer {
-    let session = page.sessions.of(page.host.as_ref(), call.token())?;
+    if route == "login" && call.method == Method::GET {
+        return answer::json(&page.host.login_ways());
+    }
+    let session = page.sessions.of(page.host.as_ref(), call.credentials())?;
     let session = session.as_ref();
     if call.method == Method::POST {
         guard::check_origin(&call.headers)?;

@@ -10,16 +10,16 @@ use hyper::StatusCode;
 use milena_admin::{Cluster, Config, DeletedTopic, Health, LogDir, Result, Topic};
 use tokio::sync::OnceCell;
 
-use crate::{Host, answer::Refusal, fresh::Fresh, groups::Lags, topics::Rates};
+use crate::{Credentials, Host, answer::Refusal, fresh::Fresh, groups::Lags, topics::Rates};
 
 /// People at a time. Each has a connection or two, and the list of topics in memory.
 const MOST: usize = 32;
 /// Who has not asked for so long has closed the page.
 const GONE: Duration = Duration::from_secs(60);
 
-/// Everybody who looks, by their token.
+/// The people at the page, by their credentials.
 #[derive(Clone, Default)]
-pub struct Sessions(Arc<Mutex<HashMap<Option<String>, Entry>>>);
+pub struct Sessions(Arc<Mutex<HashMap<Option<Credentials>, Entry>>>);
 
 struct Entry {
     session: Arc<Session>,
@@ -41,16 +41,19 @@ pub struct Session {
 }
 
 impl Sessions {
-    /// The session of whoever has that token, or none.
-    pub fn of(&self, host: &dyn Host, token: Option<&str>) -> std::result::Result<Arc<Session>, Refusal> {
+    /// The session of the person with these credentials.
+    pub fn of(
+        &self,
+        host: &dyn Host,
+        credentials: Option<Credentials>,
+    ) -> std::result::Result<Arc<Session>, Refusal> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = token.map(str::to_owned);
-        if let Some(entry) = all.get_mut(&key) {
+        if let Some(entry) = all.get_mut(&credentials) {
             entry.used = Instant::now();
             return Ok(entry.session.clone());
         }
         let log_in = |_| Refusal::new(StatusCode::UNAUTHORIZED, "log in to see this cluster");
-        let session = Arc::new(Session::new(host.client(token).map_err(log_in)?));
+        let session = Arc::new(Session::new(host.client(credentials.as_ref()).map_err(log_in)?));
         if all.len() >= MOST {
             let longest = all.iter().min_by_key(|(_, entry)| entry.used).map(|(key, _)| key.clone());
             longest.and_then(|key| all.remove(&key));
@@ -58,7 +61,7 @@ impl Sessions {
         if all.is_empty() {
             tokio::spawn(self.clone().forget_the_gone());
         }
-        all.insert(key, Entry { session: session.clone(), used: Instant::now() });
+        all.insert(credentials, Entry { session: session.clone(), used: Instant::now() });
         Ok(session)
     }
 

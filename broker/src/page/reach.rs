@@ -7,9 +7,9 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use milena_admin::{Dial, Endpoint, Stream};
+use milena_admin::{Dial, Endpoint, Sasl, Stream};
 use milena_crds::listeners::{AuthenticationType, ServedListener};
-use milena_page::LogIn;
+use milena_page::{Credentials, LogIn, LoginWays};
 use milena_tls::{
     config::{provider, read_certificates},
     rustls::{
@@ -24,18 +24,40 @@ use tokio_rustls::TlsConnector;
 
 use crate::node::Broker;
 
-/// The listener for somebody with a token, or without one.
-pub fn choose(listeners: &[ServedListener], token: bool) -> Result<&ServedListener, LogIn> {
-    let takes_tokens = |listener: &&ServedListener| {
-        let kind = listener.authentication.as_ref().map(|authentication| authentication.kind);
-        matches!(kind, Some(AuthenticationType::ServiceAccount | AuthenticationType::OAuth))
-    };
-    // A token is sent encrypted where it can be.
-    let by_token = listeners.iter().filter(takes_tokens).max_by_key(|listener| listener.tls.is_some());
-    match by_token {
-        Some(listener) if token => Ok(listener),
-        Some(_) => Err(LogIn),
+/// The listener for a person with these credentials, or without any.
+pub fn choose<'a>(
+    listeners: &'a [ServedListener],
+    credentials: Option<&Credentials>,
+) -> Result<&'a ServedListener, LogIn> {
+    let fitting = listeners.iter().filter_map(|listener| Some((listener, sasl_for(listener, credentials?)?)));
+    // Secrets travel encrypted where they can, and SCRAM sends none.
+    match fitting.max_by_key(|(listener, sasl)| (listener.tls.is_some(), matches!(sasl, Sasl::Scram { .. })))
+    {
+        Some((listener, _)) => Ok(listener),
+        None if login_ways(listeners).token => Err(LogIn),
         None => listeners.iter().find(|listener| listener.authentication.is_none()).ok_or(LogIn),
+    }
+}
+
+/// How the page logs in at a listener; none where the listener does not take such credentials.
+pub fn sasl_for(listener: &ServedListener, credentials: &Credentials) -> Option<Sasl> {
+    use AuthenticationType::{OAuth, Plain, ScramSha256, ScramSha512, ServiceAccount};
+    match (listener.authentication.as_ref()?.kind, credentials.clone()) {
+        (ServiceAccount | OAuth, Credentials::Token(token)) => Some(Sasl::Token(token)),
+        (Plain, Credentials::Password { username, password }) => Some(Sasl::Plain { username, password }),
+        (scram @ (ScramSha256 | ScramSha512), Credentials::Password { username, password }) => {
+            Some(Sasl::Scram { username, password, sha512: scram == ScramSha512 })
+        }
+        _ => None,
+    }
+}
+
+/// Which credentials these listeners take.
+pub fn login_ways(listeners: &[ServedListener]) -> LoginWays {
+    let take = |credentials| listeners.iter().any(|listener| sasl_for(listener, &credentials).is_some());
+    LoginWays {
+        token: take(Credentials::Token(String::new())),
+        password: take(Credentials::Password { username: String::new(), password: String::new() }),
     }
 }
 
@@ -129,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_log_in_where_tokens_are_taken() {
+    fn people_log_in_where_their_credentials_are_taken() {
         let listener = |name: &str, kind: Option<&str>| {
             let authentication = kind.map(|kind| {
                 serde_json::from_value::<ListenerAuthentication>(serde_json::json!({ "type": kind })).unwrap()
@@ -147,14 +169,19 @@ mod tests {
         let open = listener("open", None);
         let passwords = listener("passwords", Some("scram-sha-512"));
         let tokens = listener("tokens", Some("serviceaccount"));
-        let chosen = |all: &[&ServedListener], token| {
-            let all: Vec<ServedListener> = all.iter().map(|one| (*one).clone()).collect();
-            choose(&all, token).map(|listener| listener.name.clone()).ok()
-        };
-        assert_eq!(chosen(&[&passwords, &open], false).as_deref(), Some("open"));
-        assert_eq!(chosen(&[&passwords, &open], true).as_deref(), Some("open"));
-        assert_eq!(chosen(&[&open, &tokens], true).as_deref(), Some("tokens"));
-        assert_eq!(chosen(&[&open, &tokens], false), None);
-        assert_eq!(chosen(&[&passwords], true), None);
+        let token = Credentials::Token("t".to_owned());
+        let password = Credentials::Password { username: "alice".to_owned(), password: "p".to_owned() };
+        for (listeners, credentials, expected) in [
+            ([&passwords, &open], None, Some("open")),
+            ([&passwords, &open], Some(&token), Some("open")),
+            ([&passwords, &open], Some(&password), Some("passwords")),
+            ([&open, &tokens], Some(&token), Some("tokens")),
+            ([&open, &tokens], Some(&password), None),
+            ([&open, &tokens], None, None),
+            ([&passwords, &passwords], Some(&token), None),
+        ] {
+            let listeners = listeners.map(Clone::clone);
+            assert_eq!(choose(&listeners, credentials).map(|chosen| chosen.name.as_str()).ok(), expected);
+        }
     }
 }

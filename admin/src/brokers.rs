@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kafka_protocol::messages::DescribeClusterRequest;
 use serde::Serialize;
 
 use crate::{Cluster, Result, Topic, cluster::Topics};
@@ -32,16 +33,19 @@ pub struct Broker {
     pub controller: bool,
 }
 
-/// Brokers that are to hold replicas of these topics and are not among those that run.
-#[must_use]
-pub fn away(topics: &[Topic], running: &[Broker]) -> Vec<i32> {
-    let replicas = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.replicas);
-    let holders: BTreeSet<i32> = replicas.copied().collect();
-    let is_away = |id: &i32| running.iter().all(|broker| broker.id != *id);
-    holders.into_iter().filter(is_away).collect()
-}
-
 impl Cluster {
+    /// Brokers that do not run, although they hold replicas of these topics or the cluster counts them as its own.
+    pub async fn brokers_away(&self, topics: &[Topic], running: &[Broker]) -> Vec<i32> {
+        let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
+        // Kafka before 4.0 cannot be asked that: there the replicas have to do.
+        let known =
+            self.ask_any(&request, i16::MAX).await.map(|response| response.brokers).unwrap_or_default();
+        let fenced = known.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id.0);
+        let replicas = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.replicas);
+        let all: BTreeSet<i32> = replicas.copied().chain(fenced).collect();
+        all.into_iter().filter(|id| running.iter().all(|broker| broker.id != *id)).collect()
+    }
+
     /// The cluster's id and its brokers.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! A cluster: which brokers it has, and who of them is asked.
+//! A cluster: which brokers it has, and which of them is asked.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,31 +16,31 @@ use tokio::time::sleep;
 use crate::{Config, Endpoint, Error, Result, connection::Connection, tls::Encryption};
 
 /// The first pause before something is tried again; each further one is twice as long.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A cluster that can be asked. Copies share their connections.
 #[derive(Clone)]
-pub struct Cluster(Arc<Inner>);
+pub struct Cluster(Arc<ClusterState>);
 
-struct Inner {
+struct ClusterState {
     config: Config,
     encryption: Option<Encryption>,
-    known: Mutex<Known>,
+    known: Mutex<KnownBrokers>,
 }
 
 /// What is known of the cluster.
 #[derive(Default)]
-struct Known {
+struct KnownBrokers {
     /// The address that answered first.
     entrance: Option<Endpoint>,
     brokers: BTreeMap<i32, Endpoint>,
     controller: Option<i32>,
-    connections: HashMap<Endpoint, Slot>,
+    connections: HashMap<Endpoint, ConnectionSlot>,
 }
 
 /// A connection that one caller makes, for which others wait.
-type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
+type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 /// Topics to ask about.
 pub(crate) enum Topics<'a> {
@@ -59,7 +59,7 @@ impl Cluster {
     /// None does: the error is that of the first address.
     pub async fn connect(config: Config) -> Result<Cluster> {
         let encryption = config.tls.as_ref().map(Encryption::new).transpose()?;
-        let cluster = Cluster(Arc::new(Inner { config, encryption, known: Mutex::default() }));
+        let cluster = Cluster(Arc::new(ClusterState { config, encryption, known: Mutex::default() }));
         cluster.entrance().await?;
         Ok(cluster)
     }
@@ -152,21 +152,21 @@ impl Cluster {
         &self,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T> {
-        let mut patience = self.patience();
+        let mut backoff = self.backoff();
         loop {
             match attempt().await {
                 // That a topic is unknown is retriable for Kafka's producers: somebody may be about to make it.
                 Err(error) if error.is_retriable() && !error.is_unknown_topic() => {
-                    patience.pause(error).await?
+                    backoff.pause(error).await?
                 }
                 done => return done,
             }
         }
     }
 
-    /// Patience for something that is tried again.
-    pub(crate) fn patience(&self) -> Patience<'_> {
-        Patience { cluster: self, begin: Instant::now(), pause: FIRST_PAUSE }
+    /// Backoff for something that is tried again.
+    pub(crate) fn backoff(&self) -> Backoff<'_> {
+        Backoff { cluster: self, begin: Instant::now(), pause: FIRST_RETRY_PAUSE }
     }
 
     /// A connection to one broker.
@@ -215,19 +215,19 @@ impl Cluster {
         Ok(connection)
     }
 
-    fn known<T>(&self, look: impl FnOnce(&mut Known) -> T) -> T {
+    fn known<T>(&self, look: impl FnOnce(&mut KnownBrokers) -> T) -> T {
         look(&mut self.0.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 /// How long something is tried again.
-pub(crate) struct Patience<'a> {
+pub(crate) struct Backoff<'a> {
     cluster: &'a Cluster,
     begin: Instant,
     pause: Duration,
 }
 
-impl Patience<'_> {
+impl Backoff<'_> {
     /// Waits before the next attempt, longer each time.
     ///
     /// # Errors
@@ -239,7 +239,7 @@ impl Patience<'_> {
         // Another broker may be the one to ask by now.
         self.cluster.known(|known| known.controller = None);
         sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        self.pause = (self.pause * 2).min(LONGEST_RETRY_PAUSE);
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ pub use properties::Properties;
 use crate::{Dial, Endpoint, Error, Result, Tcp};
 
 /// The port of a broker whose address names none.
-const PORT: u16 = 9092;
+const DEFAULT_BROKER_PORT: u16 = 9092;
 
 /// How a cluster is reached.
 #[derive(Clone)]
@@ -169,7 +169,9 @@ impl Config {
 
 impl Tls {
     fn from_properties(properties: &Properties) -> Result<Tls> {
-        for (setting, advice) in [("ssl.truststore.type", TRUSTSTORE), ("ssl.keystore.type", KEYSTORE)] {
+        for (setting, advice) in
+            [("ssl.truststore.type", TRUSTSTORE_ADVICE), ("ssl.keystore.type", KEYSTORE_ADVICE)]
+        {
             if let Some(other) = properties.get(setting).filter(|kind| !kind.eq_ignore_ascii_case("PEM")) {
                 return Err(Error::Setting(format!(
                     "{setting} is {other}, and only PEM is read here: {advice}"
@@ -189,7 +191,7 @@ impl Tls {
             Some(text) => Some(text.as_bytes().to_vec()),
             // As librdkafka has it, for those of this machine.
             None if properties.get("ssl.truststore.location") == Some("probe") => None,
-            None => pem_file(properties, "ssl.truststore.location", TRUSTSTORE)?,
+            None => pem_file(properties, "ssl.truststore.location", TRUSTSTORE_ADVICE)?,
         };
         let mut identity = Vec::new();
         for setting in ["ssl.keystore.certificate.chain", "ssl.keystore.key"] {
@@ -199,7 +201,7 @@ impl Tls {
             }
         }
         for setting in ["ssl.keystore.location", "ssl.certificate.location", "ssl.key.location"] {
-            if let Some(bytes) = pem_file(properties, setting, KEYSTORE)? {
+            if let Some(bytes) = pem_file(properties, setting, KEYSTORE_ADVICE)? {
                 identity.extend(bytes);
                 identity.push(b'\n');
             }
@@ -212,8 +214,8 @@ impl Tls {
 }
 
 /// What makes PEM of the stores that Java has.
-const TRUSTSTORE: &str = "`keytool -exportcert -rfc -keystore FILE -alias NAME` writes it";
-const KEYSTORE: &str = "`openssl pkcs12 -in FILE -nodes` writes it, and `keytool -importkeystore -srckeystore FILE \
+const TRUSTSTORE_ADVICE: &str = "`keytool -exportcert -rfc -keystore FILE -alias NAME` writes it";
+const KEYSTORE_ADVICE: &str = "`openssl pkcs12 -in FILE -nodes` writes it, and `keytool -importkeystore -srckeystore FILE \
                         -destkeystore NEW -deststoretype PKCS12` what that takes";
 
 /// The file that a setting names, unless it is a store of Java: without a type Kafka takes it for one.
@@ -246,7 +248,7 @@ fn endpoint(address: &str) -> Result<Endpoint> {
             None => (place, None),
         },
     };
-    let port = port.map_or(Ok(PORT), |port| port.parse().map_err(|_| wrong()))?;
+    let port = port.map_or(Ok(DEFAULT_BROKER_PORT), |port| port.parse().map_err(|_| wrong()))?;
     if host.is_empty() || port == 0 || host.contains(['/', ' ', '@']) {
         return Err(wrong());
     }

@@ -1,4 +1,4 @@
-//! A connection to one broker: who it is, what it speaks, and requests in versions that both know.
+//! A connection to one broker: its login, the versions that it speaks, and requests in versions that both know.
 
 use std::{
     collections::BTreeMap,
@@ -39,7 +39,7 @@ struct Inner {
 type Versions = BTreeMap<i16, (i16, i16)>;
 
 impl Connection {
-    /// Connects, agrees on versions and proves who the client is.
+    /// Connects, agrees on versions and logs in.
     ///
     /// # Errors
     /// The broker cannot be reached, does not speak Kafka, or refuses the client.
@@ -173,13 +173,14 @@ impl Inner {
     /// The versions that the broker serves.
     async fn ask_versions(&self) -> Result<Versions> {
         /// What every broker since Kafka 2.4 knows; an older one answers in version 0.
-        const VERSION: i16 = 3;
+        const API_VERSIONS_VERSION: i16 = 3;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("milena"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let body = self.exchange(&request, VERSION).await?;
+        let body = self.exchange(&request, API_VERSIONS_VERSION).await?;
         let unknown = body.starts_with(&ResponseError::UnsupportedVersion.code().to_be_bytes());
-        let mut response: ApiVersionsResponse = self.decode(body, if unknown { 0 } else { VERSION })?;
+        let mut response: ApiVersionsResponse =
+            self.decode(body, if unknown { 0 } else { API_VERSIONS_VERSION })?;
         if unknown && response.api_keys.is_empty() {
             response = self.ask(&ApiVersionsRequest::default(), 0).await?;
         } else if !unknown {
@@ -189,7 +190,7 @@ impl Inner {
         Ok(rows.map(|row| (row.api_key, (row.min_version, row.max_version))).collect())
     }
 
-    /// Proves who the client is.
+    /// Logs in.
     async fn log_in(&self, mechanism: &'static str, mut proof: Proof) -> Result<()> {
         let refused = |reason| Error::Login { address: self.address.clone(), reason };
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));

@@ -120,7 +120,7 @@ pub struct Kafka {
 }
 
 /// What an error means where the broker says no more than its code.
-const MEANINGS: &[(ResponseError, &str)] = &[
+const ERROR_MEANINGS: &[(ResponseError, &str)] = &[
     (ResponseError::UnknownTopicOrPartition, "there is no such topic or partition"),
     (ResponseError::LeaderNotAvailable, "the partition has no leader"),
     (ResponseError::NotLeaderOrFollower, "the partition has another leader by now"),
@@ -188,7 +188,8 @@ impl Kafka {
 
 impl fmt::Display for Kafka {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let meaning = MEANINGS.iter().find(|(error, _)| error.code() == self.code).map(|(_, text)| *text);
+        let meaning =
+            ERROR_MEANINGS.iter().find(|(error, _)| error.code() == self.code).map(|(_, text)| *text);
         match self.message.as_deref().or(meaning) {
             Some(text) => write!(f, "{} ({})", text.trim_end_matches('.'), self.name()),
             None => f.write_str(&self.name()),

@@ -4,10 +4,14 @@ mod assignment;
 mod details;
 mod progress;
 mod reset;
+mod waiting;
+mod watch;
 
 pub use details::{GroupDetails, Member, Owned};
 pub use progress::{Begun, Progress};
 pub use reset::{Change, Destination};
+pub use waiting::{RecordPreview, Standing, Waiting};
+pub use watch::GroupWatch;
 
 use std::collections::BTreeMap;
 
@@ -33,6 +37,17 @@ pub struct Group {
     pub protocol: String,
     /// The broker that coordinates it.
     pub coordinator: i32,
+}
+
+impl Group {
+    /// The names of these groups by their coordinators.
+    fn by_coordinator(groups: &[Group]) -> BTreeMap<i32, Vec<String>> {
+        let mut coordinators: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+        for group in groups {
+            coordinators.entry(group.coordinator).or_default().push(group.name.clone());
+        }
+        coordinators
+    }
 }
 
 impl Cluster {

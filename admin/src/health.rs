@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use serde::Serialize;
 
-use crate::{Cluster, Error, Partition, Resource, Result, Topic, away};
+use crate::{Cluster, Error, Partition, Resource, Result, Topic};
 
 /// How the partitions of a cluster fare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -13,7 +13,7 @@ use crate::{Cluster, Error, Partition, Resource, Result, Topic, away};
 pub struct Health {
     /// Brokers that run.
     pub brokers: Vec<i32>,
-    /// Brokers that hold replicas and do not run.
+    /// Brokers that are away.
     pub missing: Vec<i32>,
     /// How many partitions there are.
     pub partitions: usize,
@@ -55,7 +55,7 @@ impl Cluster {
     /// No broker answers.
     pub async fn health(&self) -> Result<Health> {
         let (topics, brokers) = (self.topics().await?, self.brokers().await?);
-        let missing = away(&topics, &brokers);
+        let missing = self.brokers_away(&topics, &brokers).await;
         let brokers: BTreeSet<i32> = brokers.into_iter().map(|broker| broker.id).collect();
         let ill = |topic: &&Topic| {
             topic
@@ -95,23 +95,23 @@ impl Cluster {
     }
 
     async fn minimum_in_sync(&self, topics: &[&Topic]) -> Result<BTreeMap<String, usize>> {
-        const NAME: &str = "min.insync.replicas";
+        const MIN_IN_SYNC_SETTING: &str = "min.insync.replicas";
         let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
-        let settings = match self.settings(&resources, Some(&[NAME])).await {
+        let settings = match self.settings(&resources, Some(&[MIN_IN_SYNC_SETTING])).await {
             Ok(settings) => settings,
-            // Who may not read settings still sees the rest.
+            // A user that may not read settings still sees the rest.
             Err(Error::Refused { .. }) => BTreeMap::new(),
             Err(error) => return Err(error),
         };
         let minimum = |(resource, settings): (Resource, Vec<crate::Setting>)| {
             let Resource::Topic(topic) = resource else { return None };
-            let setting = settings.into_iter().find(|setting| setting.name == NAME)?;
+            let setting = settings.into_iter().find(|setting| setting.name == MIN_IN_SYNC_SETTING)?;
             Some((topic, setting.value?.parse().ok()?))
         };
         Ok(settings.into_iter().filter_map(minimum).collect())
     }
 
-    /// Brokers to which partitions are on their way. Who may not ask is told of none.
+    /// Brokers to which partitions are on their way. A user that may not ask is told of none.
     async fn moving(&self) -> HashMap<(String, i32), Vec<i32>> {
         let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(10_000).with_topics(None);
         let Ok(response) = self.ask_controller(&request, i16::MAX).await else { return HashMap::new() };

@@ -17,6 +17,7 @@
 //! that a port-forward or a connection within the process can stand behind it.
 
 mod brokers;
+mod clients;
 mod cluster;
 mod config;
 mod connection;
@@ -38,20 +39,25 @@ mod settings;
 mod tls;
 mod topics;
 mod transactions;
+pub mod units;
 mod users;
 mod writer;
 
-pub use brokers::{Broker, Overview, away};
+pub use brokers::{Broker, Overview};
+pub use clients::ConnectedClient;
 pub use cluster::Cluster;
 pub use config::{Config, Properties, Sasl, Tls};
 pub use dial::{Dial, Endpoint, Stream, Tcp};
 pub use error::{Error, Kafka, Result};
-pub use groups::{Begun, Change, Destination, Group, GroupDetails, Member, Owned, Progress};
+pub use groups::{
+    Begun, Change, Destination, Group, GroupDetails, GroupWatch, Member, Owned, Progress, RecordPreview,
+    Standing, Waiting,
+};
 pub use health::{Ailing, Condition, Health};
 pub use log_dirs::{LogDir, Replica};
 pub use moves::Move;
 pub use offsets::{Offsets, Place};
-pub use quotas::{Entity, Quotas};
+pub use quotas::{QuotaOwner, Quotas, parse_limit};
 pub use reader::{InOrder, Query, Reader, Start};
 pub use record::{Header, Record};
 pub use rights::{Operation, Pattern, ResourceKind, Right, RightFilter};

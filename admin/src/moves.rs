@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::{Cluster, Error, Result};
 
 /// How long the controller may take, in milliseconds.
-const TIMEOUT: i32 = 10_000;
+const LIST_MOVES_TIMEOUT_MS: i32 = 10_000;
 
 /// A partition that moves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -30,7 +30,9 @@ impl Cluster {
     /// # Errors
     /// The controller does not answer, or refuses.
     pub async fn moves(&self) -> Result<Vec<Move>> {
-        let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT).with_topics(None);
+        let request = ListPartitionReassignmentsRequest::default()
+            .with_timeout_ms(LIST_MOVES_TIMEOUT_MS)
+            .with_topics(None);
         let response = self.ask_controller(&request, i16::MAX).await?;
         let message = response.error_message.as_deref();
         Error::check(response.error_code, message, || "partitions that move".to_owned())?;

@@ -53,7 +53,7 @@ impl Cluster {
         committed: bool,
     ) -> Result<Offsets> {
         let mut leaders = leaders(topics);
-        let (mut found, mut wanted, mut patience) = (Offsets::new(), wanted, self.patience());
+        let (mut found, mut wanted, mut backoff) = (Offsets::new(), wanted, self.backoff());
         loop {
             let mut shares: BTreeMap<i32, Vec<Wanted>> = BTreeMap::new();
             for (topic, partition, place) in wanted.drain(..) {
@@ -82,7 +82,7 @@ impl Cluster {
                 return Ok(found);
             }
             if let Some(error) = failed {
-                patience.pause(error).await?;
+                backoff.pause(error).await?;
                 let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
                 leaders = self::leaders(&self.topics_named(&names).await?);
             }

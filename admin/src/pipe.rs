@@ -16,9 +16,9 @@ use crate::Stream;
 /// No answer is larger. What other protocols begin with is, read as a length.
 const MAX_ANSWER: usize = 256 << 20;
 /// So much is read at once at least.
-const READ: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 /// Requests that wait to be written.
-const QUEUE: usize = 64;
+const QUEUED_REQUESTS: usize = 64;
 
 /// The sending end.
 pub struct Pipe {
@@ -39,7 +39,7 @@ struct Waiter {
 impl Pipe {
     /// Begins to speak on a connection, which ends with the pipe.
     pub fn new(stream: Box<dyn Stream>) -> Pipe {
-        let (requests, queue) = mpsc::channel(QUEUE);
+        let (requests, queue) = mpsc::channel(QUEUED_REQUESTS);
         let end = Arc::new(OnceLock::new());
         tokio::spawn(run(stream, queue, Arc::clone(&end)));
         Pipe { requests, end }
@@ -71,7 +71,7 @@ impl Pipe {
 async fn run(stream: Box<dyn Stream>, queue: mpsc::Receiver<Request>, end: Arc<OnceLock<String>>) {
     let (read, write) = tokio::io::split(stream);
     let (waiters, waiting) = mpsc::unbounded_channel();
-    // Both live on until the reason is told: who waits for an answer then finds it.
+    // Both live on until the reason is told: a caller that waits for an answer then finds it.
     tokio::pin! {
         let writing = write_requests(write, queue, waiters);
         let reading = read_answers(read, waiting);
@@ -109,7 +109,7 @@ async fn read_answers(
         if !frame.starts_with(&waiter.correlation_id.to_be_bytes()) {
             return Err(invalid("the answer to another request"));
         }
-        // Who no longer waits does not need it.
+        // A caller that no longer waits does not need it.
         let _ = waiter.answer.send(frame);
     }
 }
@@ -123,7 +123,7 @@ async fn next_frame(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) 
                 return Ok(buffer.split_to(length).freeze());
             }
         }
-        buffer.reserve(READ);
+        buffer.reserve(READ_BUFFER_BYTES);
         if read.read_buf(buffer).await? == 0 {
             let text = "the other end closes the connection";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));

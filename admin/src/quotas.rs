@@ -8,40 +8,46 @@ use kafka_protocol::{
 };
 use serde::{Serialize, Serializer};
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Result, units};
 
 /// Whose quotas: a user, a client by its `client.id`, a client of a user, or an address. Of each kind a name, or none for all that
 /// have none of their own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entity(BTreeMap<String, Option<String>>);
+pub struct QuotaOwner(BTreeMap<String, Option<String>>);
 
 /// Kafka's names of these kinds, and how people write them.
-const KINDS: [(&str, &str); 3] = [("user", "user"), ("client-id", "client"), ("ip", "ip")];
+const OWNER_TYPES: [(&str, &str); 3] = [("user", "user"), ("client-id", "client"), ("ip", "ip")];
 
-impl FromStr for Entity {
+impl FromStr for QuotaOwner {
     type Err = String;
 
     /// `user/alice`, `client/app`, `user/alice,client/app`, `user/*`.
-    fn from_str(text: &str) -> std::result::Result<Entity, String> {
+    fn from_str(text: &str) -> std::result::Result<QuotaOwner, String> {
         let part = |part: &str| {
-            let (kind, name) = part.split_once('/').filter(|(_, name)| !name.is_empty())?;
-            let (kind, _) = KINDS.iter().find(|(_, known)| *known == kind)?;
+            let (kind, name) = part.trim().split_once('/').filter(|(_, name)| !name.is_empty())?;
+            let (kind, _) = OWNER_TYPES.iter().find(|(kafkas, ours)| [*kafkas, *ours].contains(&kind))?;
             Some(((*kind).to_owned(), (name != "*").then(|| name.to_owned())))
         };
-        let parts: Option<BTreeMap<_, _>> = text.split(',').map(part).collect();
-        parts.map(Entity).ok_or_else(|| "user/NAME, client/NAME, both with a comma between, or ip/ADDRESS is expected; * is every other one".to_owned())
+        // Other commas belong to a name: `user/CN=alice,O=Shop`.
+        let mut cuts =
+            text.match_indices(',').filter_map(|(at, _)| Some((text.get(..at)?, text.get(at + 1..)?)));
+        let parts = match cuts.find_map(|(one, other)| part(one).zip(part(other))) {
+            Some((one, other)) => (one.0 != other.0).then(|| BTreeMap::from([one, other])),
+            None => part(text).filter(|_| !text.ends_with(',')).map(|only| BTreeMap::from([only])),
+        };
+        parts.map(QuotaOwner).ok_or_else(|| "user/NAME, client/NAME, both with a comma between, or ip/ADDRESS is expected; * is every other one".to_owned())
     }
 }
 
-impl fmt::Display for Entity {
+impl fmt::Display for QuotaOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = KINDS.iter().filter_map(|(kind, shown)| Some((shown, self.0.get(*kind)?)));
+        let known = OWNER_TYPES.iter().filter_map(|(kind, shown)| Some((shown, self.0.get(*kind)?)));
         let parts = known.map(|(kind, name)| format!("{kind}/{}", name.as_deref().unwrap_or("*")));
         f.write_str(&parts.collect::<Vec<_>>().join(","))
     }
 }
 
-impl Serialize for Entity {
+impl Serialize for QuotaOwner {
     fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
@@ -52,9 +58,22 @@ impl Serialize for Entity {
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
     /// Whose.
-    pub of: Entity,
+    pub of: QuotaOwner,
     /// Each limit.
     pub limits: BTreeMap<String, f64>,
+}
+
+/// The value of a limit as people write it: a number, or of a byte rate `10 MiB/s`.
+///
+/// # Errors
+/// What the limit takes.
+pub fn parse_limit(name: &str, value: &str) -> std::result::Result<f64, String> {
+    let (text, is_size) =
+        (value.trim().trim_end_matches("/s").trim_end_matches('%'), name.ends_with("byte_rate"));
+    let size = units::parse_size(text).filter(|_| is_size).map(|size| size.to_string());
+    let number = size.as_deref().unwrap_or(text).parse().ok().filter(|number: &f64| number.is_finite());
+    let sizes = if is_size { ", or a size such as 512KiB or 10 MiB" } else { "" };
+    number.ok_or_else(|| format!("{name} takes a number{sizes}, not {value:?}"))
 }
 
 impl Cluster {
@@ -76,7 +95,7 @@ impl Cluster {
             let entity = entry.entity.into_iter();
             let name = |name: Option<StrBytes>| name.map(|name| name.to_string());
             all.push(Quotas {
-                of: Entity(entity.map(|it| (it.entity_type.to_string(), name(it.entity_name))).collect()),
+                of: QuotaOwner(entity.map(|it| (it.entity_type.to_string(), name(it.entity_name))).collect()),
                 limits: entry.values.into_iter().map(|it| (it.key.to_string(), it.value)).collect(),
             });
         }
@@ -88,7 +107,11 @@ impl Cluster {
     ///
     /// # Errors
     /// The cluster refuses it.
-    pub async fn change_quotas(&self, of: &Entity, changes: &BTreeMap<String, Option<f64>>) -> Result<()> {
+    pub async fn change_quotas(
+        &self,
+        of: &QuotaOwner,
+        changes: &BTreeMap<String, Option<f64>>,
+    ) -> Result<()> {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
         let entity = |(kind, name): (&String, &Option<String>)| {
             let name = name.as_deref().map(text);
@@ -118,11 +141,18 @@ mod tests {
 
     #[test]
     fn entities_are_written_as_they_are_read() {
-        for text in ["user/alice", "client/app", "user/*,client/app", "ip/10.0.0.1", "user/a/b"] {
-            assert_eq!(text.parse::<Entity>().unwrap().to_string(), text);
+        for text in [
+            "user/alice",
+            "client/app",
+            "user/*,client/app",
+            "ip/10.0.0.1",
+            "user/a/b",
+            "user/CN=a,O=b,client/c",
+        ] {
+            assert_eq!(text.parse::<QuotaOwner>().unwrap().to_string(), text);
         }
-        for text in ["", "alice", "user/", "group/a", "user/a,"] {
-            assert!(text.parse::<Entity>().is_err(), "{text}");
+        for text in ["", "alice", "user/", "group/a", "user/a,", "user/a,user/b"] {
+            assert!(text.parse::<QuotaOwner>().is_err(), "{text}");
         }
     }
 }

@@ -24,13 +24,13 @@ pub use in_order::InOrder;
 use crate::{Cluster, Error, Place, Record, Result, connection::Connection};
 
 /// The newest version that names topics; later ones have ids.
-const VERSION: i16 = 12;
+const READER_FETCH_VERSION: i16 = 12;
 /// How long a leader that has nothing new may wait with its answer.
-const WAIT: Duration = Duration::from_millis(500);
+const FETCH_MAX_WAIT: Duration = Duration::from_millis(500);
 /// How long a partition without a leader is left alone.
-const PAUSE: Duration = Duration::from_millis(200);
+const LEADERLESS_PAUSE: Duration = Duration::from_millis(200);
 /// At most so much of all partitions together is in an answer, unless one batch is larger.
-const MAX_BYTES: i32 = 16 << 20;
+const READER_FETCH_BYTES: i32 = 16 << 20;
 /// The same of one partition.
 const MAX_PARTITION_BYTES: i32 = 1 << 20;
 
@@ -164,8 +164,7 @@ impl Cluster {
             sort(&mut records);
             records.drain(..records.len().saturating_sub(query.limit));
             if query.follow {
-                reader.query.follow = true;
-                reader.positions.values_mut().for_each(|position| position.end = None);
+                reader.follow();
             }
             return Ok((records, reader));
         }
@@ -289,6 +288,13 @@ impl Reader {
         }
     }
 
+    /// Goes on behind the end that it had.
+    fn follow(&mut self) {
+        self.query.follow = true;
+        self.held.clear();
+        self.positions.values_mut().for_each(|position| position.end = None);
+    }
+
     /// Leaves these partitions alone, and asks for the others.
     fn hold(&mut self, partitions: BTreeSet<i32>) {
         self.held = partitions;
@@ -328,7 +334,8 @@ impl Reader {
             });
             match read {
                 Ok(next) => {
-                    position.next = next;
+                    // An answer may reach behind the end: a reader that follows later begins at the end.
+                    position.next = position.end.map_or(next, |end| next.min(end));
                     position.away = None;
                 }
                 Err(error) => {
@@ -340,14 +347,14 @@ impl Reader {
         records
     }
 
-    /// Waits a little and looks who leads now.
+    /// Waits a little and looks which brokers lead now.
     async fn find_leaders(&mut self, error: Error) -> Result<()> {
         let patience = self.cluster.config().patience;
         let given_up = |position: &Position| position.away.is_some_and(|since| since.elapsed() >= patience);
         if !error.may_pass() || self.positions.values().any(given_up) {
             return Err(error);
         }
-        sleep(PAUSE).await;
+        sleep(LEADERLESS_PAUSE).await;
         match self.cluster.topic(&self.query.topic).await {
             Ok(topic) => {
                 for partition in topic.partitions {
@@ -390,9 +397,9 @@ impl Reader {
             let topic = FetchTopic::default().with_topic(topic.into()).with_partitions(partitions);
             let request = FetchRequest::default()
                 .with_replica_id(BrokerId(-1))
-                .with_max_wait_ms(i32::try_from(WAIT.as_millis()).unwrap_or_default())
+                .with_max_wait_ms(i32::try_from(FETCH_MAX_WAIT.as_millis()).unwrap_or_default())
                 .with_min_bytes(1)
-                .with_max_bytes(MAX_BYTES)
+                .with_max_bytes(READER_FETCH_BYTES)
                 .with_isolation_level(i8::from(self.query.committed))
                 .with_session_epoch(-1)
                 .with_topics(vec![topic]);
@@ -403,7 +410,7 @@ impl Reader {
                         Some(connection) => connection,
                         None => cluster.apart(leader).await?,
                     };
-                    let response = connection.ask(&request, VERSION).await?;
+                    let response = connection.ask(&request, READER_FETCH_VERSION).await?;
                     Ok((connection, response))
                 };
                 Answer { leader, outcome: ask.await }

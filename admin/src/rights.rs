@@ -1,4 +1,4 @@
-//! Who may do what: Kafka's access control lists.
+//! What each user may do: Kafka's access control lists.
 
 use kafka_protocol::{
     ResponseError,
@@ -135,11 +135,11 @@ pub struct RightFilter {
 }
 
 /// In a filter: any.
-const ANY: i8 = 1;
+const ACL_FILTER_ANY: i8 = 1;
 /// In a filter: every pattern that applies to the name.
-const MATCH: i8 = 2;
-const DENY: i8 = 2;
-const ALLOW: i8 = 3;
+const ACL_PATTERN_MATCH: i8 = 2;
+const ACL_DENY: i8 = 2;
+const ACL_ALLOW: i8 = 3;
 
 impl Cluster {
     /// The rights that a filter means.
@@ -149,13 +149,13 @@ impl Cluster {
     pub async fn rights(&self, filter: &RightFilter) -> Result<Vec<Right>> {
         let text = |text: &Option<String>| text.clone().map(StrBytes::from_string);
         let request = DescribeAclsRequest::default()
-            .with_resource_type_filter(filter.kind.map_or(ANY, ResourceKind::code))
+            .with_resource_type_filter(filter.kind.map_or(ACL_FILTER_ANY, ResourceKind::code))
             .with_resource_name_filter(text(&filter.name))
-            .with_pattern_type_filter(if filter.name.is_some() { MATCH } else { ANY })
+            .with_pattern_type_filter(if filter.name.is_some() { ACL_PATTERN_MATCH } else { ACL_FILTER_ANY })
             .with_principal_filter(text(&filter.principal))
             .with_host_filter(None)
-            .with_operation(ANY)
-            .with_permission_type(ANY);
+            .with_operation(ACL_FILTER_ANY)
+            .with_permission_type(ACL_FILTER_ANY);
         let response = self
             .persist(async || {
                 let response = self.ask_any(&request, i16::MAX).await?;
@@ -179,7 +179,7 @@ impl Cluster {
                     pattern,
                     name: resource.resource_name.to_string(),
                     operation,
-                    allowed: acl.permission_type == ALLOW,
+                    allowed: acl.permission_type == ACL_ALLOW,
                     host: acl.host.to_string(),
                 });
             }
@@ -202,7 +202,7 @@ impl Cluster {
                 .with_principal(text(&right.principal))
                 .with_host(text(&right.host))
                 .with_operation(right.operation.code())
-                .with_permission_type(if right.allowed { ALLOW } else { DENY })
+                .with_permission_type(if right.allowed { ACL_ALLOW } else { ACL_DENY })
         };
         let request = CreateAclsRequest::default().with_creations(rights.iter().map(creation).collect());
         self.persist(async || {
@@ -228,7 +228,7 @@ impl Cluster {
                 .with_principal_filter(text(&right.principal))
                 .with_host_filter(text(&right.host))
                 .with_operation(right.operation.code())
-                .with_permission_type(if right.allowed { ALLOW } else { DENY })
+                .with_permission_type(if right.allowed { ACL_ALLOW } else { ACL_DENY })
         };
         let request = DeleteAclsRequest::default().with_filters(rights.iter().map(filter).collect());
         self.persist(async || {

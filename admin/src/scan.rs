@@ -1,6 +1,6 @@
 //! Reading parts of several partitions at once, without keeping them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use kafka_protocol::{
@@ -12,12 +12,15 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-use crate::{Cluster, Error, Record, Result, Topic, reader::fetched};
+use crate::{Cluster, Error, Place, Record, Result, Topic, reader::fetched};
 
 /// The newest version that names topics; later ones have ids.
-const VERSION: i16 = 12;
+const SCAN_FETCH_VERSION: i16 = 12;
 /// At most so much is in an answer, unless one batch is larger.
-const MAX_BYTES: i32 = 4 << 20;
+const SCAN_FETCH_BYTES: i32 = 4 << 20;
+
+/// So much of a partition is fetched where single records are wanted.
+const PEEK_BYTES: i32 = 32 << 10;
 
 /// A part of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +40,59 @@ impl Cluster {
     /// # Errors
     /// A partition has no leader, or its leader does not answer, or refuses.
     pub async fn scan(&self, topic: &Topic, spans: Vec<Span>, mut see: impl FnMut(Record)) -> Result<()> {
-        let mut left = spans;
+        let see_all = |_: &mut Span, records: Vec<Record>| records.into_iter().for_each(&mut see);
+        self.fetch_spans(topic, spans, true, SCAN_FETCH_BYTES, see_all).await
+    }
+
+    /// Hands the first record of each span to `see`, with the span. With `committed` it passes over aborted transactions.
+    ///
+    /// # Errors
+    /// As [`Cluster::scan`].
+    pub async fn first_records(
+        &self,
+        topic: &Topic,
+        spans: Vec<Span>,
+        committed: bool,
+        mut see: impl FnMut(Span, &Record),
+    ) -> Result<()> {
+        let mut wanted: BTreeMap<i32, BTreeSet<(i64, i64)>> = BTreeMap::new();
+        for span in spans.into_iter().filter(|span| span.from < span.to) {
+            wanted.entry(span.partition).or_default().insert((span.from, span.to));
+        }
+        let cover = |(partition, spans): (&i32, &BTreeSet<(i64, i64)>)| {
+            Some(Span {
+                partition: *partition,
+                from: spans.first()?.0,
+                to: spans.iter().map(|(_, to)| *to).max()?,
+            })
+        };
+        let covers = wanted.iter().filter_map(cover).collect();
+        let pick = |rest: &mut Span, records: Vec<Record>| {
+            let wanted = wanted.entry(rest.partition).or_default();
+            for record in &records {
+                while let Some((from, to)) =
+                    wanted.first().copied().filter(|(from, _)| *from <= record.offset)
+                {
+                    wanted.pop_first();
+                    if record.offset < to {
+                        see(Span { partition: record.partition, from, to }, record);
+                    }
+                }
+            }
+            rest.from = wanted.first().map_or(rest.to, |(from, _)| rest.from.max(*from));
+        };
+        self.fetch_spans(topic, covers, committed, PEEK_BYTES, pick).await
+    }
+
+    /// Reads one span of each partition. `see` gets records with what is left of their span, and may shorten that.
+    async fn fetch_spans(
+        &self,
+        topic: &Topic,
+        mut left: Vec<Span>,
+        committed: bool,
+        partition_bytes: i32,
+        mut see: impl FnMut(&mut Span, Vec<Record>),
+    ) -> Result<()> {
         loop {
             left.retain(|span| span.from < span.to);
             if left.is_empty() {
@@ -53,15 +108,17 @@ impl Cluster {
                 let asked = FetchPartition::default()
                     .with_partition(span.partition)
                     .with_fetch_offset(span.from)
-                    .with_partition_max_bytes(MAX_BYTES);
+                    .with_partition_max_bytes(partition_bytes);
                 leaders.entry(leader).or_default().push(asked);
             }
             let asks = leaders.into_iter().map(|(leader, partitions)| async move {
                 let asked: Vec<i32> = partitions.iter().map(|partition| partition.partition).collect();
-                (asked, self.fetch(leader, &topic.name, partitions).await)
+                (asked, self.fetch(leader, &topic.name, partitions, committed).await)
             });
             for (asked, response) in join_all(asks).await {
-                if !take(response?, &topic.name, &mut left, &mut see)? {
+                let mut response = response?;
+                self.add_log_starts(topic, &mut response).await?;
+                if !take(response, &topic.name, committed, &mut left, &mut see)? {
                     // The log was cut since its end was asked for: there is no more of these.
                     left.retain(|span| !asked.contains(&span.partition));
                 }
@@ -69,11 +126,26 @@ impl Cluster {
         }
     }
 
+    /// Adds where a log begins that lacks the offset asked for: leaders leave that out of their refusal.
+    async fn add_log_starts(&self, topic: &Topic, response: &mut FetchResponse) -> Result<()> {
+        for answer in &mut response.responses {
+            for data in &mut answer.partitions {
+                if data.error_code == ResponseError::OffsetOutOfRange.code() {
+                    let wanted = vec![(topic.name.clone(), data.partition_index, Place::Earliest)];
+                    let starts = self.offsets_at(std::slice::from_ref(topic), wanted, false).await?;
+                    data.log_start_offset = starts.into_values().next().unwrap_or(-1);
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn fetch(
         &self,
         leader: i32,
         topic: &str,
         partitions: Vec<FetchPartition>,
+        committed: bool,
     ) -> Result<FetchResponse> {
         let name = StrBytes::from_string(topic.to_owned());
         let topic = FetchTopic::default().with_topic(name.into()).with_partitions(partitions);
@@ -81,11 +153,11 @@ impl Cluster {
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_min_bytes(0)
-            .with_max_bytes(MAX_BYTES)
-            .with_isolation_level(1)
+            .with_max_bytes(SCAN_FETCH_BYTES)
+            .with_isolation_level(i8::from(committed))
             .with_session_epoch(-1)
             .with_topics(vec![topic]);
-        self.ask(leader, &request, VERSION).await
+        self.ask(leader, &request, SCAN_FETCH_VERSION).await
     }
 }
 
@@ -93,8 +165,9 @@ impl Cluster {
 fn take(
     response: FetchResponse,
     topic: &str,
+    committed: bool,
     left: &mut [Span],
-    see: &mut impl FnMut(Record),
+    see: &mut impl FnMut(&mut Span, Vec<Record>),
 ) -> Result<bool> {
     Error::check(response.error_code, None, || format!("topic {topic}"))?;
     let mut moved = false;
@@ -104,18 +177,18 @@ fn take(
         };
         let what = || format!("partition {} of topic {topic}", span.partition);
         if data.error_code == ResponseError::OffsetOutOfRange.code() {
-            // Deleted meanwhile.
-            span.from = span.from.max(data.log_start_offset).max(span.from + 1);
+            // Deleted meanwhile, or behind the end.
+            span.from = if data.log_start_offset > span.from { data.log_start_offset } else { span.to };
             moved = true;
             continue;
         }
         Error::check(data.error_code, None, what)?;
         let mut records = Vec::new();
-        let next = fetched::records(&data, span.from, Some(span.to), true, &mut records)
+        let next = fetched::records(&data, span.from, Some(span.to), committed, &mut records)
             .map_err(|error| Error::Malformed { what: what(), reason: error.to_string() })?;
-        records.into_iter().for_each(&mut *see);
         moved |= next > span.from;
         span.from = next;
+        see(span, records);
     }
     Ok(moved)
 }

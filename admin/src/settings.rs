@@ -1,5 +1,7 @@
 //! Settings of topics, brokers and groups: their values, where these come from, and changes.
 
+mod defaults;
+
 use std::collections::{BTreeMap, HashMap};
 
 use futures::future::join_all;
@@ -12,7 +14,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{Cluster, Error, Result};
 
@@ -23,6 +25,8 @@ pub enum Resource {
     Topic(String),
     /// A broker.
     Broker(i32),
+    /// The log levels of a broker, by module.
+    LogLevels(i32),
     /// All brokers together.
     Brokers,
     /// A group of consumers.
@@ -34,6 +38,7 @@ impl Resource {
         match self {
             Resource::Topic(_) => 2,
             Resource::Broker(_) | Resource::Brokers => 4,
+            Resource::LogLevels(_) => 8,
             Resource::Group(_) => 32,
         }
     }
@@ -41,7 +46,7 @@ impl Resource {
     fn name(&self) -> StrBytes {
         StrBytes::from_string(match self {
             Resource::Topic(name) | Resource::Group(name) => name.clone(),
-            Resource::Broker(id) => id.to_string(),
+            Resource::Broker(id) | Resource::LogLevels(id) => id.to_string(),
             Resource::Brokers => String::new(),
         })
     }
@@ -52,6 +57,7 @@ impl std::fmt::Display for Resource {
         match self {
             Resource::Topic(name) => write!(f, "topic {name}"),
             Resource::Broker(id) => write!(f, "broker {id}"),
+            Resource::LogLevels(id) => write!(f, "log levels of broker {id}"),
             Resource::Brokers => f.write_str("all brokers"),
             Resource::Group(name) => write!(f, "group {name}"),
         }
@@ -78,7 +84,7 @@ pub struct Setting {
     pub documentation: Option<String>,
 }
 
-/// Who set a value.
+/// Where a value was set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Source {
@@ -113,6 +119,12 @@ impl Source {
 }
 
 impl Setting {
+    /// Whether somebody has set it.
+    #[must_use]
+    pub fn is_changed(&self) -> bool {
+        !matches!(self.source, Source::Default | Source::Unknown)
+    }
+
     fn new(setting: DescribeConfigsResourceResult) -> Setting {
         let default = |synonym: &&DescribeConfigsSynonym| Source::new(synonym.source) == Source::Default;
         let default = setting.synonyms.iter().find(default).and_then(|synonym| synonym.value.as_deref());
@@ -142,7 +154,8 @@ impl Cluster {
     ) -> Result<BTreeMap<Resource, Vec<Setting>>> {
         let mut shares: BTreeMap<Option<i32>, Vec<&Resource>> = BTreeMap::new();
         for resource in resources {
-            let broker = if let Resource::Broker(id) = resource { Some(*id) } else { None };
+            let broker =
+                if let Resource::Broker(id) | Resource::LogLevels(id) = resource { Some(*id) } else { None };
             shares.entry(broker).or_default().push(resource);
         }
         let keys =
@@ -189,6 +202,46 @@ impl Cluster {
         Ok(found)
     }
 
+    /// All settings of one thing by name, each with its default.
+    ///
+    /// # Errors
+    /// It does not exist or may not be seen.
+    pub async fn settings_with_defaults(&self, of: &Resource) -> Result<Vec<Setting>> {
+        let mut settings =
+            self.settings(std::slice::from_ref(of), None).await?.remove(of).unwrap_or_default();
+        if matches!(of, Resource::Topic(_)) {
+            defaults::add_defaults(&mut settings, self).await;
+        }
+        Ok(settings)
+    }
+
+    /// The lists that a broker of Milena gives as JSON in a read-only setting, by the resources' names. Other brokers give none.
+    pub(crate) async fn json_lists<T: DeserializeOwned>(
+        &self,
+        broker: i32,
+        resources: Vec<Resource>,
+        setting: &'static str,
+    ) -> Result<BTreeMap<String, Vec<T>>> {
+        let wanted = |resource: Resource| {
+            DescribeConfigsResource::default()
+                .with_resource_type(resource.kind())
+                .with_resource_name(resource.name())
+                .with_configuration_keys(Some(vec![StrBytes::from_static_str(setting)]))
+        };
+        let request =
+            DescribeConfigsRequest::default().with_resources(resources.into_iter().map(wanted).collect());
+        let mut lists = BTreeMap::new();
+        for result in self.ask(broker, &request, i16::MAX).await?.results {
+            Error::check(result.error_code, result.error_message.as_deref(), || format!("broker {broker}"))?;
+            let config = result.configs.into_iter().find(|config| config.name.as_str() == setting);
+            let Some(json) = config.and_then(|config| config.value) else { continue };
+            let list = serde_json::from_str(&json)
+                .map_err(|error| Error::Malformed { what: setting.to_owned(), reason: error.to_string() })?;
+            lists.insert(result.resource_name.to_string(), list);
+        }
+        Ok(lists)
+    }
+
     /// Changes some settings and leaves the others; without a value one goes back to what it is by default.
     ///
     /// # Errors
@@ -211,7 +264,7 @@ impl Cluster {
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![changed]);
         self.persist(async || {
             let response = match resource {
-                Resource::Broker(id) => self.ask(*id, &request, i16::MAX).await?,
+                Resource::Broker(id) | Resource::LogLevels(id) => self.ask(*id, &request, i16::MAX).await?,
                 _ => self.ask_controller(&request, i16::MAX).await?,
             };
             for answer in response.responses {

@@ -130,6 +130,14 @@ impl Cluster {
         .await
     }
 
+    /// Whether rights keep topics from this user, so that an empty list need not mean an empty cluster.
+    pub async fn hides_topics(&self) -> bool {
+        // Brokers say that a topic is unknown only to users that might see it.
+        let answer = self.metadata(&Topics::Named(&["milena-any-topic"])).await;
+        let refused = ResponseError::TopicAuthorizationFailed.code();
+        answer.is_ok_and(|answer| answer.topics.iter().any(|topic| topic.error_code == refused))
+    }
+
     /// Those of these topics that exist.
     pub(crate) async fn topics_that_exist(&self, names: &[&str]) -> Result<Vec<Topic>> {
         if names.is_empty() {

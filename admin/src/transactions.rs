@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::{Cluster, Error, Result};
 
 /// The states of those that have an end before them: readers of committed records wait for it.
-const OPEN: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
+const OPEN_TRANSACTION_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 
 /// A transaction that is open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -40,7 +40,7 @@ impl Cluster {
             let response = response?;
             Error::check(response.error_code, None, || format!("transactions of broker {broker}"))?;
             let mut listed = response.transaction_states;
-            listed.retain(|listed| OPEN.contains(&listed.transaction_state.as_str()));
+            listed.retain(|listed| OPEN_TRANSACTION_STATES.contains(&listed.transaction_state.as_str()));
             if !listed.is_empty() {
                 shares.push((broker, listed.into_iter().map(|listed| listed.transactional_id).collect()));
             }
@@ -58,7 +58,9 @@ impl Cluster {
         let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
         let mut states = self.ask(coordinator, &request, i16::MAX).await?.transaction_states;
         // One that has ended meanwhile is open no more.
-        states.retain(|state| state.error_code == 0 && OPEN.contains(&state.transaction_state.as_str()));
+        states.retain(|state| {
+            state.error_code == 0 && OPEN_TRANSACTION_STATES.contains(&state.transaction_state.as_str())
+        });
         let transactions = states.into_iter().map(|state| Transaction {
             transactional_id: state.transactional_id.to_string(),
             state: state.transaction_state.to_string(),

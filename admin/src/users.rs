@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::{Cluster, Error, Result, sasl};
 
 /// What Kafka's own tool takes unless it is told.
-const ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).unwrap();
+const SCRAM_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).unwrap();
 
 /// A user with passwords.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -37,7 +37,7 @@ pub struct Credential {
     pub iterations: i32,
 }
 
-const MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
+const SCRAM_MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
 
 impl Cluster {
     /// Users with passwords.
@@ -57,7 +57,7 @@ impl Cluster {
         for user in response.results {
             let credential =
                 |info: &kafka_protocol::messages::describe_user_scram_credentials_response::CredentialInfo| {
-                    let known = MECHANISMS.iter().find(|(code, _)| *code == info.mechanism);
+                    let known = SCRAM_MECHANISMS.iter().find(|(code, _)| *code == info.mechanism);
                     let mechanism = known.map_or("unknown", |(_, name)| name).to_owned();
                     Credential { mechanism, iterations: info.iterations }
                 };
@@ -74,13 +74,13 @@ impl Cluster {
     /// The cluster refuses it, or no random number is to be had.
     pub async fn set_password(&self, name: &str, password: &str) -> Result<()> {
         // Kafka takes one change of a user in a request.
-        for (code, mechanism) in MECHANISMS {
-            let (salt, salted) = sasl::salted(password, mechanism.ends_with("512"), ITERATIONS)
+        for (code, mechanism) in SCRAM_MECHANISMS {
+            let (salt, salted) = sasl::salted(password, mechanism.ends_with("512"), SCRAM_ITERATIONS)
                 .map_err(|reason| Error::Malformed { what: "the password".to_owned(), reason })?;
             let upsertion = ScramCredentialUpsertion::default()
                 .with_name(StrBytes::from_string(name.to_owned()))
                 .with_mechanism(code)
-                .with_iterations(i32::try_from(ITERATIONS.get()).unwrap_or(i32::MAX))
+                .with_iterations(i32::try_from(SCRAM_ITERATIONS.get()).unwrap_or(i32::MAX))
                 .with_salt(salt.into())
                 .with_salted_password(salted.into());
             let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
@@ -98,7 +98,7 @@ impl Cluster {
         let missing = || Error::Missing(format!("user {name}"));
         let user = users.iter().find(|user| user.name == name).ok_or_else(missing)?;
         for credential in &user.credentials {
-            let known = MECHANISMS.iter().find(|(_, name)| *name == credential.mechanism);
+            let known = SCRAM_MECHANISMS.iter().find(|(_, name)| *name == credential.mechanism);
             let deletion = ScramCredentialDeletion::default()
                 .with_name(StrBytes::from_string(name.to_owned()))
                 .with_mechanism(known.map_or(0, |(code, _)| *code));

@@ -20,13 +20,13 @@ use serde::Serialize;
 use crate::{Cluster, Error, Header, Kafka, Result};
 
 /// The newest version that names topics; later ones have ids.
-const VERSION: i16 = 12;
+const PRODUCE_VERSION: i16 = 12;
 /// A batch takes no more records once it has so many bytes: `max.message.bytes` is a megabyte.
-const BATCH: usize = 512 << 10;
+const FULL_BATCH_BYTES: usize = 512 << 10;
 /// So many bytes are sent at once.
-const REQUEST: usize = 8 << 20;
+const FULL_REQUEST_BYTES: usize = 8 << 20;
 /// How long a leader may wait for its followers: less than the client waits for its answer.
-const TIMEOUT_MS: i32 = 30_000;
+const PRODUCE_TIMEOUT_MS: i32 = 30_000;
 
 /// A record to be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Writer {
         if !options.leader_only {
             let request = InitProducerIdRequest::default()
                 .with_transactional_id(None)
-                .with_transaction_timeout_ms(TIMEOUT_MS);
+                .with_transaction_timeout_ms(PRODUCE_TIMEOUT_MS);
             let response = cluster.persist(async || {
                 let response = cluster.ask_any(&request, i16::MAX).await?;
                 Error::check(response.error_code, None, || format!("topic {topic}")).map(|()| response)
@@ -137,8 +137,8 @@ impl Writer {
         let headers: Vec<_> = headers.collect();
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let length = size(&record.key) + size(&record.value);
-        let full = |batch: &BatchBuilder| batch.uncompressed_len() + length > BATCH;
-        if self.bytes + length > REQUEST || self.batches.get(&partition).is_some_and(full) {
+        let full = |batch: &BatchBuilder| batch.uncompressed_len() + length > FULL_BATCH_BYTES;
+        if self.bytes + length > FULL_REQUEST_BYTES || self.batches.get(&partition).is_some_and(full) {
             self.send().await?;
         }
         let sequence = self.sequences.get(&partition).copied().unwrap_or_default();
@@ -179,7 +179,7 @@ impl Writer {
             left.push(Batch { partition, bytes, records });
         }
         let cluster = self.cluster.clone();
-        let mut patience = cluster.patience();
+        let mut backoff = cluster.backoff();
         while !left.is_empty() {
             let mut shares: BTreeMap<Option<i32>, Vec<Batch>> = BTreeMap::new();
             for batch in left.drain(..) {
@@ -205,9 +205,9 @@ impl Writer {
                 }
             }
             if let Some(error) = failed {
-                patience.pause(error).await?;
+                backoff.pause(error).await?;
                 match self.find_leaders().await {
-                    Err(error) if error.may_pass() => patience.pause(error).await?,
+                    Err(error) if error.may_pass() => backoff.pause(error).await?,
                     found => found?,
                 }
             }
@@ -226,10 +226,10 @@ impl Writer {
         let topic = TopicProduceData::default().with_name(topic.into()).with_partition_data(data.collect());
         let request = ProduceRequest::default()
             .with_acks(if self.options.leader_only { 1 } else { -1 })
-            .with_timeout_ms(TIMEOUT_MS)
+            .with_timeout_ms(PRODUCE_TIMEOUT_MS)
             .with_topic_data(vec![topic]);
         let answered = match leader {
-            Some(leader) => self.cluster.ask(leader, &request, VERSION).await,
+            Some(leader) => self.cluster.ask(leader, &request, PRODUCE_VERSION).await,
             None => Err(Error::leaderless(&format!("topic {}", self.topic))),
         };
         let response = match answered {

@@ -10,6 +10,7 @@ from harness import wait
 from harness.broker import Broker
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
+from person import Person
 from site_of import Site, fill
 
 # Chromium reaches nobody but the broker, neither for a page nor for its makers.
@@ -44,7 +45,12 @@ def browser() -> Iterator[Browser]:
 @pytest.fixture
 def context(browser: Browser) -> Iterator[BrowserContext]:
     """A browser window of its own. What goes wrong in it fails the test."""
-    context = browser.new_context(viewport={"width": 1280, "height": 800}, color_scheme="light")
+    context = browser.new_context(
+        viewport={"width": 1400, "height": 800},
+        color_scheme="light",
+        timezone_id="Europe/Berlin",
+        permissions=["clipboard-read", "clipboard-write"],
+    )
     context.set_default_timeout(wait.PATIENCE * 1000)
     wrong: list[str] = []
     hosts: set[str | None] = set()
@@ -63,6 +69,17 @@ def context(browser: Browser) -> Iterator[BrowserContext]:
 @pytest.fixture
 def page(context: BrowserContext) -> Page:
     return context.new_page()
+
+
+@pytest.fixture(params=["1400-mouse", "1400-keyboard", "390-mouse", "390-keyboard"])
+def person(request: pytest.FixtureRequest, page: Page) -> Iterator[Person]:
+    """A test that takes a person runs at a desk and on a phone, by mouse and by keyboard alone."""
+    width, device = request.param.split("-")
+    page.set_viewport_size({"width": int(width), "height": 800})
+    person = Person(page, by_keyboard=device == "keyboard")
+    yield person
+    print(f"\n{request.node.name}: {person.effort()}")
+    assert page.evaluate("document.documentElement.scrollWidth") == int(width)
 
 
 @contextlib.contextmanager
@@ -84,6 +101,13 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     objects.write_text("".join(TOPIC.format(number) for number in range(9_998)))
     with running(["--apply", str(objects)], **{"milena.page.changes": "false"}) as site:
         fill(site, groups=1_000)
+        yield site
+
+
+@pytest.fixture
+def laptop() -> Iterator[Site]:
+    """A broker for one test."""
+    with running([], **{"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}) as site:
         yield site
 
 

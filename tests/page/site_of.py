@@ -11,6 +11,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness import wait
 from harness.broker import BINARY, Broker
 
+# 2020-03-01 14:30 UTC, in milliseconds.
+LONG_AGO = 1_583_073_000_000
 SCRIPT = "<script>document.title = 'run'</script><img src=x onerror=\"document.title = 'run'\">"
 # What people write: by key.
 VALUES: dict[str, str | bytes | None] = {
@@ -63,6 +65,15 @@ class Site:
 
         wait.until(attempt, f"the offset of {group}")
 
+    def milena(self, *words: str, stdin: str = "") -> str:
+        """All that the command line says. The broker's program is `milena` when it is called so."""
+        command = ["milena", "-b", self.broker.bootstrap, *words]
+        said = subprocess.run(command, executable=BINARY, input=stdin, capture_output=True, text=True)
+        return said.stdout + said.stderr
+
+    def records(self, topic: str) -> list[dict]:
+        return [json.loads(line) for line in self.milena("consume", topic, "-o", "json").splitlines()]
+
     def order(self, *command: str) -> None:
         """`milena-broker stop 1`, for example."""
         subprocess.run([BINARY, *command, "--data-dir", self.broker.data_dir], check=True, capture_output=True)
@@ -74,7 +85,7 @@ def fill(site: Site, groups: int) -> None:
     orders = [
         (f"order-{number}", json.dumps({"order": number, "city": "Köln"}, ensure_ascii=False)) for number in range(300)
     ]
-    site.produce("orders", orders, partition=0)
+    site.produce("orders", orders, partition=0, timestamp=LONG_AGO)
     site.produce("everything", VALUES.items(), headers=[("trace<b>", b"\xff\x00"), ("source", b"web")])
     # The first one has the topic made that has all offsets.
     site.commit("group-0000", "orders", 300)

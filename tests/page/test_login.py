@@ -1,17 +1,23 @@
-"""People log in with a token, and see what their rights let them see."""
+"""People log in with a token or a password, and see what their rights let them see."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness.secured import Secured
+from harness import wait
+from harness.broker import Broker
+from harness.secured import GROUP, Secured, secret
 from playwright.sync_api import Page, expect
 
+from person import Person
 from site_of import Site
+
+PASSWORD = "grüß: dich, 世界="
 
 
 class Guarded(Secured):
-    """A cluster that checks rights. Whoever logs in nowhere may do everything, to prepare it."""
+    """A cluster that checks rights. An anonymous client may do everything, to prepare it."""
 
     def objects(self, open_port: int) -> Iterator[dict]:
         for one in super().objects(open_port):
@@ -52,3 +58,65 @@ def test_a_token_shows_what_its_user_may_see(page: Page, guarded: Guarded) -> No
     expect(page.locator(".verdict")).to_contain_text("1 topic ")
     page.get_by_role("button", name="Log out").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Log in")
+
+
+def as_user(name: str, password: str = PASSWORD) -> list[str]:
+    settings = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=SCRAM-SHA-512"]
+    return [f"-X{setting}" for setting in [*settings, f"sasl.username={name}", f"sasl.password={password}"]]
+
+
+@pytest.fixture(scope="module")
+def passwords(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    """A cluster that takes passwords alone: `admin` may do everything, `guest` nothing."""
+    port, scram = wait.free_ports(2), {"type": "scram-sha-512"}
+    listeners = [{"name": "passwords", "port": port, "authentication": scram}]
+    cluster = {"storage": {"size": "1Gi"}, "listeners": listeners, "authorization": {"superUsers": ["admin"]}}
+    password = {"valueFrom": {"secretKeyRef": {"name": "admin", "key": "password"}}}
+    user = {"cluster": "test", "authentication": {**scram, "password": password}}
+    objects = [
+        secret("admin", password=PASSWORD),
+        {"apiVersion": GROUP, "kind": "KafkaCluster", "metadata": {"name": "test"}, "spec": cluster},
+        {"apiVersion": GROUP, "kind": "KafkaUser", "metadata": {"name": "admin"}, "spec": user},
+    ]
+    manifest = tmp_path_factory.mktemp("passwords") / "cluster.yaml"
+    manifest.write_text("\n---\n".join(map(json.dumps, objects)))
+    broker = Broker(arguments=["--apply", str(manifest), "--http-listen", f"127.0.0.1:{port + 1}"], port=port)
+    try:
+        broker.start()
+        site = Site(broker, port + 1)
+        assert "created" in site.milena(*as_user("admin"), "topics", "create", "salaries")
+        assert "user/guest set" in site.milena(*as_user("admin"), "users", "set", "guest", stdin=PASSWORD)
+        yield site
+    finally:
+        broker.close()
+
+
+def log_in(person: Person, name: str, password: str = PASSWORD) -> None:
+    person.type("Name", name)
+    person.type("Password", password)
+    person.use("button", "Log in")
+
+
+def test_a_name_and_a_password_let_people_in(person: Person, page: Page, passwords: Site) -> None:
+    person.open(passwords.url("#/clients"))
+    person.sees("Password")
+    expect(page.get_by_label("Token")).to_have_count(0)
+    log_in(person, "admin")
+    expect(page.locator("#session")).to_contain_text("admin")
+    expect(page.get_by_role("table", name="Connections")).to_contain_text("admin")
+
+
+def test_a_user_that_may_see_no_topics_is_told_so(page: Page, passwords: Site) -> None:
+    person = Person(page, by_keyboard=False)
+    person.open(passwords.url())
+    log_in(person, "admin", "guessed")
+    expect(page.get_by_role("alert")).to_contain_text("cannot log in")
+    log_in(person, "guest")
+    expect(page.get_by_role("heading", level=1)).to_have_text("You may see no topics")
+    for view, text in {"Topics": "You may see no topics. ", "Groups": "that you may see", "Clients": "may not"}.items():
+        person.use("link", view)
+        expect(page.locator(".empty")).to_contain_text(text)
+    for command in ["topics", "health"]:
+        assert passwords.milena(*as_user("guest"), command).startswith("You may see no topics")
+    assert "CLUSTER_AUTHORIZATION_FAILED" in passwords.milena(*as_user("guest"), "clients")
+    assert "password is wrong" in passwords.milena(*as_user("guest", "guessed"), "topics")

@@ -26,7 +26,7 @@ def opened(page: Page, site: Site, key: str) -> Locator:
 
 def test_the_first_view_says_whether_all_is_well(page: Page, site: Site) -> None:
     page.goto(site.url())
-    expect(page.get_by_role("heading", level=1)).to_have_text("All is well")
+    expect(page.get_by_role("heading", level=1)).to_have_text("996 groups stand still")
     expect(page.locator(".verdict")).to_contain_text("1 broker · 10,001 topics")
     expect(page.get_by_role("table", name="Brokers").locator("tbody tr")).to_have_count(1)
     expect(page.get_by_role("img", name="Bytes a second")).to_be_visible()
@@ -102,7 +102,7 @@ def test_large_and_binary_values_are_shown_in_part_and_saved_whole(page: Page, s
         assert value is not None
         saved = value if isinstance(value, bytes) else value.encode()
         assert download.value.path().read_bytes() == saved
-    expect(record).to_contain_text("900 kB, the beginning is shown")
+    expect(record).to_contain_text("878 KiB, the beginning is shown")
 
 
 def test_records_are_found_by_text_place_and_time(page: Page, site: Site) -> None:
@@ -196,14 +196,14 @@ def test_what_is_not_well_is_named(page: Page, three: Site) -> None:
     expect(heading).to_have_text("All is well")
     three.order("stop", "1")
     expect(heading).to_contain_text("1 broker away")
-    expect(heading).to_contain_text("out of sync")
+    expect(heading).to_contain_text("under-replicated")
     expect(page.get_by_role("table", name="not well")).to_contain_text("broker 1 does not run")
     expect(row(page, "away")).to_contain_text("1")
     three.order("start", "1")
     expect(heading).to_have_text("All is well")
 
 
-def test_changes_where_they_are_switched_on(page: Page, three: Site) -> None:
+def test_changes_need_no_setting_on_a_laptop(page: Page, three: Site) -> None:
     page.goto(three.url("#/topics"))
     page.get_by_role("button", name="New topic").click()
     form = page.get_by_role("dialog")

@@ -8,8 +8,11 @@ use clap::{
     Parser, Subcommand, ValueEnum,
     error::{ContextKind, ContextValue},
 };
+use milena_admin::{GroupWatch, units};
 
-use crate::commands::{consume, groups, log_dirs, produce, quotas, rights, settings, topics, users};
+use crate::commands::{
+    consume, groups, health, log_dirs, log_levels, produce, quotas, rights, settings, topics, users,
+};
 
 pub use words::in_order;
 
@@ -129,8 +132,11 @@ pub enum Command {
     /// List brokers
     #[command(visible_alias = "broker")]
     Brokers,
-    /// Show which partitions are not well, and why
-    Health,
+    /// Say whether all is well, and else which partitions and groups are not, and why
+    Health(health::Args),
+    /// Show and change what running brokers log, by module
+    #[command(visible_alias = "log-level", after_help = log_levels::EXAMPLES)]
+    LogLevels(log_levels::Args),
     /// Show where brokers keep their logs, and how much room is left
     #[command(visible_alias = "disks")]
     LogDirs(log_dirs::Args),
@@ -149,14 +155,17 @@ pub enum Command {
     /// List transactions that are open: readers of committed records wait for their end
     #[command(visible_alias = "transaction")]
     Transactions,
-    /// List who reads: the members of all groups, with their hosts
-    #[command(visible_alias = "client")]
+    /// List the clients that are connected: address, login, since when
+    #[command(visible_aliases = ["client", "connections"])]
     Clients,
     /// Write completions for a shell
     #[command(after_help = "Example:\n  source <(milena completions bash)")]
     Completions {
         /// For which shell
         shell: clap_complete::Shell,
+        /// For the shell's script: the words before the cursor, to get the names that may follow them
+        #[arg(last = true, hide = true)]
+        typed: Vec<OsString>,
     },
 }
 
@@ -183,6 +192,28 @@ pub fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().to_owned(), value.to_owned())),
         _ => Err("NAME=VALUE is expected".to_owned()),
+    }
+}
+
+/// `NAME=VALUE`, where the value may have a unit that fits the name.
+pub fn setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = pair(text)?;
+    let value = units::plain_value(&name, &value)?;
+    Ok((name, value))
+}
+
+/// When a group counts as standing still.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct StillAfter {
+    /// A group stands still once a record has waited so long for it [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| units::parse_duration(text).ok_or("a time such as 30s or 10m is expected"))]
+    still_after: Option<i64>,
+}
+
+impl StillAfter {
+    /// What looks at groups with that measure.
+    pub fn group_watch(self) -> GroupWatch {
+        self.still_after.map(GroupWatch::new).unwrap_or_default()
     }
 }
 

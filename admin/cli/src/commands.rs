@@ -6,6 +6,7 @@ pub mod consume;
 pub mod groups;
 pub mod health;
 pub mod log_dirs;
+pub mod log_levels;
 pub mod produce;
 pub mod quotas;
 pub mod rights;
@@ -19,15 +20,18 @@ use std::io::Write as _;
 use crate::{
     Done,
     args::{Args, Command},
-    completions::script,
+    completions::{script, write_names},
     connect::connect,
     output::Out,
 };
 
 /// Does what the command line says.
 pub async fn run(args: Args, out: &mut Out) -> Done {
-    if let Command::Completions { shell } = args.command {
-        return Ok(out.write_all(script(shell).as_bytes())?);
+    if let Command::Completions { shell, typed } = args.command {
+        return match typed.is_empty() {
+            true => Ok(out.write_all(script(shell).as_bytes())?),
+            false => write_names(typed, out).await,
+        };
     }
     let cluster = connect(&args.connect).await?;
     match args.command {
@@ -36,7 +40,8 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
         Command::Produce(args) => produce::run(args, &cluster, out).await,
         Command::Groups(args) => groups::run(args, &cluster, out).await,
         Command::Brokers => brokers::run(&cluster, out).await,
-        Command::Health => health::run(&cluster, out).await,
+        Command::Health(args) => health::run(args, &cluster, out).await,
+        Command::LogLevels(args) => log_levels::run(args, &cluster, out).await,
         Command::LogDirs(args) => log_dirs::run(args, &cluster, out).await,
         Command::Settings(args) => settings::run(args, &cluster, out).await,
         Command::Users(args) => users::run(args, &cluster, out).await,
@@ -47,6 +52,10 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
         Command::Completions { .. } => Ok(()),
     }
 }
+
+/// What a user reads in the place of an empty list, where rights hide topics.
+const NO_TOPICS_ALLOWED: &str =
+    "You may see no topics: your login has no right to describe any that this cluster has.";
 
 /// `0,1,2`
 fn ids(ids: &[i32]) -> String {

@@ -1,9 +1,22 @@
 //! Scripts with which shells complete the command line, names of topics and groups among them.
 
-use clap::CommandFactory as _;
-use clap_complete::{Shell, generate};
+use std::{ffi::OsString, time::Duration};
 
-use crate::args::Args;
+use clap::{CommandFactory as _, FromArgMatches as _};
+use clap_complete::{Shell, generate};
+use tokio::time::timeout;
+
+use crate::{
+    Done,
+    args::{Args, Connect, in_order},
+    connect::connect,
+    output::{Out, escape},
+};
+
+/// A shell is not held up for longer by a cluster that does not answer.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Stands for the word at the cursor. Every argument that takes a name takes this one, too.
+const CURSOR_WORD: &str = "topic/\u{1}";
 
 /// The script of a shell.
 pub fn script(shell: Shell) -> String {
@@ -13,22 +26,50 @@ pub fn script(shell: Shell) -> String {
     match shell {
         Shell::Bash => format!("{script}{}", include_str!("completions/names.bash")),
         Shell::Fish => format!("{script}{}", include_str!("completions/names.fish")),
-        Shell::Zsh => format!("{}{}", include_str!("completions/names.zsh"), with_names(&script)),
+        Shell::Zsh => format!("{}{}", include_str!("completions/names.zsh"), zsh_with_names(&script)),
         _ => script.into_owned(),
     }
 }
 
 /// Has zsh ask for names where clap knows of none.
-fn with_names(script: &str) -> String {
-    let line = |line: &str| {
-        let argument = line.trim_start().trim_start_matches(['\'', '*', ':']);
-        let names = match argument.split(' ').next() {
-            Some("topic" | "topics") => "_milena_topics",
-            Some("group" | "groups") => "_milena_groups",
-            _ => return line.to_owned(),
-        };
-        line.replace(":_default'", &format!(":{names}'"))
+fn zsh_with_names(script: &str) -> String {
+    script.trim_start_matches("#compdef milena").replace(":_default'", ":_milena_names'")
+}
+
+/// Writes the names that may follow these words, as the cluster has them that the words lead to.
+pub async fn write_names(typed: Vec<OsString>, out: &mut Out) -> Done {
+    let mut words = in_order(typed);
+    words.push(CURSOR_WORD.into());
+    let Ok(matches) = Args::command().ignore_errors(true).try_get_matches_from(words) else { return Ok(()) };
+    let Ok(cluster) = Connect::from_arg_matches(&matches) else { return Ok(()) };
+    let mut innermost = &matches;
+    while let Some((_, inner)) = innermost.subcommand() {
+        innermost = inner;
+    }
+    let is_at_cursor = |id: &&str| {
+        innermost
+            .try_get_raw(id)
+            .ok()
+            .flatten()
+            .is_some_and(|mut words| words.any(|word| word == CURSOR_WORD))
     };
-    let lines: Vec<String> = script.lines().filter(|line| !line.starts_with("#compdef")).map(line).collect();
-    lines.join("\n") + "\n"
+    let (before_topics, before_groups) =
+        match ["topic", "topics", "group", "groups", "of"].into_iter().find(is_at_cursor) {
+            Some("topic" | "topics") => (Some(""), None),
+            Some("group" | "groups") => (None, Some("")),
+            Some(_) if matches.subcommand_name() == Some("settings") => (Some("topic/"), Some("group/")),
+            _ => return Ok(()),
+        };
+    let write = async {
+        let (cluster, mut names) = (connect(&cluster).await?, Vec::new());
+        if let Some(prefix) = before_topics {
+            let topics = cluster.topics().await?.into_iter().filter(|topic| !topic.internal);
+            names.extend(topics.map(|topic| format!("{prefix}{}", topic.name)));
+        }
+        if let Some(prefix) = before_groups {
+            names.extend(cluster.groups().await?.into_iter().map(|group| format!("{prefix}{}", group.name)));
+        }
+        names.iter().try_for_each(|name| Ok(out.say(&escape::line(name))?))
+    };
+    timeout(COMPLETION_TIMEOUT, write).await.unwrap_or(Ok(()))
 }

@@ -11,10 +11,10 @@ use milena_admin::{Cluster, Config, Error, Properties};
 use crate::{Stop, args::Connect, kubernetes, output::escape};
 
 /// Where a broker is that nobody has named.
-const HERE: &str = "localhost:9092";
+const LOCAL_BROKER: &str = "localhost:9092";
 
 /// What helps where there is no broker at all.
-pub const NOBODY: &str =
+pub const NO_BROKER_ADVICE: &str =
     "Name a broker with --bootstrap-server HOST:PORT, or start one: milena-broker serves on localhost:9092.";
 
 /// Connects to the cluster that the command line, the environment or the machine means.
@@ -55,26 +55,26 @@ pub async fn connect(args: &Connect) -> Result<Cluster, Stop> {
     }
     if !by_name {
         let mut here = properties.clone();
-        here.set("bootstrap.servers", own_address().unwrap_or_else(|| HERE.to_owned()));
+        here.set("bootstrap.servers", own_address().unwrap_or_else(|| LOCAL_BROKER.to_owned()));
         match Cluster::connect(Config::from_properties(&here)?).await {
             Err(Error::Unreachable { .. }) if kubernetes::is_known() => {}
-            Err(error @ Error::Unreachable { .. }) => return Err(Stop::advise(error, NOBODY)),
+            Err(error @ Error::Unreachable { .. }) => return Err(Stop::advise(error, NO_BROKER_ADVICE)),
             other => return Ok(other?),
         }
     }
     let (config, found) =
         kubernetes::find(properties, args.cluster.as_deref(), args.namespace.as_deref()).await?;
-    // Who deletes a topic is to see where.
+    // A person that deletes a topic is to see where.
     if io::stderr().is_terminal() {
         eprintln!("KafkaCluster {}", escape::line(&found));
     }
     Ok(Cluster::connect(config).await?)
 }
 
-/// In a pod of a broker: its own name. To who comes from localhost a broker says that the others are there, too, as behind
+/// In a pod of a broker: its own name. To a client from localhost a broker says that the others are there, too, as behind
 /// port-forwards.
 fn own_address() -> Option<String> {
     env::var_os("KUBERNETES_SERVICE_HOST")?;
     let host = env::var("HOSTNAME").ok().filter(|host| !host.is_empty())?;
-    Some(format!("{host}:9092,{HERE}"))
+    Some(format!("{host}:9092,{LOCAL_BROKER}"))
 }

@@ -6,6 +6,5 @@ pub mod glob;
 pub mod json_line;
 pub mod lines;
 pub mod time;
-pub mod units;
 
 pub use ask::confirm;

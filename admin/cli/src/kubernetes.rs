@@ -11,17 +11,17 @@ use milena_admin::{Config, Endpoint, Properties};
 use milena_kubeclient::Access;
 use serde::Deserialize;
 
-use crate::{Stop, connect::NOBODY};
+use crate::{Stop, connect::NO_BROKER_ADVICE};
 use forward::Forward;
 use listener::Listener;
 
-const AGENT: &str = concat!("milena/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT: &str = concat!("milena/", env!("CARGO_PKG_VERSION"));
 /// How long the API server may take to answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const API_SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The port of brokers whose KafkaCluster names none.
-const PORT: u16 = 9092;
+const POD_CLIENT_PORT: u16 = 9092;
 /// Brokers to begin at: some may be away.
-const ENTRANCES: i32 = 5;
+const BOOTSTRAP_PODS: i32 = 5;
 
 #[derive(Deserialize)]
 struct List {
@@ -86,14 +86,14 @@ pub async fn find(
         let advice = "Where kubectl itself gets there, a port-forward for each broker does, too: `kubectl port-forward pod/NAME-0 9092:9092`, pod/NAME-1 9093:9092, …";
         Stop::advise(error, advice)
     })?;
-    access.connect = PATIENCE;
-    access.answer = Some(PATIENCE);
+    access.connect = API_SERVER_TIMEOUT;
+    access.answer = Some(API_SERVER_TIMEOUT);
     let anywhere = name.is_none() && namespace.is_none();
     // A broker's pod knows its cluster.
     let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere);
     let name = name.or(own.as_deref());
     let namespace = namespace.unwrap_or(&access.namespace).to_owned();
-    let client = milena_kubeclient::client(&access, AGENT).map_err(Stop::because)?;
+    let client = milena_kubeclient::client(&access, USER_AGENT).map_err(Stop::because)?;
     let mut clusters = list(&client, &format!("/namespaces/{namespace}")).await?;
     if clusters.is_empty() && anywhere {
         // Somewhere else, if one may look there.
@@ -106,7 +106,7 @@ pub async fn find(
     };
     let Metadata { name, namespace } = &cluster.metadata;
     let found = format!("{name} in namespace {namespace}");
-    let plain = vec![Listener::plain(PORT)];
+    let plain = vec![Listener::plain(POD_CLIENT_PORT)];
     let listeners = cluster.spec.listeners.as_ref().unwrap_or(&plain);
     let listener = listener::choose(listeners, &mut properties, namespace)
         .map_err(|stop| stop.about(format_args!("KafkaCluster {found}")))?;
@@ -130,7 +130,7 @@ pub async fn find(
     let mut config = Config::from_properties(&properties)?;
     let port = listener.port;
     let entrance = |id| Endpoint { broker: Some(id), host: format!("{name}-{id}.{namespace}"), port };
-    config.bootstrap = (0..cluster.spec.brokers.min(ENTRANCES)).map(entrance).collect();
+    config.bootstrap = (0..cluster.spec.brokers.min(BOOTSTRAP_PODS)).map(entrance).collect();
     config.dial = Arc::new(Forward::new(client, namespace, name, port));
     Ok((config, found))
 }
@@ -147,7 +147,7 @@ fn refusal(clusters: &[KafkaCluster], name: Option<&str>, namespace: Option<&str
     }
     let Some(namespace) = namespace else {
         let error = "no broker is on localhost:9092, and there is no KafkaCluster where kubectl's current context leads";
-        return Stop::advise(error, NOBODY);
+        return Stop::advise(error, NO_BROKER_ADVICE);
     };
     let name = name.map(|name| format!(" {name}")).unwrap_or_default();
     let advice = "`kubectl get kafkaclusters -A` lists them; -n NAMESPACE says where one is.";

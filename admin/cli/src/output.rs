@@ -2,8 +2,8 @@
 
 pub mod escape;
 pub mod markup;
+mod plural;
 mod progress;
-mod size;
 mod table;
 pub mod template;
 
@@ -17,14 +17,15 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tokio::time::sleep;
 
+pub use milena_admin::units::bytes;
+pub use plural::count;
 pub use progress::Progress;
-pub use size::{bytes, count};
 pub use table::{Cell, Style, Table};
 
 use crate::args::{Color, Output};
 
 /// How often it is looked whether somebody still reads.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CLOSED_OUTPUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Where answers go.
 pub struct Out {
@@ -63,7 +64,7 @@ impl Out {
                 && asked.iter().any(|it| it.revents().intersects(PollFlags::ERR | PollFlags::HUP))
         };
         while !is_closed() {
-            sleep(LOOK_EVERY).await;
+            sleep(CLOSED_OUTPUT_CHECK_INTERVAL).await;
         }
     }
 
@@ -82,33 +83,65 @@ impl Out {
         self.colors
     }
 
+    /// Whether tables are written, and not what programs read.
+    pub fn writes_tables(&self) -> bool {
+        matches!(self.format, Output::Table | Output::Wide)
+    }
+
+    /// Whether the columns of a wide table may be needed: to be shown, or to sort by.
+    pub fn needs_all_columns(&self) -> bool {
+        self.format == Output::Wide || self.sort.is_some()
+    }
+
     /// Shows things: as a table, or each with all that is known of it.
     pub fn show<T: Serialize>(
         &mut self,
         things: &[T],
         name: impl Fn(&T) -> String,
-        table: impl FnOnce(&[T], bool) -> Table,
+        table: impl Fn(&[T], bool) -> Table,
     ) -> io::Result<()> {
-        match self.format {
-            Output::Table => self.table(&table(things, false)),
-            Output::Wide => self.table(&table(things, true)),
-            Output::Json | Output::Yaml => self.value(things),
-            Output::Name => {
-                for thing in things {
-                    writeln!(self.to, "{}", escape::line(&name(thing)))?;
-                }
-                Ok(())
+        if self.writes_tables() {
+            let usual = table(things, self.format == Output::Wide);
+            let lacks_column = self.sort.as_ref().is_some_and(|by| usual.order(by).is_err());
+            return self.table(&if lacks_column { table(things, true) } else { usual });
+        }
+        let mut sorted: Vec<&T> = things.iter().collect();
+        if let Some(by) = &self.sort {
+            let order = table(things, true).order(by).map_err(io::Error::other)?;
+            if order.len() != things.len() {
+                return Err(io::Error::other("--sort: this answer can be sorted as a table alone"));
             }
+            sorted = order.into_iter().filter_map(|place| things.get(place)).collect();
+        }
+        match self.format {
+            Output::Name => {
+                sorted.into_iter().try_for_each(|thing| writeln!(self.to, "{}", escape::line(&name(thing))))
+            }
+            _ => self.value(&sorted),
         }
     }
 
     /// Writes a table.
     pub fn table(&mut self, table: &Table) -> io::Result<()> {
+        self.tables(std::slice::from_ref(table), usize::MAX)
+    }
+
+    /// Writes tables below each other, with at most so many rows of each. `--sort` is for those that have its column.
+    pub fn tables(&mut self, tables: &[Table], most_rows: usize) -> io::Result<()> {
         let width = if self.terminal { terminal_size().map(|(columns, _)| columns) } else { None };
-        let Some(by) = &self.sort else { return table.write(&mut self.to, width, self.colors) };
-        let mut table = table.clone();
-        table.sort(by).map_err(|error| io::Error::other(format!("--sort: {error}")))?;
-        table.write(&mut self.to, width, self.colors)
+        let mut tables = tables.to_vec();
+        if let Some(by) = &self.sort {
+            let sorted = tables.iter_mut().rev().map(|table| table.sort(by)).reduce(Result::or);
+            sorted.transpose().map_err(io::Error::other)?;
+        }
+        for (index, table) in tables.iter_mut().enumerate() {
+            if index > 0 {
+                writeln!(self.to)?;
+            }
+            table.cut(most_rows);
+            table.write(&mut self.to, width, self.colors)?;
+        }
+        Ok(())
     }
 
     /// Writes what programs read: YAML where that is wanted, else JSON.

@@ -1,13 +1,16 @@
 //! The program against a real broker.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
+#[path = "commands/completions.rs"]
+mod completions;
+#[path = "commands/daily.rs"]
+mod daily;
 #[path = "../../tests/support/mod.rs"]
 mod support;
 
 use std::{
     fs::File,
     io::{BufRead as _, BufReader, Read as _, Write as _},
-    path::Path,
     process::{Command, Stdio},
 };
 
@@ -50,6 +53,14 @@ fn done(broker: &Broker, words: &[&str], input: &str) -> String {
 /// Lines, each with its columns a space apart.
 fn columns(text: &str) -> Vec<String> {
     text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+}
+
+/// Lets a topic take [`four_records`].
+const TAKE_FUTURE: &str = "--set=message.timestamp.after.max.ms=999999d";
+
+/// Four records from the future: however slow the test is, no group is behind them in time.
+fn four_records() -> String {
+    "{\"value\":\"v\",\"timestamp\":\"2999-01-01T00:00:00Z\"}\n".repeat(4)
 }
 
 #[test]
@@ -197,8 +208,8 @@ fn the_command_line_outranks_the_environment() {
 #[test]
 fn a_group_is_reset_after_it_was_shown_what_changes() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "sample", "-p", "1"], "");
-    done(&broker, &["produce", "sample"], "1\n2\n3\n4\n");
+    done(&broker, &["topics", "create", "sample", "-p", "1", TAKE_FUTURE], "");
+    done(&broker, &["produce", "sample", "--json"], &four_records());
     let reset = |words: &[&str]| milena(&broker, &[&["groups", "reset", "billing"], words].concat(), "");
     let shown = reset(&["--topic", "sample", "--to", "beginning", "--dry-run"]);
     assert_eq!(columns(&shown.out)[1], "sample 0 - 0 -");
@@ -219,9 +230,9 @@ fn a_group_is_reset_after_it_was_shown_what_changes() {
 #[test]
 fn one_partition_is_reset_alone_and_what_has_not_begun_is_told() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "sample", "empty", "-p", "3"], "");
+    done(&broker, &["topics", "create", "sample", "empty", "-p", "3", TAKE_FUTURE], "");
     for partition in ["0", "1", "2"] {
-        done(&broker, &["produce", "sample", "-p", partition], "1\n2\n3\n4\n");
+        done(&broker, &["produce", "sample", "-p", partition, "--json"], &four_records());
     }
     let reset =
         |words: &[&str]| milena(&broker, &[&["groups", "reset", "billing", "--yes"], words].concat(), "");
@@ -291,7 +302,7 @@ fn the_first_records_are_those_of_all_partitions() {
     // A copy with fewer partitions: the key decides.
     done(&broker, &["topics", "create", "copy", "-p", "1"], "");
     let all = done(&broker, &["consume", "one", "-o", "json"], "");
-    assert!(!milena(&broker, &["produce", "copy", "--json"], &all).ok);
+    assert!(milena(&broker, &["produce", "copy", "--json"], &all).error.contains("--by-key"));
     done(&broker, &["topics", "delete", "copy", "--yes"], "");
     done(&broker, &["topics", "create", "copy", "-p", "1"], "");
     done(&broker, &["produce", "copy", "--json", "--by-key"], &all);
@@ -340,13 +351,13 @@ fn a_partition_that_is_not_well_says_why() {
         !said.ok && said.out.contains("broker 2 does not run") && said.out.contains("under-replicated")
     });
     let said = milena(&broker, &["health"], "").out;
-    assert!(said.starts_with("Not well: 1 of 1 partition; 2 brokers running, missing: 2."), "{said}");
+    assert!(said.starts_with("Not well: 1 of 1 partition; 2 brokers running, away: 2."), "{said}");
     assert_eq!(columns(&done(&broker, &["brokers"], ""))[3], "2 away - 0 1");
     assert!(columns(&done(&broker, &["log-dirs"], "")).contains(&"2 - away - - - -".to_owned()));
 }
 
 #[test]
-fn quotas_transactions_and_readers_are_listed() {
+fn quotas_and_transactions_are_listed() {
     let broker = Broker::start(1, &[]);
     assert!(milena(&broker, &["quotas"], "").error.contains("Nobody has a quota"));
     done(
@@ -368,7 +379,6 @@ fn quotas_transactions_and_readers_are_listed() {
     assert_eq!(done(&broker, &["get", "quotas", "-o", "name"], ""), "user/alice,client/app\n");
     assert!(!milena(&broker, &["quotas", "set", "alice", "producer_byte_rate=1"], "").ok);
     assert!(milena(&broker, &["transactions"], "").error.contains("No transaction is open"));
-    assert!(milena(&broker, &["clients"], "").error.contains("No group has a member"));
 }
 
 /// On a terminal nothing looks as if the command had not worked.
@@ -391,37 +401,9 @@ fn on_a_terminal_it_is_said_that_there_is_nothing() {
     };
     assert!(said(&["consume", "sample"]).contains("There are no records."));
     done(&broker, &["produce", "sample"], "one\ntwo\n");
-    assert!(said(&["consume", "sample", "--value", "x"]).contains("Of 2 records none is like that."));
+    assert!(said(&["consume", "sample", "--value", "x"]).contains("None of 2 records has that, back to 20"));
     assert!(said(&["consume", "sample", "--from", "end"]).contains("-f waits"));
     assert_eq!(said(&["consume", "sample"]), "");
-}
-
-#[test]
-fn names_are_completed_as_the_cluster_has_them() {
-    let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "orders", "other", "-p", "1"], "");
-    done(&broker, &["groups", "reset", "billing", "--topic", "orders", "--to", "0", "--yes"], "");
-    let script = done(&broker, &["completions", "bash"], "");
-    let folder = Path::new(env!("CARGO_BIN_EXE_milena")).parent().unwrap();
-    let completed = |line: &str| {
-        let ask = format!(
-            "{script}\nCOMP_LINE='{line}' COMP_POINT=${{#COMP_LINE}}; COMP_WORDS=({line} ''); [[ $COMP_LINE == *' ' ]] || unset 'COMP_WORDS[-1]'\n\
-             COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1)); _milena_with_names milena \"${{COMP_WORDS[-1]}}\" \"${{COMP_WORDS[-2]}}\"; echo \"${{COMPREPLY[@]}}\""
-        );
-        let path = format!("{}:{}", folder.display(), std::env::var("PATH").unwrap());
-        let mut shell = Command::new("bash");
-        let output =
-            shell.args(["-c", &ask]).env("PATH", path).env("MILENA_BOOTSTRAP_SERVER", "127.0.0.1:1").output();
-        let output = output.unwrap();
-        assert!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
-    };
-    let to = format!("milena -b {}", broker.address());
-    assert_eq!(completed(&format!("{to} consume or")).trim(), "orders");
-    assert!(completed(&format!("{to} topics describe ot")).contains("other"));
-    assert_eq!(completed(&format!("{to} groups describe b")).trim(), "billing");
-    assert!(completed(&format!("{to} groups reset billing --topic or")).contains("orders"));
-    assert!(completed("milena cons").contains("consume"));
 }
 
 #[test]
@@ -432,11 +414,4 @@ fn what_is_no_broker_is_named() {
     assert!(!said.ok && said.error.contains("cannot be reached"), "{}", said.error);
     let said = milena(&broker, &["-X", "security.protocol=SSL", "topics"], "");
     assert!(!said.ok && said.error.contains("TLS"), "{}", said.error);
-    let shells = ["zsh", "fish"].map(|shell| done(&broker, &["completions", shell], ""));
-    assert!(
-        shells[0].starts_with("#compdef milena") && shells[0].contains(":_milena_topics'"),
-        "{}",
-        shells[0]
-    );
-    assert!(shells[1].contains("milena -X"));
 }

@@ -1,6 +1,6 @@
-// What the broker is asked. A token stays in this tab, and goes to the broker that the page came from.
+// What the broker is asked. Credentials stay in this tab, and go to the broker that the page came from.
 
-const TOKEN = "milena-token";
+const LOGIN_STORAGE_KEY = "milena-login";
 
 export class Failure extends Error {
   constructor(status, text) {
@@ -9,14 +9,15 @@ export class Failure extends Error {
   }
 }
 
-export function token() {
-  return sessionStorage.getItem(TOKEN);
+/// `user` and `authorization` of the person that has logged in, or null.
+export function currentLogin() {
+  return JSON.parse(sessionStorage.getItem(LOGIN_STORAGE_KEY));
 }
 
-/// Who somebody is by the token: its `sub`, where it can be read.
-export function user() {
+/// The user that a token names: its `sub`, where it can be read.
+function subject(token) {
   try {
-    const [, claims] = token().split(".");
+    const [, claims] = token.split(".");
     const bytes = Uint8Array.from(atob(claims.replaceAll("-", "+").replaceAll("_", "/")), (letter) => letter.charCodeAt(0));
     return JSON.parse(new TextDecoder().decode(bytes)).sub ?? "";
   } catch {
@@ -24,12 +25,17 @@ export function user() {
   }
 }
 
-export function logIn(text) {
-  sessionStorage.setItem(TOKEN, text);
+export function logInWithToken(token) {
+  sessionStorage.setItem(LOGIN_STORAGE_KEY, JSON.stringify({ user: String(subject(token)), authorization: `Bearer ${token}` }));
+}
+
+export function logInWithPassword(user, password) {
+  const encoded = btoa(String.fromCharCode(...new TextEncoder().encode(JSON.stringify([user, password]))));
+  sessionStorage.setItem(LOGIN_STORAGE_KEY, JSON.stringify({ user, authorization: `Password ${encoded}` }));
 }
 
 export function logOut() {
-  sessionStorage.removeItem(TOKEN);
+  sessionStorage.removeItem(LOGIN_STORAGE_KEY);
 }
 
 function query(parameters) {
@@ -39,7 +45,7 @@ function query(parameters) {
 
 async function ask(path, options) {
   const headers = { ...options.headers };
-  if (token()) headers.Authorization = `Bearer ${token()}`;
+  if (currentLogin()) headers.Authorization = currentLogin().authorization;
   let answer;
   try {
     answer = await fetch(`api/${path}`, { ...options, headers });

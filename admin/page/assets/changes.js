@@ -1,7 +1,7 @@
-// What changes the cluster, where that is switched on. Each change is a form of its own, which says what went wrong.
+// What changes the cluster, where that is allowed. Each change is a form of its own, which says what went wrong.
 
-import { post } from "./api.js";
-import { count } from "./format.js";
+import { get, post } from "./api.js";
+import { TIME_ZONE, count, line, many } from "./format.js";
 import { h, show } from "./dom.js";
 import { go, link } from "./place.js";
 import * as parts from "./parts.js";
@@ -18,7 +18,9 @@ function ask(title, name, fields, act) {
     event.preventDefault();
     const form = event.currentTarget;
     const button = form.querySelector("button.main");
-    button.disabled = true;
+    // A button that is disabled outright would lose the focus.
+    if (button.ariaDisabled) return;
+    button.ariaDisabled = "true";
     try {
       const left = await act(Object.fromEntries(new FormData(form)));
       window.dispatchEvent(new Event("milena-changed"));
@@ -27,19 +29,20 @@ function ask(title, name, fields, act) {
     } catch (error) {
       show(said, h("span", { class: "bad" }, error.message));
     }
-    button.disabled = false;
+    button.ariaDisabled = null;
   };
   dialog.replaceChildren(
     h(
       "form",
       { onsubmit: submit },
-      h("h2", null, title),
+      h("h2", { id: "dialog-title" }, title),
       fields,
       said,
       h("div", { class: "tools" }, h("button", { class: "main" }, name), h("button", { type: "button", onclick: close }, "Close")),
     ),
   );
   dialog.showModal();
+  dialog.querySelector("input:focus")?.select();
 }
 
 const text = (name, attributes = {}) => h("input", { name, spellcheck: "false", autocomplete: "off", ...attributes });
@@ -61,7 +64,7 @@ export function makeTopic() {
     field("Name", text("name", { required: true, pattern: "[A-Za-z0-9._\\-]{1,249}", title: "Letters, digits, dots, underscores and hyphens" })),
     field("Partitions", h("input", { name: "partitions", type: "number", min: 1, placeholder: "as the cluster says" })),
     field("Replicas", h("input", { name: "replicas", type: "number", min: 1, placeholder: "as the cluster says" })),
-    field("Settings", area("settings", 3, { placeholder: "retention.ms=86400000" }), "One a line"),
+    field("Settings", area("settings", 3, { placeholder: "retention.ms=7d" }), "One a line"),
   ];
   ask("New topic", "Make topic", fields, async ({ name, partitions, replicas, settings }) => {
     const wanted = { partitions: partitions ? Number(partitions) : null, replicas: replicas ? Number(replicas) : null };
@@ -91,9 +94,11 @@ export function addPartitions(topic, now) {
   });
 }
 
-export function alterSetting(topic, { name, value }) {
+export function alterSetting(topic, { name, value, meaning, documentation }) {
+  const units = { ms: "Milliseconds, or a time such as 12h or 7d", bytes: "Bytes, or a size such as 512 MiB or 1 GiB" }[name.split(".").at(-1)];
   const fields = [
-    field("Value", text("value", { value: value ?? "" })),
+    documentation && h("p", { class: "dim" }, documentation),
+    field("Value", text("value", { value: value ?? "" }), units && `${units}${meaning ? `; now ${meaning}` : ""}`),
     field("Set it", choice("own", [["1", "to this value"], ["", "back to what the cluster says"]], "1")),
   ];
   ask(name, "Change setting", fields, async (given) => {
@@ -122,21 +127,68 @@ export function produce(topic, partitions) {
   });
 }
 
+export function sendAgain(topic, { partition, offset }) {
+  const names = h("datalist", { id: "topic-names" });
+  const complete = async ({ target }) => {
+    const { topics = [] } = await get("topics", { search: target.value, up: 1, count: 20 }).catch(() => ({}));
+    show(names, topics.map(({ name }) => h("option", { value: name })));
+  };
+  const fields = [
+    h("p", null, `This writes a new record with the key, value and headers of offset ${offset} in ${topic}-${partition}. Every group of the topic will read it.`),
+    field("Topic", text("to", { value: topic, required: true, list: "topic-names", oninput: complete }), "In another topic the key chooses the partition"),
+    names,
+  ];
+  ask("Send again", "Send", fields, async ({ to }) => {
+    const place = await post("copies", { topic, partition, offset, to: to.trim() });
+    return `Written to partition ${place.partition} at offset ${place.offset}.`;
+  });
+}
+
+export function changeQuota({ of = "", name = "producer_byte_rate", value = "" } = {}) {
+  const limits = new Set([name, "producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"]);
+  const fields = [
+    field("Of", text("of", { value: of, required: true }), "user/NAME, client/NAME, or both with a comma between; * is every other one"),
+    field("Limit", choice("name", [...limits].map((limit) => [limit, limit]), name)),
+    field("Value", text("value", { value }), "For each second: a number, or a size such as 10 MiB. Empty takes the limit away"),
+  ];
+  ask("Quota", "Set quota", fields, async (given) => {
+    await post("quotas", { ...given, value: given.value.trim() || null });
+  });
+}
+
+function membersWarning(members) {
+  return members.length > 0 && h("p", { class: "warn" }, `The group has ${many(members.length, "member")}. Stop them first: until they are gone, the broker takes no offsets from anybody else.`);
+}
+
+export function skipRecord({ name: group, members }, { topic, partition, committed, waiting }) {
+  const { offset } = waiting.record;
+  const fields = [
+    h("p", null, `${line(group)} will go on at offset ${offset + 1} of ${topic}-${partition}, and never process the record at offset ${offset}.`),
+    h("p", { class: "dim" }, "The record stays in the topic. Other partitions and other groups stay where they are."),
+    membersWarning(members),
+  ];
+  ask("Skip this record", "Skip it", fields, async () => {
+    await post("skip", { group, topic, partition, committed, offset });
+  });
+}
+
 export function resetGroup(group, { progress, members }) {
   const topics = [...new Set(progress.map(({ topic }) => topic))];
   const to = [["earliest", "The oldest records"], ["latest", "The newest records"], ["time", "A time"], ["offset", "An offset"]];
   const fields = [
-    members.length > 0 && h("p", { class: "warn" }, "The group has members. Stop them first: the broker refuses a reset until they are gone."),
+    membersWarning(members),
     field("Topic", choice("topic", [["", "All"], ...topics.map((topic) => [topic, topic])], "")),
+    field("Partition", h("input", { name: "partition", type: "number", min: 0, placeholder: "All" })),
     field("Go to", choice("to", to, "earliest")),
-    field("Time", h("input", { name: "time", type: "datetime-local", step: "1" }), "For a time"),
+    field("Time", h("input", { name: "time", type: "datetime-local", step: "1" }), `For a time, in ${TIME_ZONE}`),
     field("Offset", h("input", { name: "offset", type: "number", min: 0 }), "For an offset"),
     field("Now", choice("preview", [["1", "only show what would change"], ["", "reset"]], "1")),
   ];
-  ask(`Offsets of ${group}`, "Go on", fields, async ({ topic, to: where, time, offset, preview }) => {
+  ask(`Offsets of ${line(group)}`, "Go on", fields, async ({ topic, partition, to: where, time, offset, preview }) => {
     const at = { time: time && new Date(time).getTime(), offset: offset && Number(offset) }[where];
     if (at === "") throw new Error(`Say which ${where}.`);
-    const told = await post("offsets", { group, topic: topic || null, to: where, at: at ?? null, preview: Boolean(preview) });
+    const part = partition === "" ? { topic: topic || null } : { topic: topic || (topics.length === 1 ? topics[0] : null), partition: Number(partition) };
+    const told = await post("offsets", { group, ...part, to: where, at: at ?? null, preview: Boolean(preview) });
     const columns = [
       { name: "Partition", cell: (one) => `${one.topic}-${one.partition}`, grow: true },
       { name: "From", number: true, cell: ({ from }) => count(from) },

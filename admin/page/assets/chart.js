@@ -4,20 +4,17 @@ import { bytes, clock } from "./format.js";
 import { h } from "./dom.js";
 
 // Seconds that are shown.
-const SPAN = 600;
+const CHART_SECONDS = 600;
 
-const STEPS = [1, 2, 5, 10];
-
-/// The next round number, so that the scale stays while the traffic moves a little.
+/// The next power of two, so that the scale stays while the traffic moves a little.
 function round(number) {
-  const power = 10 ** Math.floor(Math.log10(Math.max(number, 1)));
-  return power * STEPS.find((step) => step * power >= number);
+  return 2 ** Math.ceil(Math.log2(number));
 }
 
 /// `traffic` has `seconds` between two points, and bytes a second `in` and `out`, the newest last.
 export function chart(traffic) {
   const { seconds, in: taken, out: given } = traffic;
-  const points = SPAN / seconds;
+  const points = CHART_SECONDS / seconds;
   // The newest are at the right; a broker that started a moment ago has few.
   const first = points - taken.length;
   const top = round(Math.max(1000, ...taken, ...given));
@@ -62,6 +59,6 @@ export function chart(traffic) {
       h("span", { class: "cursor" }),
       h("span", { class: "reading" }),
     ),
-    h("div", { class: "axis dim" }, h("span", null, `${SPAN / 60} minutes ago`), h("span", null, "now")),
+    h("div", { class: "axis dim" }, h("span", null, `${CHART_SECONDS / 60} minutes ago`), h("span", null, "now")),
   );
 }

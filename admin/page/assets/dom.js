@@ -43,12 +43,19 @@ function nodes(children) {
 /// Makes the element's content equal to these children. What stays the same is left alone, so focus, selection, scrolling
 /// and what somebody is typing survive a refresh.
 export function show(element, ...children) {
+  const focused = document.activeElement;
   reconcile(element, nodes(children));
+  // An element that changes its place loses the focus.
+  if (focused?.isConnected && focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
 function reconcile(parent, wanted) {
   const keyed = new Map();
-  for (const child of parent.childNodes) if (child[key] !== undefined) keyed.set(child[key], child);
+  const wantedKeys = new Set(wanted.map((child) => child[key]));
+  for (const child of [...parent.childNodes].filter((one) => one[key] !== undefined)) {
+    if (wantedKeys.has(child[key])) keyed.set(child[key], child);
+    else child.remove();
+  }
   let place = parent.firstChild;
   for (const child of wanted) {
     const known = child[key] !== undefined ? keyed.get(child[key]) : place;
@@ -77,14 +84,16 @@ function update(old, wanted) {
     if (!wanted.hasAttribute(name) && name !== "open") old.removeAttribute(name);
   }
   for (const { name, value } of wanted.attributes) {
-    if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+    // The content security policy refuses styles that are set as an attribute.
+    if (name === "style") old.style.cssText = value;
+    else if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   }
   for (const type of Object.keys(wanted[handlers] ?? {})) old.addEventListener(type, dispatch);
   old[handlers] = wanted[handlers];
   reconcile(old, [...wanted.childNodes]);
   if (old[given] !== wanted[given]) {
     old[given] = wanted[given];
-    // Not under the hands of somebody who types.
+    // A field in which a person types keeps its text.
     if (old !== document.activeElement || old.nodeName === "SELECT") old.value = wanted.value;
   }
 }

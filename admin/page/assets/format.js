@@ -1,7 +1,8 @@
-// Numbers, times and bytes as people read them.
+// Numbers, times and bytes as people read them, in the units of the command line.
 
 const NUMBER = new Intl.NumberFormat("en");
-const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"];
+const BINARY_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+const TIME_UNITS = [["d", 86_400], ["h", 3_600], ["m", 60], ["s", 1]];
 
 export function count(number) {
   return number === null || number === undefined ? "–" : NUMBER.format(number);
@@ -15,11 +16,23 @@ export function many(number, one, more = `${one}s`) {
 export function bytes(number) {
   if (number === null || number === undefined) return "–";
   let unit = 0;
-  while (number >= 999.5 && unit < UNITS.length - 1) {
-    number /= 1000;
+  while (number >= 1024 && unit < BINARY_UNITS.length - 1) {
+    number /= 1024;
     unit += 1;
   }
-  return `${unit > 0 && number < 9.95 ? number.toFixed(1) : Math.round(number)} ${UNITS[unit]}`;
+  return `${unit > 0 && number < 10 ? (Math.floor(number * 10) / 10).toFixed(1) : Math.floor(number)} ${BINARY_UNITS[unit]}`;
+}
+
+/// A time in its two largest units: "2d 3h", "12m".
+export function duration(milliseconds) {
+  if (milliseconds === null || milliseconds === undefined) return "–";
+  let left = Math.floor(milliseconds / 1000);
+  const parts = TIME_UNITS.filter(([, seconds]) => seconds <= left).slice(0, 2).map(([name, seconds]) => {
+    const number = Math.floor(left / seconds);
+    left %= seconds;
+    return number && `${number}${name}`;
+  });
+  return parts.filter(Boolean).join(" ") || "0s";
 }
 
 export function rate(number) {
@@ -37,6 +50,14 @@ export function time(milliseconds) {
   if (Number.isNaN(date.getTime())) return String(milliseconds);
   const day = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
   return `${day} ${clock(date)}.${String(date.getMilliseconds()).padStart(3, "0")}`;
+}
+
+/// The zone in which times are shown and typed: "Europe/Berlin".
+export const TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone ?? "UTC";
+
+/// A time that stands alone, to the second and with its zone.
+export function zonedTime(milliseconds) {
+  return `${time(milliseconds).replace(/\.\d+$/, "")} (${TIME_ZONE})`;
 }
 
 export function clock(date) {

@@ -1,15 +1,19 @@
 // Shows the view that the address names, and keeps it fresh while somebody looks.
 
-import { Failure, get, logIn, logOut, token, user } from "./api.js";
+import { Failure, currentLogin, get, logOut } from "./api.js";
+import { clients } from "./clients.js";
 import { h, show } from "./dom.js";
 import { line } from "./format.js";
-import { field } from "./parts.js";
+import { listenToKeys } from "./keyboard.js";
+import { loginForm } from "./login.js";
 import { here } from "./place.js";
-import { group, groups } from "./groups.js";
+import { group } from "./group.js";
+import { groups } from "./groups.js";
 import { overview } from "./overview.js";
 import { records } from "./records.js";
 import { topic } from "./topic.js";
 import { topics } from "./topics.js";
+import { linkBack, rememberVisit, resumeVisit, withoutQuery } from "./visits.js";
 
 const main = document.getElementById("main");
 const trouble = document.getElementById("trouble");
@@ -17,20 +21,31 @@ const trouble = document.getElementById("trouble");
 let session = null;
 let asking = null;
 let timer = null;
+let refreshing = null;
+// The address of what is on the screen.
 let shown = null;
 
 function view({ path }) {
   const [room, name, part] = path;
   if (room === "topics" && name !== undefined) return part === undefined || part === "records" ? records : topic;
   if (room === "groups" && name !== undefined) return group;
-  return { topics, groups }[room] ?? overview;
+  return new Map(Object.entries({ topics, groups, clients })).get(room) ?? overview;
 }
 
-async function refresh() {
+function refresh() {
+  refreshing = loadAndRender();
+}
+
+/// Waits for the newest refresh, which may take the place of the one under way.
+async function untilShown() {
+  for (let awaited = null; awaited !== refreshing; ) await (awaited = refreshing);
+}
+
+async function loadAndRender() {
   clearTimeout(timer);
   asking?.abort();
   const mine = (asking = new AbortController());
-  const place = here();
+  const [place, address] = [here(), location.hash];
   const wanted = view(place);
   document.body.classList.add("busy");
   let seconds = wanted.every?.(place);
@@ -39,47 +54,59 @@ async function refresh() {
     const told = await wanted.load(place, mine.signal);
     if (mine.signal.aborted) return;
     tell(null);
-    render(wanted, place, told);
+    render(wanted, place, told, address);
   } catch (error) {
     if (mine.signal.aborted) return;
+    const ways = error.status === 401 && (await get("login").catch(() => null));
+    if (mine.signal.aborted) return;
+    if (ways) return askToLogIn(ways, currentLogin() && error.message);
     fail(error, place);
-    // Whoever waits for a broker to come back need not reload the page.
+    // The page comes back with its broker, without a reload.
     seconds ??= 5;
   }
   document.body.classList.remove("busy");
   if (seconds) timer = setTimeout(() => document.hidden || refresh(), seconds * 1000);
 }
 
-function render(wanted, place, told) {
-  const room = place.path[0] ?? "overview";
-  const address = location.hash.split("?")[0];
-  name(wanted, place);
-  for (const link of document.querySelectorAll("nav a")) {
-    if (link.dataset.view === room) link.setAttribute("aria-current", "page");
-    else link.removeAttribute("aria-current");
-  }
-  show(document.getElementById("session"), who());
-  if (shown !== null && shown !== address) {
-    // Another view: nothing of the old one stays, and the keyboard goes on at its top.
-    main.replaceChildren();
-    scrollTo(0, 0);
-    main.focus({ preventScroll: true });
-  }
+function render(wanted, place, told, address) {
+  const isAnother = shown === null || withoutQuery(shown) !== withoutQuery(address);
+  const wasOnTab = document.activeElement?.closest(".tabs");
+  const isFirst = main.querySelector("noscript") !== null;
+  if (isAnother) leaveView();
   shown = address;
+  name(wanted, place);
+  for (const link of document.querySelectorAll("header nav a")) {
+    const room = link.dataset.view;
+    if (room === (place.path[0] ?? "overview")) link.setAttribute("aria-current", "page");
+    else link.removeAttribute("aria-current");
+    // From within a list its own link leads to its beginning.
+    if (room !== "overview") link.href = withoutQuery(address) === `#/${room}` ? `#/${room}` : linkBack(`#/${room}`);
+  }
+  show(document.getElementById("session"), loginState());
   show(main, wanted.render(told, place, session));
+  if (isAnother && !isFirst) {
+    const row = resumeVisit(address);
+    ((wasOnTab && main.querySelector(".tabs [aria-current]")) || row || main).focus({ preventScroll: true });
+  }
+}
+
+function leaveView() {
+  if (shown !== null) rememberVisit(shown);
+  shown = null;
+  main.replaceChildren();
 }
 
 function name(wanted, place) {
   document.title = `${wanted.title(place)} – Milena`;
 }
 
-function who() {
-  if (!token()) return null;
+function loginState() {
+  if (!currentLogin()) return session.login.password && h("button", { type: "button", onclick: () => askToLogIn(session.login, null) }, "Log in");
   const leave = () => {
     logOut();
     start();
   };
-  return [h("span", { class: "dim" }, line(user())), h("button", { type: "button", onclick: leave }, "Log out")];
+  return [h("span", { class: "dim" }, line(currentLogin().user)), h("button", { type: "button", onclick: leave }, "Log out")];
 }
 
 function tell(text) {
@@ -89,62 +116,31 @@ function tell(text) {
 
 function fail(error, place) {
   if (!(error instanceof Failure)) console.error(error);
-  if (error.status === 401) {
-    tell(token() ? error.message : null);
-    show(main, login());
-    shown = null;
-    return;
-  }
   tell(error.message);
   // What was shown before may be old, and is still worth more than nothing; of another view it would be wrong.
-  if (shown !== location.hash.split("?")[0]) {
+  if (shown === null || withoutQuery(shown) !== withoutQuery(location.hash)) {
+    leaveView();
     name(view(place), place);
     show(main, h("h1", null, view(place).title(place)));
-    shown = null;
   }
 }
 
-function login() {
-  const enter = (event) => {
-    event.preventDefault();
-    logIn(event.target.elements.token.value.trim());
-    start();
-  };
-  return h(
-    "form",
-    { class: "login", onsubmit: enter },
-    h("h1", null, "Log in"),
-    h("p", null, "This cluster shows each person what Kubernetes lets them see. A token of a ServiceAccount comes from"),
-    h("pre", null, "kubectl create token NAME --audience milena"),
-    field("Token", h("input", { name: "token", type: "password", autocomplete: "off", required: true })),
-    h("button", { class: "main" }, "Log in"),
-    h("p", { class: "dim" }, "It stays in this tab until you close it."),
-  );
+/// Shows the login, and asks the broker nothing more: each refused password is a line in its trail.
+function askToLogIn(ways, refusal) {
+  clearTimeout(timer);
+  asking.abort();
+  logOut();
+  shown = null;
+  tell(refusal);
+  document.body.classList.remove("busy");
+  show(document.getElementById("session"));
+  show(main, loginForm(ways, start));
+  if (!main.querySelector(":focus")) main.querySelector("input")?.focus();
 }
 
 function start() {
   session = null;
   refresh();
-}
-
-// Arrows go through the rows of a table, / to the search field.
-function keys(event) {
-  const typing = event.target.closest("input, textarea, select, dialog");
-  if (typing || event.ctrlKey || event.metaKey || event.altKey) return;
-  if (event.key === "/") {
-    const search = document.querySelector("[data-search]");
-    if (!search) return;
-    event.preventDefault();
-    search.focus();
-    search.select();
-  } else if (event.key === "ArrowDown" || event.key === "ArrowUp") {
-    const rows = [...document.querySelectorAll("main [data-row]")];
-    const at = rows.indexOf(document.activeElement);
-    const next = event.key === "ArrowDown" ? rows[at + 1] : rows[at - 1];
-    if (!next || (at < 0 && event.key === "ArrowUp")) return;
-    event.preventDefault();
-    next.focus();
-  }
 }
 
 document.querySelector(".skip").addEventListener("click", (event) => {
@@ -154,6 +150,6 @@ document.querySelector(".skip").addEventListener("click", (event) => {
 });
 window.addEventListener("hashchange", refresh);
 window.addEventListener("milena-changed", refresh);
-document.addEventListener("visibilitychange", () => document.hidden || refresh());
-document.addEventListener("keydown", keys);
+document.addEventListener("visibilitychange", () => document.hidden || main.querySelector(".login") || refresh());
+listenToKeys(untilShown);
 start();

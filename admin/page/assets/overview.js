@@ -2,45 +2,83 @@
 
 import { get } from "./api.js";
 import { chart } from "./chart.js";
-import { bytes, count, many } from "./format.js";
+import { bytes, count, duration, many, rate } from "./format.js";
 import { h } from "./dom.js";
+import { groupWithNotes, lagWithBegun } from "./groups.js";
 import { link } from "./place.js";
-import { meter, table } from "./parts.js";
+import { NO_TOPICS_ALLOWED, meter, table } from "./parts.js";
 
 export const overview = {
   title: () => "Overview",
-  every: () => 5,
+  every: () => 3,
 
   async load(place, signal) {
-    const [told, traffic] = await Promise.all([get("overview", {}, signal), get("traffic", {}, signal)]);
-    return { ...told, traffic };
+    // These fail when brokers do, which is when the rest is needed most.
+    const optional = (route) => get(route, {}, signal).catch((error) => ({ error: error.message }));
+    const [told, traffic, lagging, busiest] = await Promise.all([get("overview", {}, signal), get("traffic", {}, signal), optional("lagging"), optional("busiest")]);
+    return { ...told, traffic, lagging, busiest };
   },
 
   render(told) {
     return [
       verdict(told),
       troubles(told),
+      heldGroups(told.lagging),
       moving(told),
-      h("section", null, h("h2", null, "Traffic"), chart(told.traffic)),
-      h("section", null, h("h2", null, "Brokers"), brokers(told)),
+      h(
+        "div",
+        { class: "beside", key: "traffic" },
+        h("section", null, h("h2", null, "Traffic"), chart(told.traffic)),
+        !told.topicsHidden && h("section", null, h("h2", null, "Busiest topics"), busiestTopics(told.busiest)),
+      ),
+      h("section", { key: "brokers" }, h("h2", null, "Brokers"), brokers(told)),
     ];
   },
 };
 
-function verdict({ brokers: running, away, topics, partitions, offline, behind, full }) {
+function verdict({ brokers: running, away, topics, partitions, offline, behind, full, lagging, topicsHidden }) {
   const wrong = [
+    topicsHidden && "You may see no topics",
     away.length && `${many(away.length, "broker")} away`,
-    offline && `${many(offline, "partition")} without a leader`,
-    behind && `${many(behind, "partition")} out of sync`,
+    offline && `${many(offline, "partition")} offline`,
+    behind && `${many(behind, "partition")} under-replicated`,
     full && `${many(full, "disk")} full or out of service`,
+    lagging.still && many(lagging.still, "group stands still", "groups stand still"),
   ].filter(Boolean);
   const state = offline || full ? "bad" : wrong.length ? "warn" : "good";
   return h(
     "div",
     { class: `verdict ${state}` },
     h("h1", null, wrong.length ? wrong.join(", ") : "All is well"),
-    h("p", { class: "dim" }, [many(running.length, "broker"), many(topics, "topic"), many(partitions, "partition")].join(" · ")),
+    h("p", { class: "dim" }, topicsHidden ? NO_TOPICS_ALLOWED : [many(running.length, "broker"), many(topics, "topic"), many(partitions, "partition")].join(" · ")),
   );
+}
+
+function heldGroups({ groups, all, still, error }) {
+  if (error) return h("p", { class: "dim", key: "no groups" }, `How groups stand is not known: ${error}`);
+  if (!all) return null;
+  const title = still === all ? "Groups that stand still" : still ? "Groups that stand still or wait" : "Groups that wait";
+  const columns = [
+    { name: "Group", grow: true, cell: groupWithNotes },
+    { name: "Behind", number: true, cell: ({ behindMs }) => duration(behindMs) },
+    { name: "Lag", number: true, cell: lagWithBegun },
+  ];
+  return h(
+    "section",
+    { key: "groups" },
+    h("h2", null, title),
+    table("Groups that do not go on", columns, groups, ({ group }) => group),
+    all > groups.length && h("p", null, h("a", { href: link(["groups"], { sort: "behind", up: 0 }) }, `and ${count(all - groups.length)} more`)),
+  );
+}
+
+function busiestTopics({ topics, measured, error }) {
+  if (!topics?.length) return h("p", { class: "dim" }, error ?? (measured ? "No topic takes records just now." : "Counting records…"));
+  const columns = [
+    { name: "Topic", cell: ({ name }) => h("a", { href: link(["topics", name]), "data-row": true }, name), grow: true },
+    { name: "Records/s", number: true, cell: (topic) => rate(topic.rate) },
+  ];
+  return table("Busiest topics", columns, topics, ({ name }) => name);
 }
 
 function troubles({ causes, troubles: shown, offline, behind }) {
@@ -55,7 +93,7 @@ function troubles({ causes, troubles: shown, offline, behind }) {
   const left = offline + behind - shown.length;
   return h(
     "section",
-    null,
+    { key: "troubles" },
     h("h2", null, "Not well"),
     h("ul", { class: "causes" }, causes.map(({ why, partitions }) => h("li", null, why, h("span", { class: "dim" }, ` ${many(partitions, "partition")}`)))),
     table("Partitions that are not well", columns, shown, ({ topic, partition: index }) => `${topic}-${index}`),
@@ -73,7 +111,7 @@ function moving({ moves, moving: all }) {
   ];
   return h(
     "section",
-    null,
+    { key: "moves" },
     h("h2", null, `Moving: ${many(all, "partition")}`),
     table("Partitions that move", columns, moves, ({ topic, partition: index }) => `${topic}-${index}`),
     all > moves.length && h("p", { class: "dim" }, `and ${count(all - moves.length)} more`),
@@ -95,7 +133,7 @@ function brokers({ brokers: running, away }) {
     { name: "Disks", cell: ({ disks }) => disks.map(disk), grow: true },
   ];
   const rows = [...running, ...away.map((one) => ({ ...one, disks: [] }))].sort((one, other) => one.id - other.id);
-  return table("Brokers", columns, rows, ({ id }) => id);
+  return table("Brokers", columns, rows, ({ id }) => id, { stacked: true });
 }
 
 function disk({ path, total, free, error }) {

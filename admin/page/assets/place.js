@@ -29,11 +29,8 @@ export function changed(query) {
 
 /// Goes there. What is typed letter by letter makes no history.
 export function go(target, { quietly = false } = {}) {
-  if (!quietly && location.hash !== target) {
-    location.hash = target;
-    return;
-  }
+  if (!quietly && location.hash !== target) history.pushState(null, "", target);
+  else history.replaceState(null, "", target);
   // The browser itself says nothing of these.
-  history.replaceState(null, "", target);
   window.dispatchEvent(new HashChangeEvent("hashchange"));
 }

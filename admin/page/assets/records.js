@@ -1,41 +1,59 @@
 // The records of a topic: the newest, or from a time or an offset on, and those alone that contain a text.
 
-import { blob, get } from "./api.js";
+import { get } from "./api.js";
 import { produce } from "./changes.js";
-import { bytes, count, hex, json, line, lines, many, raw, time } from "./format.js";
+import { csv, jsonLines, placeOf, saveFile } from "./export.js";
+import { TIME_ZONE, count, many, time, zonedTime } from "./format.js";
 import { h } from "./dom.js";
-import { changed, go, link } from "./place.js";
-import { choice, field, table } from "./parts.js";
+import { changed, go } from "./place.js";
+import { changeButton, choice, field, openedRow, table, withNotice } from "./parts.js";
+import { detail, short } from "./record.js";
 import { heading } from "./topic.js";
 
-const FROM = [["newest", "Newest"], ["oldest", "Oldest"], ["time", "From a time"], ["offset", "From an offset"]];
-const FORMATS = [["", "As they are"], ["text", "Text"], ["json", "JSON"], ["bytes", "Bytes"]];
-const FILTERS = { key: "Key", value: "Value", header: "Header" };
+const BEGINNINGS = [["newest", "Newest"], ["oldest", "Oldest"], ["time", "From a time"], ["offset", "From an offset"]];
+const VALUE_FORMATS = [["", "As they are"], ["text", "Text"], ["json", "JSON"], ["bytes", "Bytes"]];
+const RECORD_FILTERS = { key: "Key", value: "Value", header: "Header" };
 
 // What is listed, so that a click on a record opens it where it stands, however many new ones have come.
 let known = null;
+
+/// Whether the person aims at the list, with the mouse, a finger or the keyboard. On a phone `:hover` outlasts a touch.
+function isAimedAt() {
+  const listed = document.querySelector('table[aria-label="Records"]');
+  return Boolean(listed?.matches(lastPointer === "touch" ? ":active" : ":hover") || listed?.querySelector(":focus-visible"));
+}
+
+let lastPointer = null;
+document.addEventListener("pointerover", (event) => (lastPointer = event.pointerType));
+
+const isFiltered = (query) => Object.keys(RECORD_FILTERS).some((name) => query[name]);
+const goesForwards = ({ from = "newest" }) => from !== "newest";
 
 export const records = {
   title: ({ path }) => path[1],
   every: ({ query }) => (query.live ? 1 : null),
 
   async load({ path, query }, signal) {
-    const { open, as, live, ...asked } = query;
+    const { open, as, live, seen, ...asked } = query;
     const topic = path[1];
     const [partition, offset] = (open ?? "").split(":");
     const [list, look] = [JSON.stringify([topic, asked]), JSON.stringify([open, as])];
-    const stays = known?.list === list && known.look !== look;
+    const isHeld = () => Boolean(live) && known?.list === list && (Boolean(open) || isAimedAt());
+    const stays = isHeld() || (known?.list === list && known.look !== look);
     const [found, one] = await Promise.all([
       stays ? known.found : get("records", { topic, ...asked }, signal),
       open ? get("record", { topic, partition, offset }, signal).catch((error) => ({ error: error.message })) : null,
     ]);
-    known = { list, look, found };
-    return { ...found, open: one };
+    signal.throwIfAborted();
+    // The mouse may have come while the broker was asked.
+    const held = isHeld();
+    known = { list, look, found: held ? known.found : found };
+    return { ...known.found, open: one, held };
   },
 
   render(told, { path, query }, session) {
     const topic = path[1];
-    return [heading(topic), tools(told, topic, query, session), list(told, topic, query), onwards(told, query)];
+    return [heading(topic), tools(told, topic, query, session), listStatus(told, topic, query), list(told, topic, query, session), onwards(told, query)];
   },
 };
 
@@ -46,7 +64,12 @@ function tools({ partitions }, topic, query, session) {
     const given = Object.fromEntries(new FormData(event.currentTarget));
     if (given.from === "newest") given.from = null;
     if (given.from === "time" && given.at) given.at = new Date(given.at).getTime();
-    go(changed({ at: null, ...given, past: null, open: null }));
+    go(changed({ at: null, ...given, past: null, seen: null, open: null }));
+  };
+  // A time is no offset: the place begins empty.
+  const chooseBeginning = ({ target }) => {
+    const given = Object.fromEntries(new FormData(target.form));
+    go(changed({ ...given, from: target.value === "newest" ? null : target.value, at: null, past: null, seen: null, open: null, live: null }));
   };
   // What is chosen counts at once, what is typed once it is whole.
   const choose = (event) => event.currentTarget.form.requestSubmit();
@@ -54,17 +77,17 @@ function tools({ partitions }, topic, query, session) {
   return h(
     "form",
     { class: "tools records", key: "tools", onsubmit: submit },
-    field("Show", choice("from", FROM, from, { onchange: choose })),
+    field("Show", choice("from", BEGINNINGS, from, { onchange: chooseBeginning })),
     from === "time" && field("Time", h("input", { name: "at", type: "datetime-local", step: "1", value: forInput(query.at), required: true })),
     from === "offset" && field("Offset", h("input", { name: "at", inputmode: "numeric", pattern: "[0-9]+", value: query.at ?? "0", required: true })),
     field("Partition", choice("partition", every, query.partition ?? "", { onchange: choose })),
-    Object.entries(FILTERS).map(([name, text]) =>
-      field(`${text} contains`, h("input", { name, type: "search", value: query[name] ?? "", spellcheck: "false", autocomplete: "off" })),
+    Object.entries(RECORD_FILTERS).map(([name, text]) =>
+      field(`${text} contains`, h("input", { name, type: "search", "data-search": name === "value", value: query[name] ?? "", spellcheck: "false", autocomplete: "off" })),
     ),
-    field("Values", choice("as", FORMATS, query.as ?? "", { onchange: (event) => go(changed({ as: event.target.value })) })),
-    h("button", null, "Show"),
-    from === "newest" && h("a", { class: "button", href: changed({ live: query.live ? null : 1, past: null }), "aria-pressed": query.live ? "true" : "false" }, query.live ? "Stop" : "Follow"),
-    session.changes && h("button", { type: "button", onclick: () => produce(topic, partitions) }, "Produce"),
+    field("Values", choice("as", VALUE_FORMATS, query.as ?? "", { onchange: (event) => go(changed({ as: event.target.value })) })),
+    h("button", { key: "show" }, "Show"),
+    from === "newest" && h("a", { class: "button", key: "follow", href: changed({ live: query.live ? null : 1, past: null, seen: null }), "aria-pressed": query.live ? "true" : "false" }, query.live ? "Stop" : "Follow"),
+    changeButton(session, "Produce", () => produce(topic, partitions)),
   );
 }
 
@@ -73,12 +96,34 @@ function forInput(at) {
   return time(Number(at)).slice(0, 19).replace(" ", "T");
 }
 
-function list({ records: found, open, searched, more }, topic, query) {
+/// The line above the list. Its height stays the same, or the rows would move when Follow holds still.
+function listStatus({ records: found, held }, topic, query) {
+  const save = (name, ending, write) =>
+    h("button", { type: "button", class: "small", onclick: withNotice(async () => saveFile(`${topic}.${ending}`, await write(topic, found))) }, name);
+  return h(
+    "div",
+    { class: "list-status", key: "status" },
+    h("small", null, `Times in ${TIME_ZONE}`, query.live && (held ? " · holding still while you look" : " · following")),
+    found.length > 0 && [save("Export JSON", "jsonl", jsonLines), save("Export CSV", "csv", csv)],
+  );
+}
+
+/// How far a search has looked: ", back to 2026-12-24 18:00:00 (UTC)".
+function searchReach({ reached, more }, query) {
+  const [direction, end] = goesForwards(query) ? ["up", "the newest"] : ["back", "the oldest"];
+  const limit = [!more && end, reached !== null && zonedTime(reached)].filter(Boolean).join(", of ");
+  return limit && `, ${direction} to ${limit}`;
+}
+
+/// Records that were looked through since the last hit.
+const searchedInVain = ({ searched }, query) => searched + (Number(query.seen) || 0);
+
+function list(told, topic, query, session) {
+  const { records: found, open, searched, more } = told;
   const opened = query.open;
-  const placeOf = ({ partition, offset }) => `${partition}:${offset}`;
   const toggle = (record) => changed({ open: placeOf(record) === opened ? null : placeOf(record) });
   const columns = [
-    { name: "Time", cell: ({ timestamp }) => time(timestamp), wide: true },
+    { name: "Time", cell: ({ timestamp }) => time(timestamp) },
     { name: "Partition", number: true, cell: ({ partition }) => partition },
     {
       name: "Offset",
@@ -89,75 +134,25 @@ function list({ records: found, open, searched, more }, topic, query) {
     { name: "Value", grow: true, cell: ({ value }) => short(value, query.as) },
   ];
   const here = found.some((record) => placeOf(record) === opened);
-  const after = (record) =>
-    placeOf(record) === opened && h("tr", { class: "opened", key: "opened" }, h("td", { colspan: columns.length }, detail(open, topic, query)));
+  const after = (record) => placeOf(record) === opened && openedRow(columns, detail(open, topic, query, session));
   return [
     // A link to a record that newer ones have pushed off the list.
-    open && !here && h("section", { class: "opened" }, h("h2", null, `Partition ${opened.replace(":", ", offset ")}`), detail(open, topic, query)),
+    open && !here && h("section", { class: "opened", key: "opened" }, h("h2", null, `Partition ${opened.replace(":", ", offset ")}`), detail(open, topic, query, session)),
     found.length
       ? table("Records", columns, found, placeOf, { after })
-      : h("p", { class: "empty" }, searched ? `None of ${many(searched, "record")} has that.` : more ? "" : "There are no records here."),
+      : h("p", { class: "empty" }, searched ? `None of ${many(searchedInVain(told, query), "record")} has that${searchReach(told, query)}.` : more ? "" : "There are no records here."),
   ];
 }
 
-function onwards({ more, searched, records: found }, query) {
-  if (!more) return null;
-  const forwards = query.from && query.from !== "newest";
-  const filtered = Object.keys(FILTERS).some((name) => query[name]);
+function onwards(told, query) {
+  const { more, searched, records: found } = told;
+  if (!more && !query.past) return null;
+  const next = changed({ past: more, seen: found.length ? null : searchedInVain(told, query), open: null, live: null });
   return h(
     "nav",
-    { class: "pages", "aria-label": "More records" },
-    query.past && h("a", { href: changed({ past: null, open: null }) }, "Back to the first"),
-    filtered && h("span", { class: "dim" }, `${count(found.length)} of ${many(searched, "record")}`),
-    h("a", { href: changed({ past: more, open: null, live: null }), rel: "next" }, filtered ? "Search on" : forwards ? "Newer" : "Older"),
+    { class: "pages", key: "pages", "aria-label": "More records" },
+    query.past && h("a", { key: "first", href: changed({ past: null, seen: null, open: null }) }, "Back to the first"),
+    isFiltered(query) && found.length > 0 && h("span", { class: "dim" }, `${count(found.length)} of ${many(searched, "record")}${searchReach(told, query)}`),
+    more && h("a", { key: "next", href: next, rel: "next", "data-row": true }, isFiltered(query) ? "Search on" : goesForwards(query) ? "Newer" : "Older"),
   );
 }
-
-/// A key or value on one line.
-function short(data, format) {
-  if (data === null) return h("span", { class: "dim" }, "null");
-  if (data.size === 0) return h("span", { class: "dim" }, "empty");
-  const text = data.text === undefined || format === "bytes" ? codes(data) : line(data.text);
-  return h("span", { class: "data", dir: "auto" }, text.slice(0, 400));
-}
-
-function codes(data) {
-  return [...raw(data).subarray(0, 128)].map((byte) => byte.toString(16).padStart(2, "0")).join(" ");
-}
-
-/// A key or value in full, with its lines.
-function whole(data, format) {
-  if (data === null) return h("p", { class: "dim" }, "null");
-  if (data.size === 0) return h("p", { class: "dim" }, "empty");
-  const text = data.text;
-  const shown = text === undefined || format === "bytes" ? hex(raw(data)) : (format !== "text" && json(text)) || text;
-  return h("pre", { tabindex: "0", dir: "auto" }, lines(shown));
-}
-
-function detail(record, topic, query) {
-  if (!record) return null;
-  if (record.error) return h("p", { class: "bad" }, record.error);
-  const { partition, offset, key, value, headers, timestamp } = record;
-  const save = async (part) => {
-    const link = h("a", { href: URL.createObjectURL(await blob("bytes", { topic, partition, offset, part })), download: `${topic}-${partition}-${offset}.${part}` });
-    link.click();
-    URL.revokeObjectURL(link.href);
-  };
-  const part = (name, data, what) => [
-    h("dt", null, name, data && h("small", null, bytes(data.size), data.cut ? ", the beginning is shown" : "")),
-    h("dd", null, whole(data, query.as), data?.size > 0 && h("button", { type: "button", class: "small", onclick: () => save(what) }, "Save")),
-  ];
-  return h(
-    "dl",
-    { class: "record" },
-    h("dt", null, "Written"),
-    h("dd", null, time(timestamp), " ", h("a", { href: link(["topics", topic], { open: `${partition}:${offset}`, partition, from: "offset", at: offset }) }, "Records from here")),
-    part("Key", key, "key"),
-    part("Value", value, "value"),
-    headers.length > 0 && [
-      h("dt", null, "Headers"),
-      h("dd", null, h("table", { "aria-label": "Headers" }, headers.map((header) => h("tr", null, h("th", { scope: "row" }, line(header.name)), h("td", null, short(header.value, query.as)))))),
-    ],
-  );
-}
-

@@ -2,19 +2,21 @@
 
 import { get } from "./api.js";
 import { addPartitions, alterSetting } from "./changes.js";
-import { bytes, count, many } from "./format.js";
+import { bytes, count, duration, line, many } from "./format.js";
 import { h } from "./dom.js";
+import { groupState, groupWithNotes, lagWithBegun } from "./groups.js";
 import { link } from "./place.js";
-import { table, tabs } from "./parts.js";
+import { changeButton, readOnlyHint, search, table, tabs } from "./parts.js";
+import { linkBack } from "./visits.js";
 
-const SOURCES = { topic: "this topic", broker: "one broker", brokers: "all brokers", file: "the broker's start", default: "default" };
-const PARTS = { partitions: "Partitions", settings: "Settings", groups: "Groups" };
+const SETTING_SOURCES = { brokers: "all brokers", file: "broker's file", default: "–" };
+const TOPIC_TABS = { partitions: "Partitions", settings: "Settings", groups: "Groups" };
 
 /// The name of the topic and the way to its parts.
 export function heading(name, part) {
   const links = [["Records", link(["topics", name]), part === undefined || part === "records"]];
-  for (const [path, text] of Object.entries(PARTS)) links.push([text, link(["topics", name, path]), part === path]);
-  return [h("h1", null, h("a", { class: "dim", href: "#/topics" }, "Topics / "), name), tabs("Parts of the topic", links)];
+  for (const [path, text] of Object.entries(TOPIC_TABS)) links.push([text, link(["topics", name, path]), part === path]);
+  return [h("h1", null, h("a", { class: "dim", href: linkBack("#/topics") }, "Topics / "), name), tabs("Parts of the topic", links)];
 }
 
 export const topic = {
@@ -26,10 +28,10 @@ export const topic = {
     return get({ settings: "settings", groups: "readers" }[part] ?? "topic", { topic: name }, signal);
   },
 
-  render(told, { path }, session) {
+  render(told, { path, query }, session) {
     const [, name, part] = path;
     const show = { settings, groups: readers }[part] ?? partitions;
-    return [heading(name, part), h("section", { key: part }, show(told, name, session))];
+    return [heading(name, part), h("section", { key: part }, show(told, name, session, query))];
   },
 };
 
@@ -42,38 +44,43 @@ function partitions({ partitions: rows }, name, session) {
     { name: "First offset", number: true, wide: true, cell: ({ earliest }) => count(earliest) },
     { name: "Next offset", number: true, cell: ({ latest }) => count(latest) },
     { name: "Size", number: true, cell: ({ size }) => bytes(size) },
-    { name: "State", grow: true, cell: ({ reasons }) => (reasons.length ? h("b", { class: "warn" }, reasons.join(", ")) : h("span", { class: "dim" }, "well")) },
+    { name: "State", grow: true, cell: ({ reasons }) => (reasons.length ? h("b", { class: "warn" }, reasons.join(", ")) : h("span", { class: "dim" }, "ok")) },
   ];
   return [
-    session.changes && h("div", { class: "tools" }, h("button", { type: "button", onclick: () => addPartitions(name, rows.length) }, "Add partitions")),
-    table("Partitions", columns, rows, ({ partition }) => partition),
+    h("div", { class: "tools" }, changeButton(session, "Add partitions", () => addPartitions(name, rows.length))),
+    table("Partitions", columns, rows, ({ partition }) => partition, { stacked: true }),
   ];
 }
 
-function settings({ settings: rows }, name, session) {
+function settings({ settings: all }, name, session, query) {
+  const rows = all.filter((setting) => setting.name.includes((query.search ?? "").trim().toLowerCase()));
+  const withMeaning = (value, meaning) => [h("code", null, line(value ?? "–")), meaning && ` (${meaning})`];
   const isOwn = ({ source }) => source === "topic";
-  const set = rows.filter(isOwn).length;
+  const set = all.filter(isOwn).length;
   const columns = [
-    { name: "Setting", cell: (row) => (isOwn(row) ? h("b", null, row.name) : row.name), title: ({ documentation }) => documentation },
-    { name: "Value", grow: true, cell: ({ value }) => h("code", null, value ?? "–") },
-    { name: "From", wide: true, cell: ({ source }) => h("span", { class: "dim" }, SOURCES[source] ?? source) },
+    { name: "Setting", cell: (row) => h(row.source === "default" ? "span" : "b", !session.changes && { tabindex: "-1", "data-row": true }, row.name), title: ({ documentation }) => documentation },
+    { name: "Value", grow: true, cell: ({ value, meaning }) => withMeaning(value, meaning) },
+    { name: "Default", cell: (row) => row.source !== "default" && h("span", { class: "dim" }, withMeaning(row.default, row.defaultMeaning)) },
+    { name: "Set by", wide: true, cell: ({ source }) => h("span", { class: "dim" }, SETTING_SOURCES[source] ?? source) },
     session.changes && {
       name: h("span", { class: "unseen" }, "Change"),
-      cell: (setting) => h("button", { type: "button", class: "small", onclick: () => alterSetting(name, setting) }, "Change"),
+      cell: (setting) => h("button", { type: "button", class: "small", "data-row": true, onclick: () => alterSetting(name, setting) }, "Change"),
     },
   ].filter(Boolean);
   return [
     h("p", { class: "dim" }, set ? `${many(set, "setting")} of its own; the others come from the cluster.` : "It has no settings of its own: all come from the cluster."),
-    table("Settings", columns, rows, ({ name: setting }) => setting),
+    h("div", { class: "tools" }, search("Search settings"), !session.changes && readOnlyHint()),
+    rows.length ? table("Settings", columns, rows, ({ name: setting }) => setting, { stacked: true }) : h("p", { class: "empty" }, "No setting has this in its name."),
   ];
 }
 
 function readers({ groups }) {
   if (!groups.length) return h("p", { class: "empty" }, "No group has committed an offset here.");
   const columns = [
-    { name: "Group", grow: true, cell: ({ group }) => h("a", { href: link(["groups", group]), "data-row": true }, group) },
-    { name: "State", cell: ({ state }) => state || "–" },
-    { name: "Lag", number: true, cell: ({ lag }) => count(lag) },
+    { name: "Group", grow: true, cell: groupWithNotes },
+    { name: "State", cell: groupState },
+    { name: "Behind", number: true, cell: ({ behindMs }) => duration(behindMs) },
+    { name: "Lag", number: true, cell: lagWithBegun },
   ];
   return table("Groups that read this topic", columns, groups, ({ group }) => group);
 }

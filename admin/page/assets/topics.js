@@ -2,12 +2,12 @@
 
 import { get } from "./api.js";
 import { makeTopic, restore } from "./changes.js";
-import { bytes, count, rate } from "./format.js";
+import { bytes, count, rate, zonedTime } from "./format.js";
 import { h } from "./dom.js";
 import { changed, link } from "./place.js";
-import { pages, search, table } from "./parts.js";
+import { NO_TOPICS_ALLOWED, changeButton, pages, search, table } from "./parts.js";
 
-const SIZE = 50;
+const TOPICS_PER_PAGE = 50;
 
 export const topics = {
   title: () => "Topics",
@@ -15,15 +15,15 @@ export const topics = {
 
   load({ query }, signal) {
     const { search: text, sort = "name", up, page = 0, internal } = query;
-    const asked = { search: text, sort, up: up ?? (sort === "name" ? 1 : 0), from: page * SIZE, count: SIZE, internal };
+    const asked = { search: text, sort, up: up ?? (sort === "name" ? 1 : 0), from: page * TOPICS_PER_PAGE, count: TOPICS_PER_PAGE, internal };
     return get("topics", asked, signal);
   },
 
-  render({ topics: rows, found, all, deleted }, { query }, session) {
+  render({ topics: rows, found, all, deleted, hidden }, { query }, session) {
     const { sort = "name", up = sort === "name" ? "1" : "0", internal } = query;
     const columns = [
       { name: "Topic", sort: "name", grow: true, cell: ({ name }) => h("a", { href: link(["topics", name]), "data-row": true }, name) },
-      { name: "Partitions", sort: "partitions", number: true, cell: ({ partitions }) => count(partitions) },
+      { name: "Partitions", sort: "partitions", number: true, wide: true, cell: ({ partitions }) => count(partitions) },
       { name: "Replicas", number: true, wide: true, cell: ({ replicas }) => replicas },
       { name: "Records/s", sort: "rate", number: true, cell: ({ rate: now }) => rate(now) },
       { name: "Size", sort: "size", number: true, cell: ({ size }) => bytes(size) },
@@ -36,12 +36,12 @@ export const topics = {
         { class: "tools", key: "tools" },
         search("Search topics"),
         h("a", { class: "button", href: changed({ internal: internal ? null : 1, page: null }) }, internal ? "Hide internal ones" : "Show internal ones"),
-        session.changes && h("button", { type: "button", onclick: makeTopic }, "New topic"),
+        changeButton(session, "New topic", makeTopic),
       ),
       rows.length
         ? table("Topics", columns, rows, ({ name }) => name, { order: sort, descending: up !== "1" })
-        : h("p", { class: "empty" }, found ? "This page is empty." : query.search ? "No topic has this in its name." : "There is no topic yet."),
-      pages(found, SIZE),
+        : h("p", { class: "empty" }, hidden ? `You may see no topics. ${NO_TOPICS_ALLOWED}` : found ? "This page is empty." : query.search ? "No topic has this in its name." : "There is no topic yet."),
+      pages(found, TOPICS_PER_PAGE),
       deleted.length > 0 && gone(deleted, session),
     ];
   },
@@ -54,15 +54,15 @@ function gone(topics, session) {
     { name: "Deleted topic", grow: true, cell: ({ name }) => name },
     { name: "Partitions", number: true, cell: ({ partitions }) => count(partitions) },
     { name: "Size", number: true, cell: ({ bytes: size }) => bytes(size) },
-    { name: "Deleted", wide: true, cell: ({ deleted }) => new Date(deleted).toLocaleString() },
-    { name: "Goes for good", cell: ({ until }) => new Date(until).toLocaleString() },
+    { name: "Deleted", wide: true, cell: ({ deleted }) => zonedTime(Date.parse(deleted)) },
+    { name: "Goes for good", cell: ({ until }) => zonedTime(Date.parse(until)) },
     session.changes && { name: "", cell: bring },
   ].filter(Boolean);
-  return [h("h2", null, "Deleted"), table("Deleted topics", columns, topics, ({ id }) => id)];
+  return [h("h2", null, "Deleted"), table("Deleted topics", columns, topics, ({ id }) => id, { stacked: true })];
 }
 
 function state({ offline, behind }) {
-  if (offline) return h("b", { class: "bad" }, `${count(offline)} without a leader`);
-  if (behind) return h("b", { class: "warn" }, `${count(behind)} out of sync`);
-  return h("span", { class: "dim" }, "well");
+  if (offline) return h("b", { class: "bad" }, `${count(offline)} offline`);
+  if (behind) return h("b", { class: "warn" }, `${count(behind)} under-replicated`);
+  return h("span", { class: "dim" }, "ok");
 }

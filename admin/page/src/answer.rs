@@ -14,7 +14,7 @@ pub type Answer = Result<Response<Full<Bytes>>, Refusal>;
 
 /// On every answer. Scripts and styles are this page's own files alone; nothing is asked of another host, and nobody shows the
 /// page within another.
-const ALWAYS: [(&str, &str); 5] = [
+const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
@@ -88,7 +88,7 @@ pub fn respond(status: StatusCode, kind: &'static str, body: Bytes) -> Response<
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    for (name, value) in ALWAYS {
+    for (name, value) in SECURITY_HEADERS {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
     response

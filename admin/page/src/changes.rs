@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use milena_admin::{Destination, Header, NewRecord, NewTopic, Options, Place, Resource, Writer};
+use milena_admin::{
+    Destination, Header, NewRecord, NewTopic, Options, Place, Resource, Writer, parse_limit,
+    units::plain_value,
+};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::{
@@ -14,6 +17,7 @@ use tokio::{
 use crate::{
     answer::{self, Answer, Refusal},
     call::Call,
+    records::record_at,
     sessions::Session,
 };
 
@@ -57,11 +61,41 @@ struct Produce {
 }
 
 #[derive(Deserialize)]
+struct SendAgain {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    /// The topic that gets the copy.
+    to: String,
+}
+
+#[derive(Deserialize)]
+struct SkipRecord {
+    group: String,
+    topic: String,
+    partition: i32,
+    /// What the group had committed when the person looked.
+    committed: i64,
+    /// The offset of the record.
+    offset: i64,
+}
+
+#[derive(Deserialize)]
+struct ChangeQuota {
+    of: String,
+    name: String,
+    /// None: no limit.
+    value: Option<String>,
+}
+
+#[derive(Deserialize)]
 struct ResetOffsets {
     group: String,
     /// None: all that the group reads.
     topic: Option<String>,
-    to: To,
+    /// None: all of the topic.
+    partition: Option<i32>,
+    to: ResetTo,
     /// A time or an offset.
     at: Option<i64>,
     /// Whether nothing is changed yet.
@@ -70,7 +104,7 @@ struct ResetOffsets {
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum To {
+enum ResetTo {
     Earliest,
     Latest,
     Time,
@@ -85,6 +119,9 @@ pub async fn answer(session: &Session, route: &str, call: &Call) -> Answer {
         "partitions" => add_partitions(session, call.body()?).await,
         "settings" => change_setting(session, call.body()?).await,
         "records" => produce(session, call.body()?).await,
+        "copies" => send_again(session, call.body()?).await,
+        "skip" => skip_record(session, call.body()?).await,
+        "quotas" => change_quota(session, call.body()?).await,
         "offsets" => reset_offsets(session, call.body()?).await,
         _ => Err(Refusal::new(StatusCode::NOT_FOUND, format!("nothing is changed at /api/{route}"))),
     };
@@ -93,7 +130,10 @@ pub async fn answer(session: &Session, route: &str, call: &Call) -> Answer {
 }
 
 async fn make_topic(session: &Session, asked: MakeTopic) -> Answer {
-    let MakeTopic { name, partitions, replicas, settings: config } = asked;
+    let MakeTopic { name, partitions, replicas, settings: mut config } = asked;
+    for (name, value) in &mut config {
+        *value = plain_value(name, value).map_err(Refusal::wrong)?;
+    }
     let topic = NewTopic { name, partitions, replicas, config };
     let cluster = session.cluster().await?.clone();
     let make = async move || {
@@ -131,7 +171,9 @@ where
 }
 
 async fn change_setting(session: &Session, asked: ChangeSetting) -> Answer {
-    let changes = BTreeMap::from([(asked.name, asked.value)]);
+    let value =
+        asked.value.map(|value| plain_value(&asked.name, &value)).transpose().map_err(Refusal::wrong)?;
+    let changes = BTreeMap::from([(asked.name, value)]);
     session.cluster().await?.change_settings(&Resource::Topic(asked.topic), &changes).await?;
     answer::json(&json!({}))
 }
@@ -145,8 +187,22 @@ async fn produce(session: &Session, asked: Produce) -> Answer {
         value: asked.value.map(Into::into),
         headers: asked.headers.into_iter().map(header).collect(),
     };
-    let mut writer = Writer::new(session.cluster().await?, &asked.topic, Options::default()).await?;
-    writer.add(&record).await?;
+    write_record(session, &asked.topic, &record).await
+}
+
+/// Copies a record within the broker, byte for byte: the browser may have seen only its beginning.
+async fn send_again(session: &Session, asked: SendAgain) -> Answer {
+    let old = record_at(session, &asked.topic, asked.partition, asked.offset).await?;
+    // Its producer may choose partitions in another way than this page does.
+    let partition = (asked.to == asked.topic).then_some(asked.partition);
+    let record =
+        NewRecord { partition, timestamp: None, key: old.key, value: old.value, headers: old.headers };
+    write_record(session, &asked.to, &record).await
+}
+
+async fn write_record(session: &Session, topic: &str, record: &NewRecord) -> Answer {
+    let mut writer = Writer::new(session.cluster().await?, topic, Options::default()).await?;
+    writer.add(record).await?;
     let written = writer.flush().await?;
     let place =
         written.first().map(|written| json!({ "partition": written.partition, "offset": written.offset }));
@@ -156,16 +212,49 @@ async fn produce(session: &Session, asked: Produce) -> Answer {
 async fn reset_offsets(session: &Session, asked: ResetOffsets) -> Answer {
     let at = || asked.at.ok_or_else(|| Refusal::wrong("at is missing"));
     let destination = match asked.to {
-        To::Earliest => Destination::Place(Place::Earliest),
-        To::Latest => Destination::Place(Place::Latest),
-        To::Time => Destination::Place(Place::Time(at()?)),
-        To::Offset => Destination::Offset(at()?),
+        ResetTo::Earliest => Destination::Place(Place::Earliest),
+        ResetTo::Latest => Destination::Place(Place::Latest),
+        ResetTo::Time => Destination::Place(Place::Time(at()?)),
+        ResetTo::Offset => Destination::Offset(at()?),
     };
     let cluster = session.cluster().await?;
     let topics: Vec<&str> = asked.topic.as_deref().into_iter().collect();
-    let changes = cluster.plan_reset(&asked.group, &topics, destination).await?;
+    let mut changes = cluster.plan_reset(&asked.group, &topics, destination).await?;
+    if let Some(partition) = asked.partition {
+        let topic =
+            asked.topic.as_ref().ok_or_else(|| Refusal::wrong("choose the topic of that partition"))?;
+        changes.retain(|change| change.partition == partition);
+        if changes.is_empty() {
+            return Err(Refusal::wrong(format!(
+                "topic {topic} has no partition {partition} that a broker leads"
+            )));
+        }
+    }
     if !asked.preview {
         cluster.reset(&asked.group, &changes).await?;
     }
     answer::json(&json!({ "partitions": changes }))
+}
+
+async fn skip_record(session: &Session, asked: SkipRecord) -> Answer {
+    let cluster = session.cluster().await?;
+    let behind = Destination::Offset(asked.offset.saturating_add(1));
+    let mut changes = cluster.plan_reset(&asked.group, &[&asked.topic], behind).await?;
+    changes.retain(|change| change.partition == asked.partition && change.from == Some(asked.committed));
+    if changes.is_empty() {
+        return Err(Refusal::new(
+            StatusCode::CONFLICT,
+            "the group no longer stands at this record: nothing was skipped",
+        ));
+    }
+    cluster.reset(&asked.group, &changes).await?;
+    answer::json(&json!({ "partitions": changes }))
+}
+
+async fn change_quota(session: &Session, asked: ChangeQuota) -> Answer {
+    let owner = asked.of.parse().map_err(Refusal::wrong)?;
+    let limit =
+        asked.value.map(|value| parse_limit(&asked.name, &value)).transpose().map_err(Refusal::wrong)?;
+    session.cluster().await?.change_quotas(&owner, &BTreeMap::from([(asked.name, limit)])).await?;
+    answer::json(&json!({}))
 }

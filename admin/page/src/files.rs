@@ -31,16 +31,23 @@ const FILES: &[(&str, &str, &[u8])] = &[
     file!("api.js", SCRIPT),
     file!("changes.js", SCRIPT),
     file!("chart.js", SCRIPT),
+    file!("clients.js", SCRIPT),
     file!("dom.js", SCRIPT),
+    file!("export.js", SCRIPT),
     file!("format.js", SCRIPT),
+    file!("group.js", SCRIPT),
     file!("groups.js", SCRIPT),
+    file!("keyboard.js", SCRIPT),
+    file!("login.js", SCRIPT),
     file!("main.js", SCRIPT),
     file!("overview.js", SCRIPT),
     file!("parts.js", SCRIPT),
     file!("place.js", SCRIPT),
+    file!("record.js", SCRIPT),
     file!("records.js", SCRIPT),
     file!("topic.js", SCRIPT),
     file!("topics.js", SCRIPT),
+    file!("visits.js", SCRIPT),
 ];
 
 /// A file, or that the browser has it already.

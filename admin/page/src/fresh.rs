@@ -9,14 +9,14 @@ use std::{
 use tokio::sync::Mutex;
 
 /// Nothing is asked anew before that.
-const LEAST: Duration = Duration::from_millis(900);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(900);
 /// What took long is asked so much more seldom: a page that is open all day takes a small part of a processor.
-const REST: u32 = 20;
+const REFRESH_REST_FACTOR: u32 = 20;
 
-/// One thing that is known of the cluster. Whoever comes while it is being asked waits for that answer.
-pub struct Fresh<T>(Mutex<Option<Known<T>>>);
+/// One thing that is known of the cluster. A request that comes while it is being asked waits for that answer.
+pub struct Fresh<T>(Mutex<Option<CachedAnswer<T>>>);
 
-struct Known<T> {
+struct CachedAnswer<T> {
     told: Arc<T>,
     until: Instant,
 }
@@ -39,8 +39,8 @@ impl<T> Fresh<T> {
         }
         let begun = Instant::now();
         let told = Arc::new(ask().await?);
-        let until = Instant::now() + LEAST.max(begun.elapsed() * REST);
-        *known = Some(Known { told: told.clone(), until });
+        let until = Instant::now() + MIN_REFRESH_INTERVAL.max(begun.elapsed() * REFRESH_REST_FACTOR);
+        *known = Some(CachedAnswer { told: told.clone(), until });
         Ok(told)
     }
 

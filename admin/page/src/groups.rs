@@ -1,11 +1,8 @@
-//! Groups, and how far they are behind.
+//! Groups, how far they are behind, and why.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
-use milena_admin::{Cluster, Group, Progress, Result};
+use milena_admin::{GroupDetails, Progress, Result, Standing};
 use serde::Serialize;
 use serde_json::json;
 
@@ -15,98 +12,106 @@ use crate::{
     sessions::Session,
 };
 
-/// All groups, and how far each is in what it reads.
-pub struct Lags {
-    groups: Vec<Group>,
-    progress: BTreeMap<String, Vec<Progress>>,
-}
+/// So many groups are on the overview.
+const OVERVIEW_GROUPS: usize = 8;
+
+/// All groups by name, and how far each is in what it reads.
+pub type Lags = Vec<GroupDetails>;
 
 #[derive(Serialize)]
-struct Row<'a> {
+struct GroupRow<'a> {
     group: &'a str,
     state: &'a str,
     kind: &'a str,
-    members: Option<usize>,
+    members: usize,
     topics: usize,
-    lag: Option<i64>,
+    #[serde(flatten)]
+    standing: Standing,
 }
 
-impl Lags {
-    async fn ask(cluster: &Cluster) -> Result<Lags> {
-        let groups = cluster.groups().await?;
-        let progress = cluster.lags(&groups).await?;
-        Ok(Lags { groups, progress })
-    }
-
-    fn of(&self, group: &str) -> &[Progress] {
-        self.progress.get(group).map(Vec::as_slice).unwrap_or_default()
-    }
-
-    fn row<'a>(&'a self, group: &'a Group) -> Row<'a> {
-        let progress = self.of(&group.name);
-        Row {
+impl GroupRow<'_> {
+    fn of(group: &GroupDetails) -> GroupRow<'_> {
+        GroupRow {
             group: &group.name,
             state: &group.state,
             kind: &group.kind,
-            members: None,
-            topics: progress.iter().map(|progress| &progress.topic).collect::<BTreeSet<_>>().len(),
-            lag: (!progress.is_empty()).then(|| total(progress)),
+            members: group.members.len(),
+            topics: group.progress.iter().map(|progress| &progress.topic).collect::<BTreeSet<_>>().len(),
+            standing: Standing::of(&group.progress),
         }
     }
 }
 
-fn total<'a>(progress: impl IntoIterator<Item = &'a Progress>) -> i64 {
-    progress.into_iter().filter_map(|progress| progress.lag).sum()
+async fn lags(session: &Session) -> Result<Arc<Lags>> {
+    session.lags.get(|| ask_lags(session)).await
 }
 
-async fn lags(session: &Session) -> Result<Arc<Lags>> {
+async fn ask_lags(session: &Session) -> Result<Lags> {
     let cluster = session.cluster().await?;
-    session.lags.get(|| Lags::ask(cluster)).await
+    let mut groups = cluster.describe_listed(&cluster.groups().await?).await?;
+    groups.sort_by(|one, other| one.name.cmp(&other.name));
+    session.group_watch.lock().await.explain(cluster, &mut groups).await?;
+    Ok(groups)
 }
 
 /// Answers `/api/groups`: one page of them.
 pub async fn answer(session: &Session, call: &Call) -> Answer {
     let (from, count) = call.window()?;
-    let lags = lags(session).await?;
-    let wanted = call.get("search").unwrap_or_default().to_lowercase();
-    let like = |group: &&Group| group.name.to_lowercase().contains(&wanted);
-    let mut found: Vec<Row<'_>> = lags.groups.iter().filter(like).map(|group| lags.row(group)).collect();
+    let groups = lags(session).await?;
+    let hidden = groups.is_empty() && session.hides_topics().await?;
+    let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
+    let like = |group: &&GroupDetails| group.name.to_lowercase().contains(&wanted);
+    let mut found: Vec<GroupRow<'_>> = groups.iter().filter(like).map(GroupRow::of).collect();
     match call.get("sort") {
         // Of those that are as far behind, in the order of their names.
-        Some("lag") | None => found.sort_by(|one, other| (one.lag, other.group).cmp(&(other.lag, one.group))),
-        Some("state") => found.sort_by_key(|row| (row.state, row.group)),
-        Some(_) => found.sort_by_key(|row| row.group),
+        Some("lag") | None => found.sort_by_key(|row| (row.standing.lag, Reverse(row.group))),
+        Some("behind") => found.sort_by_key(|row| (row.standing.behind_ms, Reverse(row.group))),
+        Some("members") => found.sort_by_key(|row| (row.members, Reverse(row.group))),
+        Some("state") => found.sort_by_key(|row| row.state),
+        Some(_) => {}
     }
     if call.get("up") != Some("1") {
         found.reverse();
     }
-    let number = found.len();
-    let mut part: Vec<Row<'_>> = found.into_iter().skip(from).take(count).collect();
-    let names: Vec<String> = part.iter().map(|row| row.group.to_owned()).collect();
-    // One that is gone by now keeps the others' members from being told, for this time.
-    let details = session.cluster().await?.describe_groups(&names).await.unwrap_or_default();
-    for (row, details) in part.iter_mut().zip(&details) {
-        row.members = Some(details.members.len());
-    }
-    answer::json(&json!({ "all": lags.groups.len(), "found": number, "groups": part }))
+    let shown: Vec<_> = found.iter().skip(from).take(count).collect();
+    answer::json(&json!({ "all": groups.len(), "found": found.len(), "groups": shown, "hidden": hidden }))
 }
 
-/// Answers `/api/group`: its partitions, and who reads them.
+/// Answers `/api/lagging`: the groups that stand still, then others that do not go on.
+pub async fn lagging(session: &Session) -> Answer {
+    let groups = lags(session).await?;
+    let mut rows: Vec<_> =
+        groups.iter().map(GroupRow::of).filter(|row| row.standing.reason.is_some()).collect();
+    // A group with members is stuck; one without may just be retired.
+    rows.sort_by_key(|row| Reverse((row.standing.stands_still, row.members > 0, row.standing.lag)));
+    let (all, still) = (rows.len(), rows.iter().filter(|row| row.standing.stands_still).count());
+    rows.truncate(OVERVIEW_GROUPS);
+    answer::json(&json!({ "all": all, "still": still, "groups": rows }))
+}
+
+/// Answers `/api/group`: its partitions, the clients that read them, and the records at which it stands.
 pub async fn one(session: &Session, call: &Call) -> Answer {
-    let name = call.need("group")?.to_owned();
-    let found = session.cluster().await?.describe_groups(&[name]).await?;
-    answer::json(&found.first())
+    #[derive(Serialize)]
+    struct OneGroup<'a> {
+        #[serde(flatten)]
+        details: &'a GroupDetails,
+        standing: Standing,
+    }
+    let (name, cluster) = (call.need("group")?.to_owned(), session.cluster().await?);
+    let mut found = cluster.describe_groups(&[name]).await?;
+    session.group_watch.lock().await.explain(cluster, &mut found).await?;
+    answer::json(
+        &found.first().map(|details| OneGroup { details, standing: Standing::of(&details.progress) }),
+    )
 }
 
-/// Answers `/api/readers`: the groups that have committed offsets of a topic.
+/// Answers `/api/readers`: the groups that read a topic, and how they stand there.
 pub async fn readers(session: &Session, call: &Call) -> Answer {
     let topic = call.need("topic")?;
-    let lags = lags(session).await?;
-    let reader = |group: &Group| {
-        let read: Vec<&Progress> =
-            lags.of(&group.name).iter().filter(|progress| progress.topic == topic).collect();
-        let lag = total(read.iter().copied());
-        (!read.is_empty()).then(|| json!({ "group": group.name, "state": group.state, "lag": lag }))
-    };
-    answer::json(&json!({ "groups": lags.groups.iter().filter_map(reader).collect::<Vec<_>>() }))
+    let groups = lags(session).await?;
+    let readers = groups.iter().filter_map(|group| {
+        let read: Vec<Progress> = group.progress.iter().filter(|it| it.topic == topic).cloned().collect();
+        (!read.is_empty()).then(|| GroupRow { standing: Standing::of(&read), ..GroupRow::of(group) })
+    });
+    answer::json(&json!({ "groups": readers.collect::<Vec<_>>() }))
 }

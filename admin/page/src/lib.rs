@@ -7,12 +7,14 @@
 mod answer;
 mod call;
 mod changes;
+mod clients;
 mod files;
 mod fresh;
 mod groups;
 mod guard;
 mod host;
 mod overview;
+mod rates;
 mod records;
 mod routes;
 mod sessions;

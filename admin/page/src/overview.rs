@@ -11,16 +11,18 @@ use crate::{
 };
 
 /// Partitions that are listed by name.
-const SHOWN: usize = 20;
+const OVERVIEW_PARTITIONS: usize = 20;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Overview<'a> {
     cluster_id: Option<String>,
-    brokers: Vec<Row<'a>>,
-    /// Brokers that hold partitions and do not run.
+    brokers: Vec<BrokerRow<'a>>,
+    /// Brokers that do not run.
     away: Vec<Away>,
     topics: usize,
+    /// Whether rights keep all topics from this person.
+    topics_hidden: bool,
     partitions: usize,
     offline: usize,
     behind: usize,
@@ -33,7 +35,7 @@ struct Overview<'a> {
 }
 
 #[derive(Serialize)]
-struct Row<'a> {
+struct BrokerRow<'a> {
     #[serde(flatten)]
     broker: Broker,
     #[serde(flatten)]
@@ -82,27 +84,30 @@ pub async fn answer(session: &Session) -> Answer {
         cluster.moves()
     );
     let (seen, topics, health) = (seen?, topics?, health?);
-    // Who may see topics need not see the cluster's disks and moves.
+    let topics_hidden = topics.is_empty() && session.hides_topics().await?;
+    // A person may be allowed to see topics, and not the cluster's disks and moves.
     let (disks, moves) = (disks.unwrap_or_default(), moves.unwrap_or_default());
     let loads = loads(&topics, &disks);
     let load = |id| loads.get(&id).copied().unwrap_or_default();
     let troubles = without_moves(&health.ailing, &moves);
     let offline = troubles.iter().filter(|ailing| ailing.condition == Condition::Offline).count();
-    let row = |broker: Broker| Row { load: load(broker.id), disks: disks_of(&disks, broker.id), broker };
-    let brokers: Vec<Row<'_>> = seen.brokers.into_iter().map(row).collect();
+    let row =
+        |broker: Broker| BrokerRow { load: load(broker.id), disks: disks_of(&disks, broker.id), broker };
+    let brokers: Vec<BrokerRow<'_>> = seen.brokers.into_iter().map(row).collect();
     let unusable = |disk: &&Disk<'_>| disk.error.is_some() || disk.free == Some(0);
     answer::json(&Overview {
         cluster_id: seen.cluster_id,
         full: brokers.iter().flat_map(|row| &row.disks).filter(unusable).count(),
         away: health.missing.iter().map(|id| Away { id: *id, load: load(*id) }).collect(),
         topics: topics.len(),
+        topics_hidden,
         partitions: health.partitions,
         offline,
         behind: troubles.len() - offline,
         causes: causes(&troubles),
-        troubles: troubles.into_iter().take(SHOWN).collect(),
+        troubles: troubles.into_iter().take(OVERVIEW_PARTITIONS).collect(),
         moving: moves.len(),
-        moves: moves.get(..SHOWN).unwrap_or(&moves),
+        moves: moves.get(..OVERVIEW_PARTITIONS).unwrap_or(&moves),
         brokers,
     })
 }
@@ -132,7 +137,7 @@ fn causes(troubles: &[&Ailing]) -> Vec<Cause> {
     let cause = |(why, partitions): (&str, usize)| Cause { why: why.to_owned(), partitions };
     let mut causes: Vec<Cause> = causes.into_iter().map(cause).collect();
     causes.sort_by_key(|cause| std::cmp::Reverse(cause.partitions));
-    causes.truncate(SHOWN);
+    causes.truncate(OVERVIEW_PARTITIONS);
     causes
 }
 

@@ -1,6 +1,7 @@
 //! Records: the newest, or from a place on, and those alone that contain a text.
 
 mod data;
+mod export;
 mod filter;
 mod walk;
 
@@ -20,20 +21,21 @@ use crate::{
     topic::led,
 };
 use data::Data;
+pub use export::export;
 use filter::Filter;
 use walk::{Found, Past, Walk, Way};
 
 /// Bytes of a key or value in a list: a line on a wide screen.
-const LINE: usize = 1024;
+const LISTED_VALUE_BYTES: usize = 1024;
 /// Bytes of a key or value that is shown in full. The rest can be saved.
-const WHOLE: usize = 256 << 10;
+const OPENED_VALUE_BYTES: usize = 256 << 10;
 /// So many records are looked through before somebody is asked whether to go on.
-const SEARCHED: usize = 50_000;
+const SEARCHED_RECORDS: usize = 50_000;
 /// The same in bytes of keys and values.
 const SEARCHED_BYTES: usize = 64 << 20;
 
 #[derive(Serialize)]
-struct Row {
+struct RecordRow {
     partition: i32,
     offset: i64,
     timestamp: Option<i64>,
@@ -45,9 +47,11 @@ struct Row {
 struct Records {
     /// How many partitions the topic has.
     partitions: usize,
-    records: Vec<Row>,
+    records: Vec<RecordRow>,
     /// How many were looked at.
     searched: usize,
+    /// The time up to which all partitions were looked through.
+    reached: Option<i64>,
     /// Where to go on; none where there is no more.
     more: Option<String>,
 }
@@ -70,7 +74,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     let past: Past = call.get("past").unwrap_or_default().parse()?;
     let mut walk = begin(cluster, &topic, call, &past).await?;
     let (mut searched, mut bytes) = (0, 0);
-    while searched < SEARCHED && bytes < SEARCHED_BYTES {
+    while searched < SEARCHED_RECORDS && bytes < SEARCHED_BYTES {
         let spans = walk.next(count);
         if spans.is_empty() {
             break;
@@ -79,13 +83,14 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
             searched += 1;
             bytes += size(&record);
             let place = (record.partition, record.offset, record.timestamp.unwrap_or(-1));
-            walk.see(place, filter.takes(&record).then(|| Row::new(&record)));
+            walk.see(place, filter.takes(&record).then(|| RecordRow::new(&record)));
         };
         cluster.scan(&topic, spans, see).await?;
     }
+    let reached = walk.reached();
     let (found, past) = walk.end(count, past);
-    let records = found.into_iter().map(|found: Found<Row>| found.what).collect();
-    answer::json(&Records { partitions, records, searched, more: past.map(|past| past.to_string()) })
+    let records = found.into_iter().map(|found: Found<RecordRow>| found.what).collect();
+    answer::json(&Records { partitions, records, searched, reached, more: past.map(|past| past.to_string()) })
 }
 
 /// Where each partition is to be read from, and in which direction.
@@ -94,7 +99,7 @@ async fn begin(
     topic: &Topic,
     call: &Call,
     past: &Past,
-) -> std::result::Result<Walk<Row>, Refusal> {
+) -> std::result::Result<Walk<RecordRow>, Refusal> {
     let topics = std::slice::from_ref(topic);
     let (earliest, latest) = futures::join!(
         cluster.offsets(topics, Place::Earliest, true),
@@ -128,14 +133,14 @@ fn size(record: &Record) -> usize {
     record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len)
 }
 
-impl Row {
-    fn new(record: &Record) -> Row {
-        Row {
+impl RecordRow {
+    fn new(record: &Record) -> RecordRow {
+        RecordRow {
             partition: record.partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: Data::new(record.key.as_ref(), LINE),
-            value: Data::new(record.value.as_ref(), LINE),
+            key: Data::new(record.key.as_ref(), LISTED_VALUE_BYTES),
+            value: Data::new(record.value.as_ref(), LISTED_VALUE_BYTES),
         }
     }
 }
@@ -145,7 +150,17 @@ async fn find(session: &Session, call: &Call) -> std::result::Result<Record, Ref
     let missing = |name| Refusal::wrong(format!("{name} is missing"));
     let partition: i32 = call.number("partition")?.ok_or_else(|| missing("partition"))?;
     let offset: i64 = call.number("offset")?.ok_or_else(|| missing("offset"))?;
-    let found = read(session.cluster().await?, call.need("topic")?, partition, offset).await?;
+    record_at(session, call.need("topic")?, partition, offset).await
+}
+
+/// One record, or why it is not there.
+pub async fn record_at(
+    session: &Session,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> std::result::Result<Record, Refusal> {
+    let found = read(session.cluster().await?, topic, partition, offset).await?;
     found.ok_or_else(|| {
         let text = format!(
             "partition {partition} has no record at offset {offset}: it is deleted, compacted, not written yet, or the mark of \
@@ -169,13 +184,13 @@ async fn read(cluster: &Cluster, topic: &str, partition: i32, offset: i64) -> Re
 /// Answers `/api/record`: one record in full.
 pub async fn one(session: &Session, call: &Call) -> Answer {
     let record = find(session, call).await?;
-    let header = |header: &milena_admin::Header| json!({ "name": header.key, "value": Data::new(header.value.as_ref(), LINE) });
+    let header = |header: &milena_admin::Header| json!({ "name": header.key, "value": Data::new(header.value.as_ref(), usize::MAX) });
     answer::json(&json!({
         "partition": record.partition,
         "offset": record.offset,
         "timestamp": record.timestamp,
-        "key": Data::new(record.key.as_ref(), WHOLE),
-        "value": Data::new(record.value.as_ref(), WHOLE),
+        "key": Data::new(record.key.as_ref(), OPENED_VALUE_BYTES),
+        "value": Data::new(record.value.as_ref(), OPENED_VALUE_BYTES),
         "headers": record.headers.iter().map(header).collect::<Vec<_>>(),
     }))
 }

@@ -8,7 +8,7 @@ use crate::{
     Page,
     answer::{self, Answer, Refusal},
     call::Call,
-    changes, groups, guard, overview, records, topic, topics,
+    changes, clients, groups, guard, overview, records, topic, topics,
 };
 
 /// Answers one request. Boxed, because the compiler cannot show of the bare future that it may change threads.
@@ -36,10 +36,10 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
     }
     match route {
         "session" => {
-            // Whoever cannot log in is told here.
+            // A login that fails does so here.
             session.cluster().await?;
             answer::json(
-                &json!({ "changes": page.host.allows_changes(), "version": env!("CARGO_PKG_VERSION") }),
+                &json!({ "login": page.host.login_ways(), "changes": page.host.allows_changes(), "version": env!("CARGO_PKG_VERSION") }),
             )
         }
         "overview" => overview::answer(session).await,
@@ -48,6 +48,12 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
             answer::json(&page.host.traffic().await)
         }
         "topics" => topics::answer(session, &call).await,
+        "busiest" => topics::busiest(session).await,
+        "lagging" => groups::lagging(session).await,
+        "clients" => clients::connected(session, &call).await,
+        "transactions" => clients::transactions(session).await,
+        "quotas" => clients::quotas(session).await,
+        "export" => records::export(session, &call).await,
         "topic" => topic::partitions(session, &call).await,
         "settings" => topic::settings(session, &call).await,
         "readers" => groups::readers(session, &call).await,

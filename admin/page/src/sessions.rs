@@ -1,4 +1,4 @@
-//! Who looks, and what was asked of the cluster for them.
+//! The people at the page, and what was asked of the cluster for them.
 
 use std::{
     collections::HashMap,
@@ -7,21 +7,21 @@ use std::{
 };
 
 use hyper::StatusCode;
-use milena_admin::{Cluster, Config, DeletedTopic, Health, LogDir, Result, Topic};
+use milena_admin::{Cluster, Config, DeletedTopic, GroupWatch, Health, LogDir, Result, Topic};
 use tokio::sync::OnceCell;
 
-use crate::{Credentials, Host, answer::Refusal, fresh::Fresh, groups::Lags, topics::Rates};
+use crate::{Credentials, Host, answer::Refusal, fresh::Fresh, groups::Lags, rates::Rates};
 
 /// People at a time. Each has a connection or two, and the list of topics in memory.
-const MOST: usize = 32;
-/// Who has not asked for so long has closed the page.
-const GONE: Duration = Duration::from_secs(60);
+const MAX_SESSIONS: usize = 32;
+/// A person that has not asked for so long has closed the page.
+const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The people at the page, by their credentials.
 #[derive(Clone, Default)]
-pub struct Sessions(Arc<Mutex<HashMap<Option<Credentials>, Entry>>>);
+pub struct Sessions(Arc<Mutex<HashMap<Option<Credentials>, SessionEntry>>>);
 
-struct Entry {
+struct SessionEntry {
     session: Arc<Session>,
     used: Instant,
 }
@@ -36,6 +36,9 @@ pub struct Session {
     deleted: Fresh<Vec<DeletedTopic>>,
     /// How far each group is behind.
     pub lags: Fresh<Lags>,
+    /// The records at which groups stand.
+    pub group_watch: tokio::sync::Mutex<GroupWatch>,
+    hides_topics: OnceCell<bool>,
     /// How fast topics grow.
     pub rates: Rates,
 }
@@ -54,23 +57,23 @@ impl Sessions {
         }
         let log_in = |_| Refusal::new(StatusCode::UNAUTHORIZED, "log in to see this cluster");
         let session = Arc::new(Session::new(host.client(credentials.as_ref()).map_err(log_in)?));
-        if all.len() >= MOST {
+        if all.len() >= MAX_SESSIONS {
             let longest = all.iter().min_by_key(|(_, entry)| entry.used).map(|(key, _)| key.clone());
             longest.and_then(|key| all.remove(&key));
         }
         if all.is_empty() {
             tokio::spawn(self.clone().forget_the_gone());
         }
-        all.insert(credentials, Entry { session: session.clone(), used: Instant::now() });
+        all.insert(credentials, SessionEntry { session: session.clone(), used: Instant::now() });
         Ok(session)
     }
 
-    /// Closes connections of those who have gone. Ends with the last one: a page that nobody has open costs nothing.
+    /// Closes connections of people that have gone. Ends with the last one: a page that nobody has open costs nothing.
     async fn forget_the_gone(self) {
         loop {
-            tokio::time::sleep(GONE / 2).await;
+            tokio::time::sleep(SESSION_IDLE_TIMEOUT / 2).await;
             let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            all.retain(|_, entry| entry.used.elapsed() < GONE);
+            all.retain(|_, entry| entry.used.elapsed() < SESSION_IDLE_TIMEOUT);
             if all.is_empty() {
                 all.shrink_to_fit();
                 return;
@@ -89,11 +92,13 @@ impl Session {
             disks: Fresh::default(),
             deleted: Fresh::default(),
             lags: Fresh::default(),
+            group_watch: tokio::sync::Mutex::default(),
+            hides_topics: OnceCell::new(),
             rates: Rates::default(),
         }
     }
 
-    /// The cluster, to which the first who asks connects.
+    /// The cluster, to which the first request connects.
     pub async fn cluster(&self) -> Result<&Cluster> {
         self.cluster.get_or_try_init(|| Cluster::connect(self.config.clone())).await
     }
@@ -102,6 +107,12 @@ impl Session {
     pub async fn topics(&self) -> Result<Arc<Vec<Topic>>> {
         let cluster = self.cluster().await?;
         self.topics.get(|| cluster.topics()).await
+    }
+
+    /// Whether rights keep topics from this person. It is asked once, because the broker notes each refusal in its trail.
+    pub async fn hides_topics(&self) -> Result<bool> {
+        let cluster = self.cluster().await?;
+        Ok(*self.hides_topics.get_or_init(|| cluster.hides_topics()).await)
     }
 
     /// Partitions that are not well.

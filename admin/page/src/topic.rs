@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use milena_admin::{Place, Resource, Topic};
+use milena_admin::{Place, Resource, Setting, Source, Topic, units::meaning};
 use serde::Serialize;
 use serde_json::json;
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[derive(Serialize)]
-struct Row<'a> {
+struct PartitionRow<'a> {
     partition: i32,
     leader: Option<i32>,
     replicas: &'a [i32],
@@ -47,7 +47,7 @@ pub async fn partitions(session: &Session, call: &Call) -> Answer {
         ailing.map(|ailing| (ailing.partition.partition, ailing.reasons.as_slice())).collect();
     let rows = topic.partitions.iter().map(|partition| {
         let place = (topic.name.clone(), partition.partition);
-        Row {
+        PartitionRow {
             partition: partition.partition,
             leader: partition.leader,
             replicas: &partition.replicas,
@@ -68,9 +68,28 @@ pub fn led(topic: &Topic) -> Topic {
     topic
 }
 
-/// Answers `/api/settings`.
+/// A setting with its numbers as people say them: `7d`, `1 GiB`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SettingRow {
+    meaning: Option<String>,
+    default_meaning: Option<String>,
+    #[serde(flatten)]
+    setting: Setting,
+}
+
+/// Answers `/api/settings`: the topic's own first, then others that were changed.
 pub async fn settings(session: &Session, call: &Call) -> Answer {
     let topic = Resource::Topic(call.need("topic")?.to_owned());
-    let settings = session.cluster().await?.settings(std::slice::from_ref(&topic), None).await?;
-    answer::json(&json!({ "settings": settings.get(&topic) }))
+    let mut settings = session.cluster().await?.settings_with_defaults(&topic).await?;
+    settings.sort_by_key(|setting| (setting.source != Source::Topic, !setting.is_changed()));
+    let row = |setting: Setting| {
+        let meaning_of = |value: &Option<String>| meaning(&setting.name, value.as_deref()?);
+        SettingRow {
+            meaning: meaning_of(&setting.value),
+            default_meaning: meaning_of(&setting.default),
+            setting,
+        }
+    };
+    answer::json(&json!({ "settings": settings.into_iter().map(row).collect::<Vec<_>>() }))
 }

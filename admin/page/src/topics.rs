@@ -1,14 +1,10 @@
-//! The list of topics, and how fast they grow.
+//! The list of topics.
 
-use std::{
-    cmp::Ordering,
-    collections::HashMap,
-    time::{Duration, Instant},
-};
+use std::{cmp::Ordering, collections::HashMap};
 
-use milena_admin::{Cluster, DeletedTopic, LogDir, Partition, Place, Result, Topic};
+use milena_admin::{DeletedTopic, LogDir, Partition, Topic};
 use serde::Serialize;
-use tokio::sync::Mutex;
+use serde_json::json;
 
 use crate::{
     answer::{self, Answer},
@@ -22,13 +18,15 @@ struct Topics {
     all: usize,
     /// How many of them are like what was searched for.
     found: usize,
-    topics: Vec<Row>,
+    /// Whether rights keep all topics from this person.
+    hidden: bool,
+    topics: Vec<TopicRow>,
     /// Those that were deleted and can be brought back, with that in their names.
     deleted: Vec<DeletedTopic>,
 }
 
 #[derive(Serialize)]
-struct Row {
+struct TopicRow {
     name: String,
     partitions: usize,
     replicas: usize,
@@ -49,9 +47,10 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     let cluster = session.cluster().await?;
     let (topics, disks, deleted) = futures::join!(session.topics(), session.disks(), session.deleted());
     let topics = topics?;
+    let hidden = topics.is_empty() && session.hides_topics().await?;
     let disks = disks.unwrap_or_default();
     let sizes = sizes(&disks);
-    let wanted = call.get("search").unwrap_or_default().to_lowercase();
+    let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
     let with_internal = call.get("internal").is_some();
     let shown = |topic: &&Topic| with_internal || !topic.internal;
     let mut found: Vec<&Topic> =
@@ -82,7 +81,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     };
     let row = |topic: &Topic| {
         let number = |is_so: fn(&Partition) -> bool| topic.partitions.iter().filter(|one| is_so(one)).count();
-        Row {
+        TopicRow {
             name: topic.name.clone(),
             partitions: topic.partitions.len(),
             replicas: topic.replication_factor(),
@@ -98,6 +97,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     answer::json(&Topics {
         deleted: deleted.take(MOST_DELETED).cloned().collect(),
         all: topics.iter().filter(shown).count(),
+        hidden,
         found: found.len(),
         topics: part.into_iter().map(row).collect(),
     })
@@ -117,70 +117,20 @@ fn sizes(disks: &[LogDir]) -> HashMap<&str, i64> {
     sizes
 }
 
-/// A topic's rate is taken over no less than that, or a single record would look like many.
-const LEAST: Duration = Duration::from_secs(2);
-/// And over no more: what is older tells nothing of now.
-const MOST: Duration = Duration::from_secs(30);
-/// All topics at once are looked at so much more seldom than it takes.
-const REST: u32 = 20;
+/// So many topics are on the overview.
+const BUSIEST_TOPICS: usize = 5;
 
-/// How fast topics grow, by where they ended before.
-#[derive(Default)]
-pub struct Rates(Mutex<Samples>);
-
-#[derive(Default)]
-struct Samples {
-    topics: HashMap<String, Sample>,
-    /// When all may be looked at again.
-    all: Option<Instant>,
-}
-
-struct Sample {
-    at: Instant,
-    /// All its partitions' ends together.
-    end: i64,
-    rate: Option<f64>,
-}
-
-impl Rates {
-    /// Records a second of each topic that was looked at twice.
-    async fn known(&self) -> HashMap<String, f64> {
-        let samples = self.0.lock().await;
-        let known = |(topic, sample): (&String, &Sample)| Some((topic.clone(), sample.rate?));
-        samples.topics.iter().filter_map(known).collect()
-    }
-
-    /// Looks where these topics end now.
-    async fn measure(&self, cluster: &Cluster, topics: &[&Topic], all: bool) -> Result<()> {
-        let mut samples = self.0.lock().await;
-        let begun = Instant::now();
-        if all && samples.all.is_some_and(|next| begun < next) {
-            return Ok(());
-        }
-        samples.topics.retain(|_, sample| sample.at.elapsed() < MOST);
-        let is_due = |topic: &&&Topic| {
-            samples.topics.get(&topic.name).is_none_or(|sample| sample.at.elapsed() >= LEAST)
-        };
-        let due: Vec<Topic> = topics.iter().filter(is_due).map(|topic| (*topic).clone()).collect();
-        if due.is_empty() {
-            return Ok(());
-        }
-        let mut ends: HashMap<String, i64> = HashMap::new();
-        for ((topic, _), end) in cluster.offsets(&due, Place::Latest, false).await? {
-            *ends.entry(topic).or_default() += end;
-        }
-        let at = Instant::now();
-        for (topic, end) in ends {
-            let before = samples.topics.get(&topic);
-            let rate = before.map(|before| {
-                let more = u32::try_from(end.saturating_sub(before.end).max(0)).unwrap_or(u32::MAX);
-                f64::from(more) / at.duration_since(before.at).as_secs_f64()
-            });
-            samples.topics.insert(topic, Sample { at, end, rate });
-        }
-        if all {
-            samples.all = Some(at + LEAST.max(begun.elapsed() * REST));
-        }
-        Ok(())
-    }
+/// Answers `/api/busiest`: the topics that take most records a second.
+pub async fn busiest(session: &Session) -> Answer {
+    let (cluster, topics) = (session.cluster().await?, session.topics().await?);
+    let own: Vec<&Topic> = topics.iter().filter(|topic| !topic.internal).collect();
+    session.rates.measure(cluster, &own, true).await?;
+    let rates = session.rates.known().await;
+    let mut busy: Vec<_> =
+        own.iter().filter_map(|topic| Some((&topic.name, *rates.get(&topic.name)?))).collect();
+    let is_measured = !busy.is_empty() || own.is_empty();
+    busy.retain(|(_, rate)| *rate > 0.0);
+    busy.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+    let rows = busy.iter().take(BUSIEST_TOPICS).map(|(name, rate)| json!({ "name": name, "rate": rate }));
+    answer::json(&json!({ "measured": is_measured, "topics": rows.collect::<Vec<_>>() }))
 }

@@ -1,4 +1,4 @@
-//! Who the client is: `sasl.jaas.config`, or the plain settings that other clients have for the same.
+//! The client's credentials: `sasl.jaas.config`, or the plain settings that other clients have for the same.
 
 use std::{collections::BTreeMap, iter::Peekable, str::Chars};
 

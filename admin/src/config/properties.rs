@@ -9,7 +9,7 @@ use crate::{Error, Result};
 pub struct Properties(BTreeMap<String, String>);
 
 /// What librdkafka calls otherwise, and Kafka's name for it.
-const SYNONYMS: &[(&str, &str)] = &[
+const PROPERTY_SYNONYMS: &[(&str, &str)] = &[
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
     ("socket.timeout.ms", "request.timeout.ms"),
@@ -20,9 +20,9 @@ const SYNONYMS: &[(&str, &str)] = &[
 ];
 
 /// The names that Kafka's clients and librdkafka know.
-const NAMES: &str = include_str!("names.txt");
+const KNOWN_PROPERTIES: &str = include_str!("names.txt");
 /// What begins so has names that users choose.
-const CHOSEN: [&str; 2] = ["config.providers.", "metrics.context."];
+const FREE_PROPERTY_PREFIXES: [&str; 2] = ["config.providers.", "metrics.context."];
 
 impl fmt::Debug for Properties {
     /// Without values, for some are secrets.
@@ -78,7 +78,7 @@ impl Properties {
 
     /// Says something anew, by Kafka's name or librdkafka's.
     pub fn set(&mut self, name: &str, value: impl Into<String>) {
-        let synonym = SYNONYMS.iter().find(|(other, _)| *other == name);
+        let synonym = PROPERTY_SYNONYMS.iter().find(|(other, _)| *other == name);
         self.0.insert(synonym.map_or(name, |(_, name)| name).to_owned(), value.into());
     }
 
@@ -91,8 +91,8 @@ impl Properties {
     /// Names that no client of Kafka knows: typing errors, or settings of something else.
     pub fn unknown(&self) -> impl Iterator<Item = &str> {
         let is_known = |name: &str| {
-            NAMES.split_ascii_whitespace().any(|known| known == name)
-                || CHOSEN.iter().any(|prefix| name.starts_with(prefix))
+            KNOWN_PROPERTIES.split_ascii_whitespace().any(|known| known == name)
+                || FREE_PROPERTY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         };
         self.0.keys().map(String::as_str).filter(move |name| !is_known(name))
     }
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     /// What a text says under a name, and Java's `Properties` with it.
-    const SAID: &[(&str, &str, &str)] = &[
+    const PROPERTY_CASES: &[(&str, &str, &str)] = &[
         ("security.protocol = SSL  ", "security.protocol", "SSL"),
         ("sasl.mechanism:PLAIN\t", "sasl.mechanism", "PLAIN"),
         ("client.id me", "client.id", "me"),
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_file_says_what_java_reads() {
-        for (text, name, value) in SAID {
+        for (text, name, value) in PROPERTY_CASES {
             assert_eq!(Properties::parse(text).unwrap().get(name), Some(*value), "{text:?}");
         }
         let wrong =
@@ -252,8 +252,8 @@ mod tests {
         assert_eq!(properties.get("ssl.truststore.location"), Some("/ca"));
         assert_eq!(properties.get("bootstrap.servers"), Some("a:1"));
         assert_eq!(properties.unknown().collect::<Vec<_>>(), ["securty.protocol"]);
-        for (_, name) in SYNONYMS {
-            assert!(NAMES.split_ascii_whitespace().any(|known| known == *name), "{name}");
+        for (_, name) in PROPERTY_SYNONYMS {
+            assert!(KNOWN_PROPERTIES.split_ascii_whitespace().any(|known| known == *name), "{name}");
         }
     }
 

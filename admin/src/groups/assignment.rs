@@ -1,4 +1,4 @@
-//! Which partitions a member of a classic group has: bytes that its leader wrote, whoever that is.
+//! Which partitions a member of a classic group has: bytes that its leader wrote, in any client library.
 
 use bytes::{Buf as _, Bytes, TryGetError};
 

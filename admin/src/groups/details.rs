@@ -1,6 +1,6 @@
 //! The members of groups and what they read.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use kafka_protocol::{
@@ -13,7 +13,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use super::{assignment, progress::Progress};
+use super::{Group, assignment, progress::Progress};
 use crate::{Cluster, Error, Result, connection::Connection};
 
 /// A group, its members and how far they are.
@@ -77,20 +77,37 @@ impl Cluster {
     /// One of them does not exist or may not be seen.
     pub async fn describe_groups(&self, names: &[String]) -> Result<Vec<GroupDetails>> {
         let coordinators = self.coordinators(names).await?;
+        let found = self.describe_existing(&coordinators).await?;
+        let details = |name: &String| {
+            let group = found.iter().find(|group| group.name == *name);
+            group.cloned().ok_or_else(|| Error::Missing(format!("group {name}")))
+        };
+        names.iter().map(details).collect()
+    }
+
+    /// The same of groups that were listed, without those that are gone by now or are no groups of consumers.
+    ///
+    /// # Errors
+    /// One of them may not be seen.
+    pub async fn describe_listed(&self, groups: &[Group]) -> Result<Vec<GroupDetails>> {
+        self.describe_existing(&Group::by_coordinator(groups)).await
+    }
+
+    async fn describe_existing(
+        &self,
+        coordinators: &BTreeMap<i32, Vec<String>>,
+    ) -> Result<Vec<GroupDetails>> {
         let describe =
             |(coordinator, names): (&i32, &Vec<String>)| self.describe_at(*coordinator, names.clone());
-        let mut found = HashMap::new();
-        for groups in join_all(coordinators.iter().map(describe)).await {
-            found.extend(groups?.into_iter().map(|group| (group.name.clone(), group)));
+        let mut groups = Vec::new();
+        for described in join_all(coordinators.iter().map(describe)).await {
+            groups.extend(described?);
         }
-        let mut progress = self.progress(&coordinators).await?;
-        let details = |name: &String| {
-            let mut group = found.remove(name).ok_or_else(|| Error::Missing(format!("group {name}")))?;
-            group.progress = progress.remove(name).unwrap_or_default();
+        let progress = self.progress(coordinators).await?;
+        for group in &mut groups {
+            group.progress = progress.get(&group.name).cloned().unwrap_or_default();
             group.add_unread();
-            Ok(group)
-        };
-        let mut groups = names.iter().map(details).collect::<Result<Vec<_>>>()?;
+        }
         self.find_ends(&mut groups).await?;
         Ok(groups)
     }
@@ -114,7 +131,7 @@ impl Cluster {
             if !left.is_empty() {
                 let request = DescribeGroupsRequest::default().with_groups(left);
                 for group in connection.ask(&request, i16::MAX).await?.groups {
-                    found.push(classic_group(group, coordinator)?);
+                    found.extend(classic_group(group, coordinator)?);
                 }
             }
             Ok(found)
@@ -170,10 +187,11 @@ fn new_member(member: new::Member) -> Member {
     }
 }
 
-fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<GroupDetails> {
+/// None where there is no such group.
+fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Option<GroupDetails>> {
     let name = group.group_id.to_string();
     if group.error_code == ResponseError::GroupIdNotFound.code() || group.group_state.as_str() == "Dead" {
-        return Err(Error::Missing(format!("group {name}")));
+        return Ok(None);
     }
     Error::check(group.error_code, group.error_message.as_deref(), || format!("group {name}"))?;
     let of_consumers = group.protocol_type.as_str() == "consumer";
@@ -188,7 +206,7 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Gro
             .flatten()
             .unwrap_or_default(),
     };
-    Ok(GroupDetails {
+    Ok(Some(GroupDetails {
         name,
         state: group.group_state.to_string(),
         kind: "classic".to_owned(),
@@ -196,11 +214,11 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Gro
         coordinator,
         members: group.members.into_iter().map(member).collect(),
         progress: Vec::new(),
-    })
+    }))
 }
 
 impl GroupDetails {
-    /// Names who reads a partition, and adds those that a member has and nobody has committed an offset of.
+    /// Names the client that reads a partition, and adds those that a member has and nobody has committed an offset of.
     fn add_unread(&mut self) {
         for member in &self.members {
             for Owned { topic, partitions } in &member.partitions {

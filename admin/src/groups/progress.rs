@@ -12,7 +12,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use super::Group;
+use super::Waiting;
 use crate::{Cluster, Error, Place, Result, Topic};
 
 /// How far a group is in a partition.
@@ -33,6 +33,8 @@ pub struct Progress {
     pub unread: Option<i64>,
     /// The client that reads it now.
     pub client: Option<String>,
+    /// The record at which the group stands, once a [`crate::GroupWatch`] has looked; none where it has read all.
+    pub waiting: Option<Waiting>,
 }
 
 impl Progress {
@@ -45,7 +47,16 @@ impl Progress {
     /// Of a partition where nothing is committed.
     pub(super) fn without_offset(topic: &str, partition: i32) -> Progress {
         let topic = topic.to_owned();
-        Progress { topic, partition, committed: None, end: None, lag: None, unread: None, client: None }
+        Progress {
+            topic,
+            partition,
+            committed: None,
+            end: None,
+            lag: None,
+            unread: None,
+            client: None,
+            waiting: None,
+        }
     }
 }
 
@@ -98,18 +109,7 @@ fn add_others(progress: &mut Vec<Progress>, topics: &[Topic]) {
 }
 
 impl Cluster {
-    /// How far each of these groups is, by name. However many they are, each coordinator and each leader is asked once.
-    ///
-    /// # Errors
-    /// A coordinator or leader does not answer, or a group may not be seen.
-    pub async fn lags(&self, groups: &[Group]) -> Result<BTreeMap<String, Vec<Progress>>> {
-        let mut coordinators: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-        for group in groups {
-            coordinators.entry(group.coordinator).or_default().push(group.name.clone());
-        }
-        self.progress(&coordinators).await
-    }
-
+    /// How far each group is, by name. However many they are, each coordinator and each leader is asked once.
     pub(super) async fn progress(
         &self,
         coordinators: &BTreeMap<i32, Vec<String>>,
@@ -126,7 +126,16 @@ impl Cluster {
         let progress = |(topic, partition, committed): (String, i32, i64)| {
             let end = ends.get(&(topic.clone(), partition)).copied();
             let lag = end.map(|end| (end - committed).max(0));
-            Progress { topic, partition, committed: Some(committed), end, lag, unread: None, client: None }
+            Progress {
+                topic,
+                partition,
+                committed: Some(committed),
+                end,
+                lag,
+                unread: None,
+                client: None,
+                waiting: None,
+            }
         };
         let group = |(name, offsets): (String, Committed)| {
             let mut all: Vec<Progress> = offsets.into_iter().map(progress).collect();

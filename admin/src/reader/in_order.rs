@@ -12,15 +12,15 @@ use super::Reader;
 use crate::{Record, Result};
 
 /// Reads several topics, which have an end, the oldest record first.
-pub struct InOrder(Vec<Topic>);
+pub struct InOrder(Vec<TopicQueues>);
 
-struct Topic {
+struct TopicQueues {
     reader: Reader,
-    partitions: BTreeMap<i32, Partition>,
+    partitions: BTreeMap<i32, PartitionQueue>,
 }
 
 #[derive(Default)]
-struct Partition {
+struct PartitionQueue {
     records: VecDeque<Record>,
     /// The latest time of those handed out: a later record may have an earlier one, and stays behind them.
     latest: Option<i64>,
@@ -30,8 +30,14 @@ impl InOrder {
     /// Of these readers, none of which follows.
     #[must_use]
     pub fn new(readers: Vec<Reader>) -> InOrder {
-        let topic = |reader| Topic { reader, partitions: BTreeMap::new() };
+        let topic = |reader| TopicQueues { reader, partitions: BTreeMap::new() };
         InOrder(readers.into_iter().map(topic).collect())
+    }
+
+    /// Once all is read: gives up its readers, which go on with the records that come.
+    pub fn take_followers(&mut self) -> Vec<Reader> {
+        self.0.iter_mut().for_each(|topic| topic.reader.follow());
+        self.0.drain(..).map(|topic| topic.reader).collect()
     }
 
     /// The next records, each with the place of its reader; none where all is read. It may be dropped while it waits, and called
@@ -40,7 +46,7 @@ impl InOrder {
     /// # Errors
     /// As [`Reader::next`].
     pub async fn next(&mut self) -> Result<Option<Vec<(usize, Record)>>> {
-        try_join_all(self.0.iter_mut().map(Topic::fill)).await?;
+        try_join_all(self.0.iter_mut().map(TopicQueues::fill)).await?;
         // The first record of each partition that has one: its time, the topic's place and the partition.
         let mut first = BinaryHeap::new();
         for (place, topic) in self.0.iter().enumerate() {
@@ -64,7 +70,7 @@ impl InOrder {
     }
 }
 
-impl Topic {
+impl TopicQueues {
     /// Reads until every partition has a record here, or has ended.
     async fn fill(&mut self) -> Result<()> {
         loop {
@@ -80,7 +86,7 @@ impl Topic {
     }
 }
 
-impl Partition {
+impl PartitionQueue {
     /// The time at which its first record here stands; none where there is no record.
     fn time(&self) -> Option<Option<i64>> {
         self.records.front().map(|record| self.latest.max(record.timestamp))

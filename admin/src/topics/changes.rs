@@ -15,7 +15,7 @@ use kafka_protocol::{
 use crate::{Cluster, Error, Kafka, Result};
 
 /// How long the cluster may take for a change: less than the client waits for its answer.
-const TIMEOUT_MS: i32 = 30_000;
+const TOPIC_CHANGE_TIMEOUT_MS: i32 = 30_000;
 
 /// A topic to be made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Cluster {
             });
             let request = CreateTopicsRequest::default()
                 .with_topics(topics.collect())
-                .with_timeout_ms(TIMEOUT_MS)
+                .with_timeout_ms(TOPIC_CHANGE_TIMEOUT_MS)
                 .with_validate_only(only_check);
             let response = self.ask_controller(&request, i16::MAX).await?;
             let answer = |topic: kafka_protocol::messages::create_topics_response::CreatableTopicResult| {
@@ -78,7 +78,7 @@ impl Cluster {
         self.change(names.to_vec(), async |names| {
             let names = names.iter().map(|name| StrBytes::from_string(name.clone()));
             let controller = self.controller().await?;
-            let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
+            let request = DeleteTopicsRequest::default().with_timeout_ms(TOPIC_CHANGE_TIMEOUT_MS);
             let request = match controller.version::<DeleteTopicsRequest>(i16::MAX)? {
                 ..6 => request.with_topic_names(names.map(Into::into).collect()),
                 _ => request.with_topics(
@@ -108,8 +108,9 @@ impl Cluster {
                     .with_count(count)
                     .with_assignments(None)
             });
-            let request =
-                CreatePartitionsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
+            let request = CreatePartitionsRequest::default()
+                .with_topics(topics.collect())
+                .with_timeout_ms(TOPIC_CHANGE_TIMEOUT_MS);
             let response = self.ask_controller(&request, i16::MAX).await?;
             let answer =
                 |topic: kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult| {
@@ -128,7 +129,7 @@ impl Cluster {
     ) -> Result<Outcomes> {
         let mut done: HashMap<String, Result<()>> = HashMap::new();
         let mut left = names.clone();
-        let mut patience = self.patience();
+        let mut backoff = self.backoff();
         loop {
             for (name, error) in ask(&left).await? {
                 let outcome = match error {
@@ -145,7 +146,7 @@ impl Cluster {
             let errors: Vec<Error> = left.iter().filter_map(busy).collect();
             left.retain(|name| busy(name).is_some());
             let Some(error) = errors.into_iter().next() else { break };
-            if patience.pause(error).await.is_err() {
+            if backoff.pause(error).await.is_err() {
                 break;
             }
         }

@@ -9,10 +9,10 @@ use super::NewTopic;
 use crate::{Cluster, Error, Place, Resource, Result};
 
 /// The setting of a broker that lists them.
-const LIST: &str = "milena.deleted.topics";
+const DELETED_TOPICS_SETTING: &str = "milena.deleted.topics";
 /// Settings of a new topic that name the one that comes back, and the one whose place it takes.
-const ID: &str = "milena.topic.id";
-const REPLACES: &str = "milena.topic.replaces";
+const TOPIC_ID_SETTING: &str = "milena.topic.id";
+const TOPIC_REPLACES_SETTING: &str = "milena.topic.replaces";
 
 /// A deleted topic that can be brought back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,11 +49,12 @@ impl Cluster {
         let brokers = self.brokers().await?;
         let ask = async |broker: i32| {
             let resource = Resource::Broker(broker);
-            let told = self.settings(std::slice::from_ref(&resource), Some(&[LIST])).await?;
-            let setting = told.into_values().flatten().find(|setting| setting.name == LIST);
+            let told =
+                self.settings(std::slice::from_ref(&resource), Some(&[DELETED_TOPICS_SETTING])).await?;
+            let setting = told.into_values().flatten().find(|setting| setting.name == DELETED_TOPICS_SETTING);
             let value = setting.and_then(|setting| setting.value).ok_or_else(unknown)?;
             let unreadable = |error: serde_json::Error| Error::Malformed {
-                what: LIST.to_owned(),
+                what: DELETED_TOPICS_SETTING.to_owned(),
                 reason: error.to_string(),
             };
             serde_json::from_str(&value).map(|topics| (broker, topics)).map_err(unreadable)
@@ -77,13 +78,13 @@ impl Cluster {
     /// # Errors
     /// There is no such deleted topic, or a topic of that name has records.
     pub async fn restore_topic(&self, topic: &DeletedTopic, name: &str) -> Result<()> {
-        let mut config = BTreeMap::from([(ID.to_owned(), topic.id.clone())]);
+        let mut config = BTreeMap::from([(TOPIC_ID_SETTING.to_owned(), topic.id.clone())]);
         if let Some(there) = self.topics_that_exist(&[name]).await?.pop() {
             let ends = self.offsets(std::slice::from_ref(&there), Place::Latest, false).await?;
             if ends.values().any(|end| *end > 0) {
                 return Err(Error::Setting(format!("there is another topic {name}, and it has records")));
             }
-            config.extend(there.id.map(|id| (REPLACES.to_owned(), id)));
+            config.extend(there.id.map(|id| (TOPIC_REPLACES_SETTING.to_owned(), id)));
         }
         let new = NewTopic { name: name.to_owned(), config, ..NewTopic::default() };
         self.create_topics(&[new], false).await?.into_iter().try_for_each(|(_, outcome)| outcome)

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 /// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
-const PATIENCE: Duration = Duration::from_secs(240);
+const CONDITION_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// A broker that ends with the test.
 pub struct Broker {
@@ -69,7 +69,7 @@ impl Drop for Broker {
 
 /// Waits until something holds.
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + CONDITION_TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "{what}: never");
         sleep(Duration::from_millis(10));

@@ -7,9 +7,10 @@ use clap::CommandFactory as _;
 use super::Args;
 
 /// What kubectl says first. Here it follows what it is done to.
-const ACTIONS: &[&str] = &["get", "list", "ls", "describe", "create", "alter", "delete", "reset", "restore"];
+const KUBECTL_VERBS: &[&str] =
+    &["get", "list", "ls", "describe", "create", "alter", "delete", "reset", "restore"];
 /// Of these, what happens without a word for it.
-const LISTS: &[&str] = &["get", "list", "ls"];
+const LISTING_VERBS: &[&str] = &["get", "list", "ls"];
 
 /// The same words in the order of this command line.
 pub fn in_order(mut words: Vec<OsString>) -> Vec<OsString> {
@@ -27,13 +28,13 @@ pub fn in_order(mut words: Vec<OsString>) -> Vec<OsString> {
         words.splice(first..=first, ["--version".into()]);
     }
     let Some(second) = second else { return words };
-    if is_thing(&one) && LISTS.contains(&two.as_str()) {
+    if is_thing(&one) && LISTING_VERBS.contains(&two.as_str()) {
         words.remove(second);
         return words;
     }
     let (thing, name) = two.split_once('/').map_or((two.as_str(), None), |(thing, name)| (thing, Some(name)));
-    if ACTIONS.contains(&one.as_str()) && is_thing(thing) {
-        let action = (!LISTS.contains(&one.as_str())).then_some(one);
+    if KUBECTL_VERBS.contains(&one.as_str()) && is_thing(thing) {
+        let action = (!LISTING_VERBS.contains(&one.as_str())).then_some(one);
         words.splice(second..=second, action.into_iter().chain(name.map(ToOwned::to_owned)).map(Into::into));
         words.splice(first..=first, [thing.into()]);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use milena_admin::{Broker, Cluster, away};
+use milena_admin::{Broker, Cluster};
 
 use crate::{
     Done,
@@ -21,6 +21,7 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
             *holds.entry(*broker).or_insert(0) += 1;
         }
     }
+    let away = cluster.brokers_away(&topics, &brokers).await;
     let table = |brokers: &[Broker], _| {
         let mut table = Table::new(&[">ID", "ADDRESS", "RACK", ">LEADS", ">REPLICAS"]);
         let mut row = |id, address: Cell, rack| {
@@ -30,7 +31,7 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
         for broker in brokers {
             row(broker.id, format!("{}:{}", broker.host, broker.port).into(), broker.rack.as_ref());
         }
-        for id in away(&topics, brokers) {
+        for id in away.iter().copied() {
             row(id, Cell::styled("away", Style::Bad), None);
         }
         table

@@ -1,44 +1,64 @@
 //! `milena clients`
 
-use milena_admin::{Cluster, Member};
+use milena_admin::{Cluster, ConnectedClient, Member};
 use serde::Serialize;
 
 use crate::{
     Done,
-    args::Output,
-    output::{Out, Table},
+    output::{Cell, Out, Table, template::time_and_zone},
 };
 
 /// A member of a group. Of others Kafka does not tell.
 #[derive(Serialize)]
-struct Client {
+struct GroupMember {
     group: String,
     #[serde(flatten)]
     member: Member,
 }
 
 pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
-    let mut groups = cluster.groups().await?;
-    // Groups of other protocols are not described so.
-    groups
-        .retain(|group| group.state != "Empty" && ["", "classic", "consumer"].contains(&group.kind.as_str()));
-    let names: Vec<String> = groups.into_iter().map(|group| group.name).collect();
-    let described = if names.is_empty() { Vec::new() } else { cluster.describe_groups(&names).await? };
+    let Some(clients) = cluster.connected_clients().await? else {
+        eprintln!("This cluster does not list its connections: only the members of groups are known.");
+        return list_members(cluster, out).await;
+    };
+    let table = |clients: &[ConnectedClient], wide: bool| {
+        let mut titles = vec!["ADDRESS", "CLIENT", "LOGIN", "SINCE", ">BROKER"];
+        titles.extend(["LISTENER", "SOFTWARE"].iter().filter(|_| wide));
+        let mut table = Table::new(&titles);
+        for client in clients {
+            let cells = [
+                client.address.as_str().into(),
+                Cell::maybe(client.client.as_ref()),
+                client.login.as_str().into(),
+                time_and_zone(Some(client.since)).into(),
+                client.broker.into(),
+                client.listener.as_str().into(),
+                Cell::maybe(client.software.as_ref()),
+            ];
+            table.row(cells.into_iter().take(titles.len()));
+        }
+        table
+    };
+    Ok(out.show(&clients, |client| client.client.clone().unwrap_or_default(), table)?)
+}
+
+async fn list_members(cluster: &Cluster, out: &mut Out) -> Done {
+    let described = cluster.describe_listed(&cluster.groups().await?).await?;
     let of_group = described.into_iter().flat_map(|group| {
         let name = group.name;
-        group.members.into_iter().map(move |member| Client { group: name.clone(), member })
+        group.members.into_iter().map(move |member| GroupMember { group: name.clone(), member })
     });
-    let mut clients: Vec<Client> = of_group.collect();
+    let mut clients: Vec<GroupMember> = of_group.collect();
     clients.sort_by(|one, other| {
         (&one.member.client, &one.member.host).cmp(&(&other.member.client, &other.member.host))
     });
-    if clients.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
+    if clients.is_empty() && out.writes_tables() {
         eprintln!("No group has a member.");
         return Ok(());
     }
-    let table = |clients: &[Client], _| {
+    let table = |clients: &[GroupMember], _| {
         let mut table = Table::new(&["CLIENT", "HOST", "GROUP", "READS"]);
-        for Client { group, member } in clients {
+        for GroupMember { group, member } in clients {
             let reads =
                 member.partitions.iter().map(|it| format!("{}:{}", it.topic, super::ids(&it.partitions)));
             table.row([

@@ -4,7 +4,6 @@ mod source;
 
 use std::io::{self, IsTerminal as _, Write as _};
 
-use jiff::{Timestamp, tz::TimeZone};
 use milena_admin::{Cluster, Query, Record, Start};
 use regex_lite::Regex;
 use serde::Serialize;
@@ -18,10 +17,10 @@ use crate::{
     },
     output::{
         Out, Progress, Style, count, escape,
-        template::{self, Template},
+        template::{self, Template, time_and_zone},
     },
 };
-use source::Source;
+use source::RecordSource;
 
 pub const EXAMPLES: &str = "\
 Examples:
@@ -34,8 +33,8 @@ Examples:
   milena consume orders -o json > orders.json        one JSON a line, as `milena produce --json` takes it
   milena consume orders --template '{time} {key}: {value.customer.name}\\n'
 
-A template has {topic}, {partition}, {offset}, {timestamp}, {time}, {key}, {value}, {headers} and
-{header.NAME}; {value.PATH} and {key.PATH} are fields of JSON. Filters are regular expressions.";
+A template has {topic}, {partition}, {offset}, {timestamp}, {time}, {zone}, {key}, {value}, {headers}
+and {header.NAME}; {value.PATH} and {key.PATH} are fields of JSON. Filters are regular expressions.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -87,6 +86,8 @@ struct Printer<'a> {
     template: Option<Template>,
     left: usize,
     seen: usize,
+    /// The earliest time of the records seen.
+    oldest: Option<i64>,
     shown: usize,
     progress: Progress,
 }
@@ -119,15 +120,19 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         template: args.template,
         left: args.limit.unwrap_or(usize::MAX),
         seen: 0,
+        oldest: None,
         shown: 0,
     };
     let mut source = match args.tail {
         Some(tail) => {
-            let (newest, source) = Source::behind_newest(cluster, queries, tail).await?;
+            let (newest, source) = RecordSource::behind_newest(cluster, queries, tail).await?;
             printer.print(&newest, out)?;
             source
         }
-        None => Source::open(cluster, queries, args.limit.is_some()).await?,
+        None => {
+            RecordSource::open(cluster, queries, args.limit.is_some() || matches!(start, Start::Time(_)))
+                .await?
+        }
     };
     while printer.left > 0 {
         let next = tokio::select! {
@@ -142,7 +147,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     }
     drop(printer.progress);
     if printer.shown == 0 && io::stderr().is_terminal() {
-        eprintln!("{}", nothing(printer.seen, start));
+        eprintln!("{}", nothing(printer.seen, printer.oldest, start, args.to));
     }
     Ok(())
 }
@@ -161,12 +166,18 @@ async fn topics(patterns: &[String], cluster: &Cluster) -> Result<Vec<String>, S
 }
 
 /// What is said where no record was shown.
-fn nothing(seen: usize, start: Start) -> String {
+fn nothing(seen: usize, oldest: Option<i64>, start: Start, before: Option<i64>) -> String {
     match (seen, start) {
+        (0, _) if before.is_some() => {
+            format!("There are no records from there to {}.", time_and_zone(before))
+        }
+        (0, Start::Time(time)) => format!("There are no records from {} on.", time_and_zone(Some(time))),
         (0, Start::Latest) => "There is nothing behind the end yet: -f waits for what comes.".to_owned(),
         (0, Start::Earliest) => "There are no records.".to_owned(),
         (0, _) => "There are no records from there on.".to_owned(),
-        (seen, _) => format!("Of {} none is like that.", count(seen, "record")),
+        (seen, _) => {
+            format!("None of {} has that, back to {}.", count(seen, "record"), time_and_zone(oldest))
+        }
     }
 }
 
@@ -203,17 +214,11 @@ impl Printer<'_> {
         }
         out.flush()?;
         self.seen += records.len();
+        self.oldest = records.iter().filter_map(|(_, record)| record.timestamp).chain(self.oldest).min();
         let seen = self.seen;
         self.progress.tell(|| format!("{seen} records read"));
         Ok(())
     }
-}
-
-/// A time with the offset of the zone in which it is written: who gets the line elsewhere knows when that was.
-fn time_and_zone(milliseconds: Option<i64>) -> String {
-    let time = milliseconds.and_then(|time| Timestamp::from_millisecond(time).ok());
-    let zone = time.map(|time| time.to_zoned(TimeZone::system()).strftime("%:z").to_string());
-    template::time(milliseconds) + &zone.unwrap_or_default()
 }
 
 /// `2026-03-01 14:30:00.000+01:00  3:4200  KEY  VALUE  (HEADERS)`, with the topic before the partition where there are several.

@@ -3,21 +3,24 @@
 mod describe;
 mod reset;
 
+use std::collections::HashMap;
+
 use clap::Subcommand;
-use milena_admin::{Begun, Cluster, Group, Progress};
+use milena_admin::{Cluster, Group, GroupWatch, Standing, units::duration};
 use serde::Serialize;
 
 use crate::{
     Done,
-    args::{Leave, Output},
+    args::{Leave, Output, StillAfter},
     input::{confirm, glob},
-    output::{Cell, Out, Style, Table, count},
+    output::{Cell, Out, Style, Table, count, escape},
 };
 
 pub const EXAMPLES: &str = "\
 Examples:
   milena groups                                      all groups, with their lag
-  milena groups describe billing --watch             lag by partition, again and again
+  milena groups describe billing                     the records at which it stands, since when, and why
+  milena groups describe billing --watch             the partitions that lag, again and again
   milena groups reset billing --to '2 hours ago' --dry-run
   milena groups reset billing --topic orders --to beginning
   milena groups reset billing --topic orders:3 --by 1    skip one record, in partition 3 alone
@@ -29,13 +32,15 @@ pub struct Args {
     /// Which groups, where not all; * stands for anything
     #[arg(value_name = "GROUP")]
     groups: Vec<String>,
+    #[command(flatten)]
+    still_after: StillAfter,
     #[command(subcommand)]
     action: Option<Action>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show who is in a group, and how far it is in each partition
+    /// Show how far a group is in each partition, at which records it stands, and why
     Describe(describe::Args),
     /// Have a group go on from another place; it must have no members. Shows what would change first
     Reset(reset::Args),
@@ -52,24 +57,23 @@ enum Action {
 /// A group and its lag.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Listed {
+pub struct ListedGroup {
     #[serde(flatten)]
-    group: Group,
-    lag: Option<i64>,
+    pub group: Group,
     #[serde(flatten)]
-    begun: Begun,
+    pub standing: Standing,
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     match args.action {
-        None => list(&args.groups, cluster, out).await,
+        None => list(&args.groups, args.still_after, cluster, out).await,
         Some(Action::Describe(args)) => describe::run(args, cluster, out).await,
         Some(Action::Reset(args)) => reset::run(args, cluster, out).await,
         Some(Action::Delete { groups, leave }) => delete(&groups, leave, cluster, out).await,
     }
 }
 
-async fn list(patterns: &[String], cluster: &Cluster, out: &mut Out) -> Done {
+async fn list(patterns: &[String], still_after: StillAfter, cluster: &Cluster, out: &mut Out) -> Done {
     let mut groups = cluster.groups().await?;
     for name in patterns.iter().filter(|pattern| !pattern.contains('*')) {
         if !groups.iter().any(|group| group.name == *name) {
@@ -79,41 +83,73 @@ async fn list(patterns: &[String], cluster: &Cluster, out: &mut Out) -> Done {
     let wanted = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name));
     groups.retain(|group| patterns.is_empty() || wanted(&group.name));
     if groups.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
-        eprintln!("There are no groups{}.", if patterns.is_empty() { "" } else { " of that name" });
+        let which = match patterns.is_empty() {
+            true if cluster.hides_topics().await => " that you may see",
+            true => "",
+            false => " of that name",
+        };
+        eprintln!("There are no groups{which}.");
         return Ok(());
     }
-    let lags = match out.format() {
-        Output::Name => None,
-        // Who may list groups need not be allowed to see offsets.
-        _ => cluster.lags(&groups).await.ok(),
-    };
-    let listed = |group: Group| {
-        let progress = lags.as_ref().and_then(|lags| lags.get(&group.name));
-        let lag = progress.and_then(|progress| Progress::sum(progress));
-        let begun = progress.map(|progress| Begun::of(progress)).unwrap_or_default();
-        Listed { group, lag, begun }
-    };
-    let groups: Vec<Listed> = groups.into_iter().map(listed).collect();
-    let table = |groups: &[Listed], wide: bool| {
-        // Most groups have begun everywhere: nothing is to be said of them.
-        let partly = groups.iter().any(|listed| listed.begun.is_partly());
-        let mut titles = vec!["NAME", "STATE", ">LAG"];
-        titles.extend(partly.then_some("NOTE"));
-        titles.extend(["KIND", "PROTOCOL", ">COORDINATOR"].iter().filter(|_| wide));
-        let mut table = Table::new(&titles);
-        for Listed { group, lag, begun } in groups {
-            let mut row = vec![group.name.as_str().into(), state(&group.state), Cell::maybe(*lag)];
-            row.extend(partly.then(|| match begun.is_partly() {
-                true => Cell::styled(begun, Style::Warn),
-                false => Cell::maybe(None::<&str>),
-            }));
-            let more = [group.kind.as_str().into(), group.protocol.as_str().into(), group.coordinator.into()];
-            row.extend(more.into_iter().filter(|_| wide));
-            table.row(row);
+    let groups = match out.format() == Output::Name && !out.needs_all_columns() {
+        true => {
+            groups.into_iter().map(|group| ListedGroup { group, standing: Standing::default() }).collect()
         }
-        table
+        false => with_standing(groups, still_after, cluster).await,
     };
-    Ok(out.show(&groups, |listed| listed.group.name.clone(), table)?)
+    Ok(out.show(&groups, |listed| listed.group.name.clone(), groups_table)?)
+}
+
+/// Finds out how each group stands. A user may be allowed to list groups and not to see their offsets: the names are left then.
+pub async fn with_standing(
+    groups: Vec<Group>,
+    still_after: StillAfter,
+    cluster: &Cluster,
+) -> Vec<ListedGroup> {
+    let mut described = Vec::new();
+    let look = async {
+        described = cluster.describe_listed(&groups).await?;
+        still_after.group_watch().explain(cluster, &mut described).await
+    };
+    if let Err(error) = look.await {
+        eprintln!("warning: how groups stand is not known: {}", escape::line(&error.to_string()));
+    }
+    let mut standings: HashMap<_, _> =
+        described.into_iter().map(|it| (it.name, Standing::of(&it.progress))).collect();
+    let listed =
+        |group: Group| ListedGroup { standing: standings.remove(&group.name).unwrap_or_default(), group };
+    groups.into_iter().map(listed).collect()
+}
+
+/// Groups with their lag. The lag in time and notes have columns once there is something to look at.
+pub fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
+    let note = |standing: &Standing| {
+        let still = standing
+            .reason
+            .as_ref()
+            .filter(|_| standing.stands_still)
+            .map(|why| format!("stands still at {why}"));
+        let begun = standing.begun.is_partly().then(|| standing.begun.to_string());
+        begun.into_iter().chain(still).reduce(|begun, still| format!("{begun}; {still}"))
+    };
+    let with_time = wide || groups.iter().any(|it| it.standing.behind_ms >= Some(GroupWatch::STILL_AFTER_MS));
+    let with_notes = groups.iter().any(|it| note(&it.standing).is_some());
+    let mut titles = vec!["NAME", "STATE", ">LAG"];
+    titles.extend(["KIND", "PROTOCOL", ">COORDINATOR"].iter().filter(|_| wide));
+    titles.extend(with_time.then_some(">BEHIND"));
+    titles.extend(with_notes.then_some("NOTE"));
+    let mut table = Table::new(&titles);
+    for ListedGroup { group, standing } in groups {
+        let mut row = vec![group.name.as_str().into(), state(&group.state), Cell::maybe(standing.lag)];
+        let more = [group.kind.as_str().into(), group.protocol.as_str().into(), group.coordinator.into()];
+        row.extend(more.into_iter().filter(|_| wide));
+        row.extend(with_time.then(|| Cell::maybe(standing.behind_ms.map(duration))));
+        row.extend(with_notes.then(|| {
+            note(standing).map_or(Cell::maybe(None::<&str>), |note| Cell::styled(note, Style::Warn))
+        }));
+        table.row(row);
+    }
+    table
 }
 
 fn state(state: &str) -> Cell {

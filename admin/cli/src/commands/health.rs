@@ -1,35 +1,83 @@
 //! `milena health`
 
-use milena_admin::{Ailing, Cluster, Condition};
+use milena_admin::{Ailing, Cluster, Condition, Health};
+use serde::Serialize;
 
+use super::{
+    NO_TOPICS_ALLOWED,
+    groups::{ListedGroup, groups_table, with_standing},
+    ids,
+};
 use crate::{
     Done, Stop,
-    args::Output,
-    commands::ids,
+    args::{Output, StillAfter},
     output::{Cell, Out, Style, Table, count},
 };
 
-pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    still_after: StillAfter,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct HealthReport {
+    #[serde(flatten)]
+    health: Health,
+    /// Whether rights keep all topics from the user.
+    topics_hidden: bool,
+    standing_still: Vec<ListedGroup>,
+}
+
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let health = cluster.health().await?;
+    let topics_hidden = health.partitions == 0 && cluster.hides_topics().await;
+    // Coordinators may be among what is offline, and the verdict is not to wait for them.
+    let is_offline = health.ailing.iter().any(|ailing| ailing.condition == Condition::Offline);
+    let groups = if is_offline { Vec::new() } else { cluster.groups().await.unwrap_or_default() };
+    let mut standing_still = with_standing(groups, args.still_after, cluster).await;
+    standing_still.retain(|group| group.standing.stands_still);
+    let report = HealthReport { health, topics_hidden, standing_still };
+    let (ailing, still) = (&report.health.ailing, &report.standing_still);
     match out.format() {
-        Output::Json | Output::Yaml => out.value(&health)?,
-        Output::Name => out.show(&health.ailing, name, |_, _| Table::new(&[]))?,
+        Output::Json | Output::Yaml => out.value(&report)?,
+        Output::Name => out.show(ailing, name, |ailing, _| table(ailing))?,
         Output::Table | Output::Wide => {
-            let brokers = count(health.brokers.len(), "broker");
-            let partitions = count(health.partitions, "partition");
-            if health.ailing.is_empty() {
-                out.say(&format!("All is well: {brokers}, {partitions}."))?;
-                return Ok(());
-            }
-            let mut verdict = format!("Not well: {} of {partitions}; {brokers} running", health.ailing.len());
-            if !health.missing.is_empty() {
-                verdict += &format!(", missing: {}", ids(&health.missing));
-            }
-            out.say(&format!("{verdict}.\n"))?;
-            out.table(&table(&health.ailing))?;
+            let mut tables = Vec::new();
+            tables.extend((!ailing.is_empty()).then(|| table(ailing)));
+            tables.extend((!still.is_empty()).then(|| groups_table(still, false)));
+            out.say(&(report.verdict() + if tables.is_empty() { "" } else { "\n" }))?;
+            out.tables(&tables, usize::MAX)?;
         }
     }
-    if health.ailing.is_empty() { Ok(()) } else { Err(Stop::Unwell) }
+    // Scripts wait for this before they restart a broker: an application's group is not to hold them up.
+    if ailing.is_empty() { Ok(()) } else { Err(Stop::Unwell) }
+}
+
+impl HealthReport {
+    fn verdict(&self) -> String {
+        let health = &self.health;
+        let (brokers, partitions) =
+            (count(health.brokers.len(), "broker"), count(health.partitions, "partition"));
+        let away = if health.missing.is_empty() {
+            String::new()
+        } else {
+            format!(", away: {}", ids(&health.missing))
+        };
+        let running = format!("{brokers} running{away}");
+        match (health.ailing.len(), self.standing_still.len()) {
+            _ if self.topics_hidden => format!("{NO_TOPICS_ALLOWED} {running}."),
+            (0, 0) if away.is_empty() => format!("All is well: {brokers}, {partitions}."),
+            (0, 0) => format!(
+                "{} away, and no partition lacks a replica; {running}.",
+                count(health.missing.len(), "broker")
+            ),
+            (0, 1) => format!("1 group stands still; {partitions} ok, {running}."),
+            (0, still) => format!("{still} groups stand still; {partitions} ok, {running}."),
+            (ailing, _) => format!("Not well: {ailing} of {partitions}; {running}."),
+        }
+    }
 }
 
 fn name(ailing: &Ailing) -> String {

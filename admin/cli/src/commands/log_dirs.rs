@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::{Cluster, LogDir, away};
+use milena_admin::{Cluster, LogDir};
 use serde::Serialize;
 
 use crate::{
@@ -35,6 +35,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let deleted = cluster.deleted_topics_by_broker().await.unwrap_or_default();
     // Brokers that have died have directories, too.
     let (topics, brokers) = (cluster.topics().await?, cluster.brokers().await?);
+    let away = cluster.brokers_away(&topics, &brokers).await;
     let table = |dirs: &[LogDir], _| {
         let mut table = Table::new(&[">BROKER", "DIRECTORY", "STATE", ">REPLICAS", ">USED", ">FREE", ">OF"]);
         for dir in dirs {
@@ -70,7 +71,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         }
         let silent =
             brokers.iter().map(|broker| broker.id).filter(|id| dirs.iter().all(|dir| dir.broker != *id));
-        for broker in silent.chain(away(&topics, &brokers)) {
+        for broker in silent.chain(away.iter().copied()) {
             let unknown = || Cell::maybe(None::<i32>);
             let away = Cell::styled("away", Style::Bad);
             table.row([broker.into(), unknown(), away, unknown(), unknown(), unknown(), unknown()]);

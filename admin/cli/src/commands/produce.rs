@@ -106,7 +106,7 @@ impl Args {
             };
             match record {
                 Ok(Some(record)) => {
-                    writer.add(&record).await.map_err(|error| Stop::from(error).at_line(number))?;
+                    writer.add(&record).await.map_err(|error| self.explain_refusal(error).at_line(number))?;
                 }
                 Ok(None) => {}
                 Err(stop) if number == 1 => return Err(stop),
@@ -124,6 +124,15 @@ impl Args {
         }
         written.extend(writer.flush().await?);
         Ok(())
+    }
+
+    fn explain_refusal(&self, error: Error) -> Stop {
+        match error {
+            Error::Missing(_) if self.json && self.partition.is_none() && !self.by_key => {
+                Stop::advise(error, "--by-key leaves the partition to the key, whatever a line says.")
+            }
+            error => error.into(),
+        }
     }
 
     fn parse(&self, line: &[u8]) -> Result<NewRecord, String> {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
-use milena_admin::{Cluster, Entity, Quotas};
+use milena_admin::{Cluster, QuotaOwner, Quotas, parse_limit};
 
 use crate::{
     Done,
     args::{Output, pair},
-    input::units::size,
     output::{Cell, Out, Table, bytes},
 };
 
@@ -34,7 +33,7 @@ enum Action {
     /// Limit a user, a client, or a client of a user
     Set {
         /// Whose: user/NAME, client/NAME, or both with a comma between
-        of: Entity,
+        of: QuotaOwner,
         /// Limits and their values
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = limit)]
         limits: Vec<(String, f64)>,
@@ -42,7 +41,7 @@ enum Action {
     /// Take limits away
     Unset {
         /// Whose: user/NAME, client/NAME, or both with a comma between
-        of: Entity,
+        of: QuotaOwner,
         /// Which
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
@@ -51,9 +50,7 @@ enum Action {
 
 fn limit(text: &str) -> Result<(String, f64), String> {
     let (name, value) = pair(text)?;
-    let sized = size(&value).map(|size| size.to_string());
-    let number =
-        sized.unwrap_or(value).parse().map_err(|_| "a limit is a number, 512KiB or 1 MiB".to_owned())?;
+    let number = parse_limit(&name, &value)?;
     Ok((name, number))
 }
 

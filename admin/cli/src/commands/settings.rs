@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
-use milena_admin::{Cluster, Resource, Setting, Source};
+use milena_admin::{Cluster, Resource, Setting, Source, units::meaning};
 
 use crate::{
     Done, Stop,
-    args::Output,
-    input::units::{meaning, setting},
+    args::{Output, setting},
     output::{Cell, Out, Style, Table, markup},
 };
 
@@ -88,11 +87,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
 }
 
 async fn show(of: Resource, names: &[String], changed: bool, cluster: &Cluster, out: &mut Out) -> Done {
-    let mut settings =
-        cluster.settings(std::slice::from_ref(&of), None).await?.remove(&of).unwrap_or_default();
-    if matches!(of, Resource::Topic(_)) {
-        add_defaults(&mut settings, cluster).await;
-    }
+    let mut settings = cluster.settings_with_defaults(&of).await?;
     for name in names {
         if !settings.iter().any(|setting| setting.name == *name) {
             let advice = "Without a name all settings are listed.";
@@ -100,9 +95,9 @@ async fn show(of: Resource, names: &[String], changed: bool, cluster: &Cluster, 
         }
     }
     settings.retain(|setting| names.is_empty() || names.contains(&setting.name));
-    settings.retain(|setting| !changed || is_changed(setting));
+    settings.retain(|setting| !changed || setting.is_changed());
     if matches!(out.format(), Output::Table | Output::Wide) {
-        settings.sort_by_key(|setting| !is_changed(setting));
+        settings.sort_by_key(|setting| !setting.is_changed());
     }
     match settings.as_slice() {
         [setting] if out.format() == Output::Table && !names.is_empty() => return explain(setting, out),
@@ -111,7 +106,7 @@ async fn show(of: Resource, names: &[String], changed: bool, cluster: &Cluster, 
     let table = |settings: &[Setting], _| {
         let mut table = Table::new(&["NAME", "VALUE", "DEFAULT", "SET BY"]);
         for setting in settings {
-            let style = if is_changed(setting) { Style::Warn } else { Style::Plain };
+            let style = if setting.is_changed() { Style::Warn } else { Style::Plain };
             table.row([
                 setting.name.as_str().into(),
                 Cell::styled(with_meaning(setting, value(setting)), style),
@@ -124,49 +119,6 @@ async fn show(of: Resource, names: &[String], changed: bool, cluster: &Cluster, 
     Ok(out.show(&settings, |setting| setting.name.clone(), table)?)
 }
 
-/// Settings of topics whose defaults brokers have in several units, the one that counts first: Kafka does not tell those of a topic.
-const IN_UNITS: [(&str, &[(&str, i64)]); 3] = [
-    (
-        "retention.ms",
-        &[("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)],
-    ),
-    ("segment.ms", &[("log.roll.ms", 1), ("log.roll.hours", 3_600_000)]),
-    ("segment.jitter.ms", &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", 3_600_000)]),
-];
-
-/// Asks a broker for these. Who may not see its settings sees the rest.
-async fn add_defaults(settings: &mut [Setting], cluster: &Cluster) {
-    let units = |name: &str| IN_UNITS.iter().find(|(known, _)| *known == name).map(|(_, units)| *units);
-    let missing: Vec<_> = settings
-        .iter_mut()
-        .filter(|setting| setting.default.is_none())
-        .filter_map(|setting| Some((units(&setting.name)?, setting)))
-        .collect();
-    if missing.is_empty() {
-        return;
-    }
-    let Some(broker) = cluster.brokers().await.ok().and_then(|brokers| Some(brokers.first()?.id)) else {
-        return;
-    };
-    let found = cluster.settings(&[Resource::Broker(broker)], None).await.unwrap_or_default();
-    let number = |name: &str| -> Option<i64> {
-        let mut all = found.values().flatten();
-        all.find(|setting| setting.name == name)?.value.as_ref()?.parse().ok()
-    };
-    for (units, setting) in missing {
-        let default = units.iter().find_map(|(name, unit)| {
-            let number = number(name)?;
-            // Less than nothing is for ever, in any unit.
-            if number < 0 { Some(number) } else { number.checked_mul(*unit) }
-        });
-        setting.default = default.map(|number| number.to_string());
-    }
-}
-
-fn is_changed(setting: &Setting) -> bool {
-    !matches!(setting.source, Source::Default | Source::Unknown)
-}
-
 fn value(setting: &Setting) -> &str {
     match &setting.value {
         Some(value) => value,
@@ -176,7 +128,7 @@ fn value(setting: &Setting) -> &str {
 }
 
 /// A value, and what it means where that is easier to read: `604800000 (7d)`.
-fn with_meaning(setting: &Setting, value: &str) -> String {
+pub fn with_meaning(setting: &Setting, value: &str) -> String {
     meaning(&setting.name, value).map_or_else(|| value.to_owned(), |meaning| format!("{value} ({meaning})"))
 }
 
@@ -197,7 +149,7 @@ fn explain(setting: &Setting, out: &mut Out) -> Done {
     if let Some(default) = &setting.default {
         out.say(&format!("Default: {}", with_meaning(setting, default)))?;
     }
-    if is_changed(setting) {
+    if setting.is_changed() {
         out.say(&format!("Set by:  {}", set_by(setting.source)))?;
     }
     if setting.read_only {

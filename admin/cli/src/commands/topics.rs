@@ -10,8 +10,8 @@ use milena_admin::{Cluster, NewTopic, Place, Resource, Topic};
 
 use crate::{
     Done, Stop,
-    args::{Leave, Output},
-    input::{confirm, glob, units::setting},
+    args::{Leave, setting},
+    input::{confirm, glob},
     output::{Cell, Out, Progress, Style, Table, bytes, count, escape},
 };
 
@@ -27,7 +27,7 @@ Examples:
   milena topics restore orders";
 
 /// So many topics are made or deleted with one request, which a cluster can answer in time.
-const AT_ONCE: usize = 200;
+const TOPICS_PER_REQUEST: usize = 200;
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
@@ -113,12 +113,18 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             let topics: Vec<NewTopic> = topics.into_iter().map(topic).collect();
             let mut outcomes = Vec::new();
             let mut progress = Progress::new(true);
-            for some in topics.chunks(AT_ONCE) {
+            for some in topics.chunks(TOPICS_PER_REQUEST) {
                 outcomes.extend(cluster.create_topics(some, dry_run).await?);
                 progress.tell(|| format!("{} of {} topics created", outcomes.len(), topics.len()));
             }
             drop(progress);
-            super::tell(out, outcomes, "topic", if dry_run { "can be created" } else { "created" })
+            let refusal = outcomes.iter().find_map(|(_, outcome)| outcome.as_ref().err()?.kafka());
+            let is_about_setting = refusal.is_some_and(|refusal| refusal.name() == "INVALID_CONFIG");
+            match super::tell(out, outcomes, "topic", if dry_run { "can be created" } else { "created" }) {
+                // The usual advice names the topic, which is not there.
+                Err(stop) if is_about_setting => Err(stop.with_advice("`milena settings topic/NAME`, of any topic that exists, lists the settings that there are.")),
+                told => told,
+            }
         }
         Some(Action::Alter { topic, partitions, set, unset }) => {
             alter(&topic, partitions, set, unset, cluster, out).await
@@ -131,6 +137,15 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
 
 async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut Out) -> Done {
     let mut topics = cluster.topics().await?;
+    if topics.is_empty() && cluster.hides_topics().await {
+        if patterns.iter().any(|pattern| !pattern.contains('*')) {
+            return Err(Stop::because(super::NO_TOPICS_ALLOWED));
+        }
+        eprintln!("{}", super::NO_TOPICS_ALLOWED);
+        if out.writes_tables() {
+            return Ok(());
+        }
+    }
     if patterns.is_empty() {
         topics.retain(|topic| internal || !topic.internal);
     } else {
@@ -141,13 +156,13 @@ async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut 
         }
         topics.retain(|topic| patterns.iter().any(|pattern| glob::matches(pattern, &topic.name)));
     }
-    if topics.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
+    if topics.is_empty() && out.writes_tables() {
         eprintln!("There are no topics{}.", if patterns.is_empty() { "" } else { " of that name" });
         return Ok(());
     }
-    let (records, sizes) = match out.format() {
-        Output::Wide => (records(&topics, cluster).await?, sizes(cluster).await),
-        _ => (HashMap::new(), HashMap::new()),
+    let (records, sizes) = match out.needs_all_columns() {
+        true => (records(&topics, cluster).await?, sizes(cluster).await),
+        false => (HashMap::new(), HashMap::new()),
     };
     let table = |topics: &[Topic], wide: bool| {
         let titles = ["NAME", ">PARTITIONS", ">REPLICAS", "STATE", ">RECORDS", ">SIZE"];
@@ -223,7 +238,7 @@ async fn alter(
     if let Some(partitions) = partitions {
         cluster.grow_topic(topic, partitions).await?;
         eprintln!(
-            "warning: from now on most keys go to another partition of {} than before: whoever counts on the order of a key's \
+            "warning: from now on most keys go to another partition of {} than before: an application that counts on the order of a key's \
              records finishes the old ones first",
             escape::line(topic)
         );
@@ -250,7 +265,7 @@ async fn delete(patterns: &[String], leave: Leave, cluster: &Cluster, out: &mut 
     confirm(leave.yes, &format!("Delete {} with all records: {shown}{more}?", count(names.len(), "topic")))?;
     let mut outcomes = Vec::new();
     let mut progress = Progress::new(true);
-    for some in names.chunks(AT_ONCE) {
+    for some in names.chunks(TOPICS_PER_REQUEST) {
         outcomes.extend(cluster.delete_topics(some).await?);
         progress.tell(|| format!("{} of {} topics deleted", outcomes.len(), names.len()));
     }

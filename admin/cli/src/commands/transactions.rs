@@ -1,7 +1,7 @@
 //! `milena transactions`
 
 use jiff::Timestamp;
-use milena_admin::{Cluster, Transaction};
+use milena_admin::{Cluster, Transaction, units::duration};
 
 use crate::{
     Done,
@@ -19,18 +19,17 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
     let table = |open: &[Transaction], _| {
         let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", ">OPEN FOR", ">TIMEOUT", "PARTITIONS"]);
         for transaction in open {
-            let seconds = |milliseconds: i64| format!("{} s", milliseconds / 1_000);
-            let age = transaction.start.map(|start| (now - start).max(0));
+            let age = transaction.start.map(|start| now.saturating_sub(start).max(0));
             let late = age.is_some_and(|age| age > i64::from(transaction.timeout));
             let numbers = |(topic, numbers): (&String, &Vec<i32>)| format!("{topic}:{}", super::ids(numbers));
             table.row([
                 transaction.transactional_id.as_str().into(),
                 transaction.state.as_str().into(),
                 Cell::styled(
-                    age.map_or_else(|| "-".to_owned(), seconds),
+                    age.map_or_else(|| "-".to_owned(), duration),
                     if late { Style::Bad } else { Style::Plain },
                 ),
-                seconds(transaction.timeout.into()).into(),
+                duration(transaction.timeout.into()).into(),
                 transaction.partitions.iter().map(numbers).collect::<Vec<_>>().join(" ").into(),
             ]);
         }

@@ -2,21 +2,25 @@
 # Names of topics and groups, as the cluster has them that the line is for.
 _milena_with_names() {
     _milena "$@"
-    local word="${COMP_WORDS[COMP_CWORD]}" kind= words at=() i
-    # Bash splits HOST:PORT.
-    read -ra words <<< "${COMP_LINE:0:COMP_POINT}"
+    local typed word name names=() other
+    # COMP_WORDS splits HOST:PORT. The dot stands for the cursor, so that there is a last word.
+    read -a typed <<< "${COMP_LINE:0:COMP_POINT}."
+    word=${typed[${#typed[@]} - 1]%.}
+    unset "typed[${#typed[@]} - 1]"
     [[ $word == -* ]] && return
-    for ((i = 1; i < ${#words[@]}; i++)); do
-        case "${words[i]}" in
-            -b|--bootstrap-server|--cluster|-n|--namespace|--command-config|-X|--property)
-                at+=("${words[i]}" "${words[i + 1]}")
-                i=$((i + 1)) ;;
-            topic|topics|consume|produce|--topic) kind=topics ;;
-            group|groups) kind=groups ;;
-        esac
+    typed=("${typed[@]//[\"\']/}")
+    # Strangers choose the names of groups: they are compared and quoted, never expanded as by compgen -W.
+    while IFS= read -r name; do
+        [[ $name == "$word"* ]] || continue
+        # Bash replaces only what follows the last colon or equals sign.
+        printf -v name %q "${name#"${word%"${word##*[:=]}"}"}"
+        names+=("$name")
+    done < <(milena completions bash -- "${typed[@]/#\~\//$HOME/}" 2> /dev/null)
+    ((${#names[@]})) || return 0
+    for other in "${COMPREPLY[@]}"; do
+        # Commands stay among them; options, placeholders and files go.
+        [[ $other == [a-z]* && ! -e $other ]] && names+=("$other")
     done
-    [[ -z $kind ]] && return
-    at+=(-X socket.connection.setup.timeout.ms=1000 -X default.api.timeout.ms=1000)
-    COMPREPLY+=($(compgen -W "$(milena "${at[@]}" "$kind" -o name 2> /dev/null)" -- "$word"))
+    COMPREPLY=("${names[@]}")
 }
 complete -F _milena_with_names -o bashdefault -o default milena

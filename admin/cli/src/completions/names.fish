@@ -1,4 +1,7 @@
 
-# Names of topics and groups, as the cluster has them.
-complete -c milena -n "__fish_seen_subcommand_from topic topics consume produce" -f -a "(milena -X socket.connection.setup.timeout.ms=1000 topics -o name 2> /dev/null)"
-complete -c milena -n "__fish_seen_subcommand_from group groups" -f -a "(milena -X socket.connection.setup.timeout.ms=1000 groups -o name 2> /dev/null)"
+# Names of topics and groups, as the cluster has them that the line is for.
+function __milena_names
+    milena completions fish -- (commandline -opc) 2> /dev/null
+end
+complete -c milena -a "(__milena_names)"
+complete -c milena -n "__fish_seen_subcommand_from reset" -l topic -x -a "(__milena_names)"

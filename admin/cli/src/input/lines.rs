@@ -14,11 +14,11 @@ const MAX_LINE: u64 = 64 << 20;
 /// Editors on Windows begin a text with it.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// Lines that are read ahead.
-const AHEAD: usize = 1024;
+const LINES_READ_AHEAD: usize = 1024;
 
 /// Reads lines on a thread of its own. Without files it reads standard input, which `-` is, too.
 pub fn read(files: Vec<PathBuf>) -> mpsc::Receiver<io::Result<Vec<u8>>> {
-    let (lines, receiver) = mpsc::channel(AHEAD);
+    let (lines, receiver) = mpsc::channel(LINES_READ_AHEAD);
     let files = if files.is_empty() { vec![PathBuf::from("-")] } else { files };
     thread::spawn(move || {
         for file in files {
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn text_from_windows_is_text() {
-        let (lines, mut receiver) = mpsc::channel(AHEAD);
+        let (lines, mut receiver) = mpsc::channel(LINES_READ_AHEAD);
         read_lines(&b"\xef\xbb\xbfone\r\n\xef\xbb\xbftwo\r\n\r\nlast\r"[..], &lines).unwrap();
         let read: Vec<_> = std::iter::from_fn(|| receiver.try_recv().ok()).map(Result::unwrap).collect();
         assert_eq!(read, [&b"one"[..], b"\xef\xbb\xbftwo", b"", b"last\r"]);

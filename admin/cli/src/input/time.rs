@@ -4,11 +4,11 @@ use jiff::{Span, Timestamp, Zoned, civil, tz::TimeZone};
 use milena_admin::Start;
 
 /// What a place can be.
-const PLACES: &str = "beginning, end, an offset, or a time: '10 minutes ago', 15m, '2026-03-01 14:30', 14:30, \
+const PLACE_FORMS: &str = "beginning, end, an offset, or a time: '10 minutes ago', 15m, '2026-03-01 14:30', 14:30, \
     yesterday, 1772375400000";
 /// Numbers from here on are milliseconds since 1970 (2001 and later), as records have them in JSON. No partition has so many
 /// records.
-const MILLISECONDS: i64 = 1_000_000_000_000;
+const SMALLEST_TIMESTAMP: i64 = 1_000_000_000_000;
 
 /// A place in a topic.
 ///
@@ -21,10 +21,10 @@ pub fn place(text: &str) -> Result<Start, String> {
         _ => {}
     }
     match text.trim().parse::<i64>() {
-        Ok(time) if time >= MILLISECONDS => Ok(Start::Time(time)),
+        Ok(time) if time >= SMALLEST_TIMESTAMP => Ok(Start::Time(time)),
         Ok(offset) if offset >= 0 => Ok(Start::Offset(offset)),
         Ok(offset) => Ok(Start::Last(offset.saturating_neg())),
-        Err(_) => time(text).map(Start::Time).map_err(|_| format!("a place is {PLACES}")),
+        Err(_) => time(text).map(Start::Time).map_err(|_| format!("a place is {PLACE_FORMS}")),
     }
 }
 
@@ -51,7 +51,7 @@ fn at(text: &str, now: &Zoned) -> Option<i64> {
     if let Some(seconds) = text.strip_prefix('@') {
         return Timestamp::from_second(seconds.parse().ok()?).ok().map(Timestamp::as_millisecond);
     }
-    if let Some(time) = text.parse().ok().filter(|time| *time >= MILLISECONDS) {
+    if let Some(time) = text.parse().ok().filter(|time| *time >= SMALLEST_TIMESTAMP) {
         return Some(time);
     }
     let (day, clock) = text.split_once(' ').unwrap_or((&text, ""));
@@ -63,7 +63,7 @@ fn at(text: &str, now: &Zoned) -> Option<i64> {
     if let Some(date) = date {
         let time = match clock.trim_start_matches("at ") {
             "" => civil::Time::midnight(),
-            clock => clock.parse().ok()?,
+            clock => clock_time(clock)?,
         };
         return date.to_datetime(time).to_zoned(zone.clone()).ok().map(milliseconds);
     }
@@ -80,7 +80,7 @@ fn at(text: &str, now: &Zoned) -> Option<i64> {
     }
     // The last time that a clock showed it.
     if text.contains(':')
-        && let Ok(time) = text.parse::<civil::Time>()
+        && let Some(time) = clock_time(&text)
     {
         let today = now.date().to_datetime(time).to_zoned(zone.clone()).ok()?;
         let last = if today > *now {
@@ -94,6 +94,11 @@ fn at(text: &str, now: &Zoned) -> Option<i64> {
     let one = text.strip_prefix("an ").or_else(|| text.strip_prefix("a ")).map(|rest| format!("1 {rest}"));
     let span: Span = one.unwrap_or(text).parse().ok()?;
     now.checked_sub(span.abs()).ok().map(milliseconds)
+}
+
+/// `14:30`, or `9:05` without its zero.
+fn clock_time(text: &str) -> Option<civil::Time> {
+    text.trim().parse().or_else(|_| format!("0{}", text.trim()).parse()).ok()
 }
 
 #[cfg(test)]
@@ -120,6 +125,7 @@ mod tests {
             ("2026-03-01 14:30:00.250 UTC", "2026-03-01T14:30:00.250Z"),
             ("yesterday 14:30", "2026-03-01T14:30:00+01:00"),
             ("Today at 08:15:30", "2026-03-02T08:15:30+01:00"),
+            ("yesterday 9:05", "2026-03-01T09:05:00+01:00"),
             ("an hour ago", "2026-03-02T11:00:00+01:00"),
             ("a day ago", "2026-03-01T12:00:00+01:00"),
             ("@1772375400", "2026-03-01T14:30:00Z"),

@@ -20,11 +20,11 @@ use tokio_tungstenite::{
 use crate::output::escape;
 
 /// The channel of the bytes themselves.
-const DATA: u8 = 0;
+const DATA_CHANNEL: u8 = 0;
 /// The channel on which the API server says what is wrong.
-const ERROR: u8 = 1;
+const ERROR_CHANNEL: u8 = 1;
 /// Bytes that wait on their way.
-const BUFFER: usize = 256 << 10;
+const FORWARD_BUFFER_BYTES: usize = 256 << 10;
 
 /// Reaches brokers in their pods.
 pub struct Forward {
@@ -68,7 +68,7 @@ impl Forward {
         }
         let upgraded = hyper::upgrade::on(response).await.map_err(io::Error::other)?;
         let socket = WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Client, None).await;
-        let (here, there) = tokio::io::duplex(BUFFER);
+        let (here, there) = tokio::io::duplex(FORWARD_BUFFER_BYTES);
         tokio::spawn(carry(socket, there, pod));
         Ok(here)
     }
@@ -93,8 +93,8 @@ where
     let (mut read, mut write) = tokio::io::split(stream);
     let there = async {
         loop {
-            let mut bytes = BytesMut::with_capacity(BUFFER);
-            bytes.put_u8(DATA);
+            let mut bytes = BytesMut::with_capacity(FORWARD_BUFFER_BYTES);
+            bytes.put_u8(DATA_CHANNEL);
             match read.read_buf(&mut bytes).await {
                 Ok(1..) if to_pod.send(Message::Binary(bytes.freeze())).await.is_ok() => {}
                 _ => return,
@@ -108,9 +108,9 @@ where
             let Message::Binary(mut bytes) = message else { continue };
             let channel = if bytes.is_empty() { continue } else { bytes.split_to(1) };
             match channel.first() {
-                Some(&DATA) if !std::mem::replace(&mut data, true) => {}
-                Some(&DATA) if write.write_all(&bytes).await.is_err() => return,
-                Some(&ERROR) if std::mem::replace(&mut error, true) => return complain(&pod, &bytes),
+                Some(&DATA_CHANNEL) if !std::mem::replace(&mut data, true) => {}
+                Some(&DATA_CHANNEL) if write.write_all(&bytes).await.is_err() => return,
+                Some(&ERROR_CHANNEL) if std::mem::replace(&mut error, true) => return complain(&pod, &bytes),
                 _ => {}
             }
         }

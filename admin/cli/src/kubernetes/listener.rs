@@ -25,9 +25,9 @@ struct Authentication {
 }
 
 /// Settings of which each one is something to log in with.
-const TOKENS: [&str; 2] = ["sasl.oauthbearer.token", "sasl.oauthbearer.token.endpoint.url"];
-const PASSWORDS: [&str; 2] = ["sasl.username", "sasl.jaas.config"];
-const CERTIFICATES: [&str; 3] =
+const TOKEN_SETTINGS: [&str; 2] = ["sasl.oauthbearer.token", "sasl.oauthbearer.token.endpoint.url"];
+const PASSWORD_SETTINGS: [&str; 2] = ["sasl.username", "sasl.jaas.config"];
+const CERTIFICATE_SETTINGS: [&str; 3] =
     ["ssl.keystore.location", "ssl.keystore.certificate.chain", "ssl.certificate.location"];
 
 impl Listener {
@@ -61,9 +61,9 @@ impl Listener {
         let has = |names: &[&str]| names.iter().any(|name| properties.get(name).is_some());
         let is_known = match self.authentication.as_ref().map(|way| way.kind.as_str()) {
             None => true,
-            Some("tls") => has(&CERTIFICATES),
-            Some("serviceaccount" | "oauth") => has(&TOKENS),
-            Some(_) => has(&PASSWORDS) && !has(&TOKENS),
+            Some("tls") => has(&CERTIFICATE_SETTINGS),
+            Some("serviceaccount" | "oauth") => has(&TOKEN_SETTINGS),
+            Some(_) => has(&PASSWORD_SETTINGS) && !has(&TOKEN_SETTINGS),
         };
         let mechanism = self.mechanism().is_none_or(|own| says("sasl.mechanism", &own));
         is_known && mechanism && says("security.protocol", self.protocol())
@@ -93,7 +93,7 @@ pub fn choose<'a>(
     properties: &mut Properties,
     namespace: &str,
 ) -> Result<&'a Listener, Stop> {
-    // Who has something to log in with means to.
+    // A user that gives credentials means to log in.
     let mut fitting = listeners.iter().filter(|listener| listener.takes(properties));
     let anonymous = fitting.clone().find(|listener| listener.authentication.is_none());
     let Some(listener) = fitting.find(|listener| listener.authentication.is_some()).or(anonymous) else {

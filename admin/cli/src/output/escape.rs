@@ -60,6 +60,15 @@ pub fn bytes(bytes: &[u8]) -> String {
     safe
 }
 
+/// A name as one word of a command that people may paste into a shell.
+pub fn shell_word(name: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-/:".contains(letter);
+    match !name.is_empty() && name.chars().all(is_plain) {
+        true => name.to_owned(),
+        false => format!("'{}'", line(name).replace('\'', r"'\''")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -1,7 +1,7 @@
 //! Kafka's descriptions of settings are HTML; a terminal wants text.
 
 /// Elements that are within a line: what they hold stays, and nothing else.
-const WITHIN: &[&str] = &["a", "b", "code", "em", "i", "pre", "strong"];
+const INLINE_TAGS: &[&str] = &["a", "b", "code", "em", "i", "pre", "strong"];
 
 /// The text of a description. What is no element of such is left as it is: `<host>:<port>`.
 pub fn text(html: &str) -> String {
@@ -14,7 +14,7 @@ pub fn text(html: &str) -> String {
             let instead = match name {
                 "li" if !tag.starts_with('/') => "\n- ",
                 "br" | "li" | "ol" | "p" | "ul" => "\n",
-                name if WITHIN.contains(&name) => "",
+                name if INLINE_TAGS.contains(&name) => "",
                 _ => return None,
             };
             Some((instead, after))

@@ -6,8 +6,8 @@ use std::{
 };
 
 /// What is done before that time needs no report.
-const PATIENCE: Duration = Duration::from_millis(700);
-const EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_DELAY: Duration = Duration::from_millis(700);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A line that is written anew.
 pub struct Progress {
@@ -18,7 +18,7 @@ pub struct Progress {
 impl Progress {
     /// On standard error, where that is a terminal and `wanted`.
     pub fn new(wanted: bool) -> Progress {
-        let next = (wanted && io::stderr().is_terminal()).then(|| Instant::now() + PATIENCE);
+        let next = (wanted && io::stderr().is_terminal()).then(|| Instant::now() + PROGRESS_DELAY);
         Progress { shown: false, next }
     }
 
@@ -28,7 +28,7 @@ impl Progress {
             eprint!("\r{}\x1b[K", text());
             let _ = io::stderr().flush();
             self.shown = true;
-            self.next = Some(Instant::now() + EVERY);
+            self.next = Some(Instant::now() + PROGRESS_INTERVAL);
         }
     }
 }

@@ -2,15 +2,15 @@
 
 use std::io::{self, Write};
 
+use milena_admin::units;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use super::escape;
-use crate::input::units;
 
 /// Between two columns.
-const GAP: usize = 3;
+const COLUMN_GAP: usize = 3;
 /// No column of text becomes narrower.
-const NARROWEST: usize = 10;
+const MIN_COLUMN_WIDTH: usize = 10;
 
 /// How a cell looks where there are colours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,25 +102,36 @@ impl Table {
     /// # Errors
     /// The columns, where there is no such one.
     pub fn sort(&mut self, by: &str) -> Result<(), String> {
+        self.rows = self.order(by)?.into_iter().filter_map(|place| self.rows.get(place).cloned()).collect();
+        Ok(())
+    }
+
+    /// The places of the rows in the order that [`Table::sort`] gives them.
+    ///
+    /// # Errors
+    /// The columns, where there is no such one.
+    pub fn order(&self, by: &str) -> Result<Vec<usize>, String> {
         let (title, turned) = by.strip_prefix('-').map_or((by, false), |title| (title, true));
-        let is_meant = |column: &Column| column.title.eq_ignore_ascii_case(title);
+        let is_meant = |column: &Column| column.title.eq_ignore_ascii_case(&title.replace(['-', '_'], " "));
         let Some(place) = self.columns.iter().position(is_meant) else {
             let titles: Vec<String> = self.columns.iter().map(|column| column.title.to_lowercase()).collect();
-            return Err(format!("there is no column {title:?}; there are {}", titles.join(", ")));
+            return Err(format!("--sort: there is no column {title:?}; there are {}", titles.join(", ")));
         };
-        let text = |row: &Vec<Cell>| row.get(place).map(|cell| cell.text.clone()).filter(|text| text != "-");
+        let text =
+            |row: &usize| Some(self.rows.get(*row)?.get(place)?.text.as_str()).filter(|text| *text != "-");
         let numbers = self.columns.get(place).is_some_and(|column| column.numbers);
-        self.rows.sort_by(|one, other| {
+        let mut places: Vec<usize> = (0..self.rows.len()).collect();
+        places.sort_by(|one, other| {
             let (Some(one), Some(other)) = (text(one), text(other)) else {
                 return text(one).is_none().cmp(&text(other).is_none());
             };
             let order = match numbers {
-                true => number(&other).cmp(&number(&one)),
-                false => one.cmp(&other),
+                true => number(other).total_cmp(&number(one)),
+                false => one.cmp(other),
             };
             if turned { order.reverse() } else { order }
         });
-        Ok(())
+        Ok(places)
     }
 
     /// Leaves out what is below a number of rows, and says so.
@@ -145,7 +156,9 @@ impl Table {
     fn write_row(&self, to: &mut impl Write, row: &[Cell], widths: &[usize], colors: bool) -> io::Result<()> {
         let mut gap = 0;
         for ((cell, column), width) in row.iter().zip(&self.columns).zip(widths) {
-            let text = shortened(&cell.text, *width);
+            // A note below the rows belongs to no column.
+            let text =
+                if row.len() < widths.len() { cell.text.clone() } else { shortened(&cell.text, *width) };
             let space = width.saturating_sub(text.width());
             let (before, after) = if column.numbers { (space, 0) } else { (0, space) };
             // No spaces at the end of a line.
@@ -154,7 +167,7 @@ impl Table {
                 style if colors && !style.is_empty() => write!(to, "{style}{text}\x1b[0m")?,
                 _ => to.write_all(text.as_bytes())?,
             }
-            gap = after + GAP;
+            gap = after + COLUMN_GAP;
         }
         writeln!(to)
     }
@@ -167,11 +180,11 @@ impl Table {
             }
         }
         let Some(available) = available else { return widths };
-        let gaps = GAP * widths.len().saturating_sub(1);
+        let gaps = COLUMN_GAP * widths.len().saturating_sub(1);
         while widths.iter().sum::<usize>() + gaps > available {
             let text = widths.iter_mut().zip(&self.columns).filter(|(_, column)| !column.numbers);
             match text.map(|(width, _)| width).max() {
-                Some(widest) if *widest > NARROWEST => *widest -= 1,
+                Some(widest) if *widest > MIN_COLUMN_WIDTH => *widest -= 1,
                 _ => break,
             }
         }
@@ -179,10 +192,12 @@ impl Table {
     }
 }
 
-/// What a cell of numbers says: `12`, `+3`, `8 s`, `1.5 GiB/s`.
-fn number(text: &str) -> Option<i64> {
-    let text = text.trim_end_matches("/s").trim_end_matches([' ', 's', 'B']);
-    text.parse().ok().or_else(|| units::size(text))
+/// What a cell of numbers says: `12`, `+3`, `2h 5m`, `1.5 GiB/s`.
+fn number(text: &str) -> f64 {
+    let text = text.trim_end_matches("/s");
+    let plain =
+        units::parse_size(text).or_else(|| units::parse_duration(text)).map(|number| number.to_string());
+    plain.as_deref().unwrap_or(text).parse().unwrap_or(f64::NEG_INFINITY)
 }
 
 /// A text of at most that width, with `…` where something is missing.

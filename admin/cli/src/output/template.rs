@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::escape;
 
 /// What stands between braces.
-const FIELDS: &str = "topic, partition, offset, timestamp, time, key, value, headers, header.NAME, and key.PATH and value.PATH for a field of JSON";
+const TEMPLATE_FIELDS: &str = "topic, partition, offset, timestamp, time, zone, key, value, headers, header.NAME, and key.PATH and value.PATH for a field of JSON";
 
 /// A template that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,7 @@ enum Field {
     Offset,
     Timestamp,
     Time,
+    Zone,
     Key,
     Value,
     Headers,
@@ -110,6 +111,7 @@ impl Template {
                     put(record.timestamp.map(|time| time.to_string()).unwrap_or_default().as_bytes())?
                 }
                 Field::Time => put(time(record.timestamp).as_bytes())?,
+                Field::Zone => put(zone(record.timestamp).as_bytes())?,
                 Field::Key => put(record.key.as_deref().unwrap_or_default())?,
                 Field::Value => put(record.value.as_deref().unwrap_or_default())?,
                 Field::Headers => put(headers(record).as_bytes())?,
@@ -137,10 +139,11 @@ fn field(name: &str) -> Result<Field, String> {
             "offset" => Field::Offset,
             "timestamp" => Field::Timestamp,
             "time" => Field::Time,
+            "zone" => Field::Zone,
             "key" => Field::Key,
             "value" => Field::Value,
             "headers" => Field::Headers,
-            _ => return Err(format!("{{{name}}} is no field of a record; there are {FIELDS}")),
+            _ => return Err(format!("{{{name}}} is no field of a record; there are {TEMPLATE_FIELDS}")),
         },
     })
 }
@@ -151,6 +154,17 @@ pub fn time(milliseconds: Option<i64>) -> String {
         return "-".to_owned();
     };
     time.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S%.3f").to_string()
+}
+
+/// The offset that this machine's time zone had at a time: `+01:00`.
+fn zone(milliseconds: Option<i64>) -> String {
+    let time = milliseconds.and_then(|time| Timestamp::from_millisecond(time).ok());
+    time.map(|time| time.to_zoned(TimeZone::system()).strftime("%:z").to_string()).unwrap_or_default()
+}
+
+/// A time with its zone's offset, so that the line means the same wherever it is pasted.
+pub fn time_and_zone(milliseconds: Option<i64>) -> String {
+    time(milliseconds) + &zone(milliseconds)
 }
 
 /// `a=1 b=2`

@@ -8,7 +8,7 @@ use milena_admin::Span;
 use crate::answer::Refusal;
 
 /// No more offsets are read at once, of all partitions together.
-const LONGEST: usize = 10_000;
+const MAX_OFFSETS_PER_STEP: usize = 10_000;
 
 /// A walk from the newest records back, or from a place on.
 pub struct Walk<R> {
@@ -62,7 +62,7 @@ impl<R> Walk<R> {
         let ways = self.ways.len().max(1);
         let share = |all: usize| i64::try_from(all.div_ceil(ways)).unwrap_or(1);
         self.stride = if self.stride == 0 { share(wanted) } else { self.stride.saturating_mul(4) }
-            .clamp(1, share(LONGEST));
+            .clamp(1, share(MAX_OFFSETS_PER_STEP));
         let (backwards, stride) = (self.backwards, self.stride);
         let is_open = |way: &&mut Way| {
             let is_near = |time, last| if backwards { time > last } else { time < last };
@@ -105,7 +105,28 @@ impl<R> Walk<R> {
         (self.found, more.then_some(past))
     }
 
+    /// The time up to which every partition is looked through; that of the furthest record where all have ended.
+    pub fn reached(&self) -> Option<i64> {
+        let open = self.ways.iter().filter(|way| way.next != way.bound).filter_map(|way| way.time);
+        let all = self.ways.iter().filter_map(|way| way.time);
+        let reached = if self.backwards { open.max().or(all.min()) } else { open.min().or(all.max()) };
+        reached.filter(|time| *time >= 0)
+    }
+
+    /// By time, and within a partition by offset: a record whose time is out of line counts with that of the one before it.
     fn sort(&mut self) {
+        self.found.sort_by_key(|found| (found.partition, found.offset));
+        if self.backwards {
+            self.found.reverse();
+        }
+        let further = if self.backwards { i64::min } else { i64::max };
+        for partition in self.found.chunk_by_mut(|one, other| one.partition == other.partition) {
+            let mut before = None;
+            for found in partition {
+                found.time = before.map_or(found.time, |before| further(before, found.time));
+                before = Some(found.time);
+            }
+        }
         if self.backwards {
             self.found.sort_by_key(|found| Reverse((found.time, found.offset, found.partition)));
         } else {
@@ -241,6 +262,19 @@ mod tests {
             there.retain(|(time, ..)| takes(*time));
             there.sort_unstable();
             prop_assert_eq!(shown, there);
+        }
+
+        #[test]
+        fn a_partition_keeps_its_order_whatever_the_times_are(
+            logs in proptest::collection::vec(proptest::collection::vec((0..50_i64).prop_map(Some), 0..40), 1..4),
+            backwards: bool, wanted in 1..20_usize,
+        ) {
+            let shown = pages(&logs, backwards, wanted, |_| true);
+            for (log, partition) in logs.iter().zip(0..) {
+                let mut offsets: Vec<i64> = shown.iter().filter(|it| it.1 == partition).map(|it| it.2).collect();
+                if backwards { offsets.reverse(); }
+                prop_assert_eq!(offsets, (0..).take(log.len()).collect::<Vec<i64>>());
+            }
         }
 
         #[test]

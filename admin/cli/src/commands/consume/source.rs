@@ -7,24 +7,24 @@ use milena_admin::{Cluster, InOrder, Query, Reader, Record, Result};
 pub type Records = Vec<(usize, Record)>;
 
 /// Reads topics.
-pub enum Source {
-    /// The oldest record first.
-    InOrder(InOrder),
+pub enum RecordSource {
+    /// The oldest record first, up to where the topics end now.
+    InOrder { reader: InOrder, then_follows: bool },
     /// As they come: that is quicker, and has no end where it follows.
     AsTheyCome(Vec<(usize, Reader)>),
 }
 
-impl Source {
+impl RecordSource {
     /// Begins where the queries say. What follows comes in no order of time: it is not known what others are about to write.
-    pub async fn open(cluster: &Cluster, queries: Vec<Query>, in_order: bool) -> Result<Source> {
+    pub async fn open(cluster: &Cluster, queries: Vec<Query>, in_order: bool) -> Result<RecordSource> {
         let follows = queries.iter().any(|query| query.follow);
         let mut readers = Vec::with_capacity(queries.len());
         for query in queries {
-            readers.push(Reader::new(cluster, query).await?);
+            readers.push(Reader::new(cluster, Query { follow: follows && !in_order, ..query }).await?);
         }
-        Ok(match in_order && !follows {
-            true => Source::InOrder(InOrder::new(readers)),
-            false => Source::AsTheyCome(readers.into_iter().enumerate().collect()),
+        Ok(match in_order {
+            true => RecordSource::InOrder { reader: InOrder::new(readers), then_follows: follows },
+            false => RecordSource::AsTheyCome(readers.into_iter().enumerate().collect()),
         })
     }
 
@@ -33,25 +33,36 @@ impl Source {
         cluster: &Cluster,
         queries: Vec<Query>,
         limit: usize,
-    ) -> Result<(Records, Source)> {
-        let (mut newest, mut readers) = (Records::new(), Vec::with_capacity(queries.len()));
+    ) -> Result<(Records, RecordSource)> {
+        let (mut newest, mut readers) = (Vec::new(), Vec::with_capacity(queries.len()));
         for (place, query) in queries.into_iter().enumerate() {
             let (records, reader) = cluster.newest(&query).await?;
-            newest.extend(records.into_iter().map(|record| (place, record)));
+            // The latest time so far: a record with an earlier one stays behind its predecessors.
+            let mut latest = None;
+            for record in records {
+                latest = latest.max(record.timestamp);
+                newest.push((latest, (place, record)));
+            }
             readers.push((place, reader));
         }
-        if readers.len() > 1 {
-            newest.sort_by_key(|(_, record)| record.timestamp);
-            newest.drain(..newest.len().saturating_sub(limit));
-        }
-        Ok((newest, Source::AsTheyCome(readers)))
+        newest.sort_by_key(|(time, _)| *time);
+        let too_many = newest.len().saturating_sub(limit);
+        let newest = newest.into_iter().skip(too_many).map(|(_, record)| record).collect();
+        Ok((newest, RecordSource::AsTheyCome(readers)))
     }
 
     /// The next records; none where all is read. It may be dropped while it waits, and called again.
     pub async fn next(&mut self) -> Result<Option<Records>> {
         let readers = match self {
-            Source::InOrder(reader) => return reader.next().await,
-            Source::AsTheyCome(readers) => readers,
+            RecordSource::InOrder { reader, then_follows } => {
+                let records = reader.next().await?;
+                if records.is_some() || !*then_follows {
+                    return Ok(records);
+                }
+                *self = RecordSource::AsTheyCome(reader.take_followers().into_iter().enumerate().collect());
+                return Ok(Some(Records::new()));
+            }
+            RecordSource::AsTheyCome(readers) => readers,
         };
         while !readers.is_empty() {
             let next = readers
@@ -60,6 +71,8 @@ impl Source {
             let ((place, records), ended, _) = select_all(next).await;
             match records? {
                 Some(records) => {
+                    // A busy topic is not to keep the others from their turn.
+                    readers.rotate_left(1);
                     return Ok(Some(records.into_iter().map(|record| (place, record)).collect()));
                 }
                 None => drop(readers.remove(ended)),

@@ -1,32 +1,40 @@
 //! `milena groups describe`
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
-use milena_admin::{Begun, Cluster, GroupDetails, Progress};
+use milena_admin::{Cluster, GroupDetails, Progress, Standing, Waiting, units::duration};
 use tokio::time::sleep;
 
 use crate::{
     Done,
-    args::Output,
-    output::{Cell, Out, Style, Table, count, terminal_size},
+    args::{Output, StillAfter},
+    output::{Cell, Out, Style, Table, count, escape, template::time_and_zone, terminal_size},
 };
 
 /// How often lag is looked at.
-const EVERY: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// So many waiting records are shown in full; `-o wide` shows all.
+const SHOWN_WAITING: usize = 3;
+/// Lines of a terminal that `--watch` needs for other things than partitions.
+const WATCH_HEAD_LINES: usize = 9;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Which groups
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
-    /// Show it anew every two seconds
+    /// Show the partitions that lag, anew every two seconds
     #[arg(short, long)]
     watch: bool,
+    #[command(flatten)]
+    still_after: StillAfter,
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+    let mut group_watch = args.still_after.group_watch();
     loop {
-        let groups = cluster.describe_groups(&args.groups).await?;
+        let mut groups = cluster.describe_groups(&args.groups).await?;
+        group_watch.explain(cluster, &mut groups).await?;
         if args.watch {
             out.new_page()?;
         }
@@ -47,51 +55,110 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         if !args.watch {
             return Ok(());
         }
-        sleep(EVERY).await;
+        sleep(WATCH_INTERVAL).await;
     }
 }
 
 fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
-    out.say(&format!("Name:     {}", group.name))?;
+    out.say(&format!("Name:     {}", escape::line(&group.name)))?;
     let assignor = if group.assignor.is_empty() { String::new() } else { format!(", {}", group.assignor) };
     out.say(&format!("State:    {} ({}{assignor})", group.state, group.kind))?;
     out.say(&format!("Members:  {}", group.members.len()))?;
     let lag = group.lag().map_or_else(|| "-".to_owned(), |lag| lag.to_string());
-    let begun = Begun::of(&group.progress);
+    let Standing { begun, behind_ms, .. } = Standing::of(&group.progress);
     let rest = match begun.is_partly() {
         true => format!(" ({begun}; the others have {})", count(begun.unread, "record")),
         false => String::new(),
     };
-    out.say(&format!("Lag:      {lag}{rest}\n"))?;
-    let mut table = progress(&group.progress);
-    if watch && let Some((_, rows)) = terminal_size().filter(|_| out.is_terminal()) {
-        // What is above the terminal's edge could not be written anew.
-        table.cut(rows.saturating_sub(7));
+    out.say(&format!("Lag:      {lag}{rest}"))?;
+    if let Some(behind) = behind_ms {
+        out.say(&format!("Behind:   {}", duration(behind)))?;
     }
-    out.table(&table)?;
-    if out.format() == Output::Wide && !group.members.is_empty() {
-        out.say("")?;
-        out.table(&members(group))?;
+    out.say("")?;
+    let wide = out.format() == Output::Wide;
+    let mut partitions: Vec<&Progress> = group.progress.iter().collect();
+    let mut most_rows = usize::MAX;
+    if watch {
+        partitions.retain(|it| it.lag.or(it.unread) != Some(0));
+        partitions.sort_by_key(|it| {
+            Reverse((it.waiting.as_ref().is_some_and(|it| it.stands_still), it.lag, it.unread))
+        });
+        if partitions.is_empty() {
+            return Ok(out.say("No partition lags.")?);
+        }
+        if let Some((_, rows)) = terminal_size().filter(|_| out.is_terminal()) {
+            // What is above the terminal's edge could not be written anew.
+            most_rows = rows.saturating_sub(WATCH_HEAD_LINES);
+        }
+    }
+    let mut tables = vec![progress(&partitions, watch || out.needs_all_columns())];
+    tables.extend((wide && !group.members.is_empty()).then(|| members(group)));
+    out.tables(&tables, most_rows)?;
+    if watch {
+        return Ok(());
+    }
+    let waiting = Progress::worst_first(&group.progress);
+    let shown = if wide { waiting.len() } else { SHOWN_WAITING };
+    for (at, waiting) in waiting.iter().take(shown) {
+        show_waiting(group, at, waiting, out)?;
+    }
+    if waiting.len() > shown {
+        out.say(&format!(
+            "\nRecords wait in {}: -o wide shows them.",
+            count(waiting.len() - shown, "more partition")
+        ))?;
     }
     Ok(())
 }
 
-fn progress(progress: &[Progress]) -> Table {
-    let mut table = Table::new(&["TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", "CLIENT"]);
+/// The record at which a group stands, since when, why, and the command that skips it.
+fn show_waiting(group: &GroupDetails, at: &Progress, waiting: &Waiting, out: &mut Out) -> Done {
+    let place = format!("{}:{}", at.topic, at.partition);
+    let offset = waiting.record.as_ref().map(|record| record.offset).or(at.committed).unwrap_or_default();
+    let stands = if waiting.stands_still { "Stands still" } else { "Stands" };
+    out.say(&format!("\n{stands} at offset {offset} of {}-{}", at.topic, at.partition))?;
+    let mut line = |title: &str, text: Option<String>| match text {
+        Some(text) => out.say(&format!("  {title:<9}{}", escape::line(&text))),
+        None => Ok(()),
+    };
+    line("Why:", waiting.reason.clone())?;
+    line("Since:", waiting.since.map(|since| time_and_zone(Some(since))))?;
+    let Some(record) = &waiting.record else { return Ok(()) };
+    line(
+        "Written:",
+        waiting.behind_ms.map(|age| format!("{} ({} ago)", time_and_zone(record.timestamp), duration(age))),
+    )?;
+    line("Key:", record.key.clone())?;
+    line("Value:", record.value.clone())?;
+    // By offset, so that the command skips no second record when it is run twice.
+    let (name, place) = (escape::shell_word(&group.name), escape::shell_word(&place));
+    let skip = format!("milena groups reset {name} --topic {place} --to {}", offset.saturating_add(1));
+    Ok(line("To skip:", (waiting.stands_still && !waiting.in_transaction).then_some(skip))?)
+}
+
+fn progress(progress: &[&Progress], with_reasons: bool) -> Table {
+    let mut titles = vec!["TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", "CLIENT"];
+    titles.extend([">BEHIND", "WHY"].iter().filter(|_| with_reasons));
+    let mut table = Table::new(&titles);
     for it in progress {
         let lag = match it.lag {
             Some(0) => Cell::styled(0, Style::Good),
             Some(lag) => Cell::styled(lag, Style::Warn),
             None => Cell::maybe(None::<i64>),
         };
-        table.row([
+        let waiting = it.waiting.as_ref();
+        let not_begun = it.committed.is_none().then_some("not begun");
+        let cells = [
             it.topic.as_str().into(),
             it.partition.into(),
             Cell::maybe(it.committed),
             Cell::maybe(it.end),
             lag,
             Cell::maybe(it.client.as_ref()),
-        ]);
+            Cell::maybe(waiting.and_then(|waiting| waiting.behind_ms).map(duration)),
+            Cell::maybe(waiting.and_then(|waiting| waiting.reason.as_deref()).or(not_begun)),
+        ];
+        table.row(cells.into_iter().take(titles.len()));
     }
     table
 }

@@ -43,7 +43,8 @@ struct Part {
 fn part(text: &str) -> Result<Part, String> {
     let (topic, numbers) =
         text.split_once(':').map_or((text, None), |(topic, numbers)| (topic, Some(numbers)));
-    let numbers = numbers.into_iter().flat_map(|numbers| numbers.split(',')).map(str::parse);
+    let numbers =
+        numbers.into_iter().flat_map(|numbers| numbers.split(',')).map(|number| number.trim().parse());
     let partitions =
         numbers.collect::<Result<_, _>>().map_err(|_| "TOPIC or TOPIC:0,3 is expected".to_owned())?;
     Ok(Part { topic: topic.to_owned(), partitions })
@@ -56,8 +57,8 @@ impl Args {
         topics.dedup();
         if !self.partition.is_empty() && topics.len() > 1 {
             let advice = format!(
-                "--topic {}:{} says of which.",
-                topics.join("|"),
+                "--topic says of which, as in --topic {}:{}.",
+                topics.first().unwrap_or(&"TOPIC"),
                 self.partition.first().unwrap_or(&0)
             );
             return Err(Stop::advise("--partition is for one topic, and the group reads several", advice));
@@ -108,8 +109,16 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         args.retain_named(&mut changes)?;
     }
     if changes.is_empty() {
-        let error = format!("group {} has committed no offsets", args.group);
-        return Err(Stop::advise(error, "--topic names the topics that it is to read."));
+        let (place, advice) = match (topics.is_empty(), args.by) {
+            (true, _) => {
+                ("", "`milena groups` lists the groups; --topic and --to give a new one its offsets.")
+            }
+            (false, Some(_)) => (" there", "--by counts from a committed offset; --to gives the group one."),
+            (false, None) => {
+                return Err(Stop::advise("all these partitions are offline", "`milena health` tells why."));
+            }
+        };
+        return Err(Stop::advise(format!("group {} has committed no offsets{place}", args.group), advice));
     }
     out.show(
         &changes,
@@ -118,6 +127,13 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     )?;
     out.flush()?;
     let moved = changes.iter().filter(|change| change.from != Some(change.to)).count();
+    let names_partitions =
+        !args.partition.is_empty() || args.topics.iter().any(|part| !part.partitions.is_empty());
+    if args.by > Some(0) && moved > 1 && !names_partitions {
+        eprintln!(
+            "warning: this skips records in {moved} partitions; --topic TOPIC:N moves partition N alone"
+        );
+    }
     if args.dry_run || moved == 0 {
         let text = if args.dry_run { "\nNothing was changed." } else { "\nIt is there already." };
         return Ok(out.say(text)?);

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::{
     Done,
     args::Output,
-    commands::ids,
+    commands::{ids, settings::with_meaning},
     output::{Cell, Out, Style, Table, bytes},
 };
 
@@ -47,7 +47,7 @@ pub async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> Done {
         }
     }
     let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
-    // Who may not see settings still sees partitions.
+    // A user that may not see settings still sees partitions.
     let mut settings = cluster.settings(&resources, None).await.unwrap_or_default();
     let describe = |topic: Topic| {
         let mut changed = settings.remove(&Resource::Topic(topic.name.clone())).unwrap_or_default();
@@ -89,7 +89,7 @@ fn show(topic: &Described, out: &mut Out) -> Done {
     }
     let mut title = "Settings:";
     for setting in &topic.settings {
-        let value = setting.value.as_deref().unwrap_or("(secret)");
+        let value = with_meaning(setting, setting.value.as_deref().unwrap_or("(secret)"));
         out.say(&format!("{title:<10} {}={value}", setting.name))?;
         title = "";
     }

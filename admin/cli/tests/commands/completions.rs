@@ -1,0 +1,51 @@
+//! Names of topics and groups, as bash completes them.
+
+use std::{path::Path, process::Command};
+
+use super::{Broker, done};
+
+/// Sets what bash sets at a Tab behind `$LINE`, and writes the completions.
+const PRESS_TAB: &str = r#"
+source <(milena completions bash)
+COMP_LINE=$LINE COMP_POINT=${#LINE}
+read -ra COMP_WORDS <<< "$LINE"
+[[ $LINE == *' ' ]] && COMP_WORDS+=('')
+COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
+_milena_with_names milena "${COMP_WORDS[COMP_CWORD]}" "${COMP_WORDS[COMP_CWORD - 1]}"
+echo "${COMPREPLY[@]}"
+"#;
+
+#[test]
+fn names_are_completed_as_the_cluster_has_them() {
+    let broker = Broker::start(1, &[]);
+    done(&broker, &["topics", "create", "orders", "other", "-p", "1"], "");
+    for group in ["billing", "x $(echo ran)", "shop:eu"] {
+        done(&broker, &["groups", "reset", group, "--topic", "orders", "--to", "0", "--yes"], "");
+    }
+    let folder = Path::new(env!("CARGO_BIN_EXE_milena")).parent().unwrap();
+    let path = format!("{}:{}", folder.display(), std::env::var("PATH").unwrap());
+    for (typed, expected) in [
+        ("consume or", "orders"),
+        ("produce ", "orders other"),
+        ("topics describe ot", "other"),
+        ("describe topic ot", "other"),
+        ("groups describe b", "billing"),
+        ("groups describe x", r"x\ \$\(echo\ ran\)"),
+        ("groups describe shop:", "eu"),
+        ("groups reset billing --topic or", "orders"),
+        ("groups reset --topic orders b", "billing"),
+        ("settings topic/or", "topic/orders"),
+        ("consume orders --key or", ""),
+        ("cons", "consume"),
+    ] {
+        let line = format!("milena -b {} {typed}", broker.address());
+        let output = Command::new("bash")
+            .args(["-c", PRESS_TAB])
+            .env("PATH", &path)
+            .env("LINE", line)
+            .output()
+            .unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stderr), "", "{typed}");
+        assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), expected, "{typed}");
+    }
+}

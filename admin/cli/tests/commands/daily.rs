@@ -1,0 +1,167 @@
+//! What people do each day. Jobs that take a real consumer or a transaction are in `tests/page`, for page and command together.
+
+use std::io::{BufRead as _, BufReader};
+
+use serde_json::{Value, json};
+
+use super::{Broker, columns, command, done, milena, until};
+
+/// What a command says whose words have no spaces.
+fn run(broker: &Broker, line: &str) -> String {
+    done(broker, &line.split(' ').collect::<Vec<_>>(), "")
+}
+
+/// Why it fails.
+fn refusal(broker: &Broker, line: &str) -> String {
+    let said = milena(broker, &line.split(' ').collect::<Vec<_>>(), "");
+    assert!(!said.ok, "{line}: {}", said.out);
+    said.error
+}
+
+/// Writes values to partitions, so many seconds after 2020-03-01 14:30 UTC.
+fn write(broker: &Broker, topic: &str, records: &[(i32, i64, &str)]) {
+    let lines = records.iter().map(|(partition, second, value)| {
+        json!({ "partition": partition, "timestamp": 1_583_073_000_000 + second * 1000, "value": value })
+            .to_string()
+            + "\n"
+    });
+    done(broker, &["produce", topic, "--json"], &lines.collect::<String>());
+}
+
+/// The group `billing` has read partition 0 of `orders`, and stands at a record of partition 1.
+fn with_stuck_group() -> Broker {
+    let broker = Broker::start(1, &[]);
+    run(&broker, "topics create orders -p 2");
+    write(&broker, "orders", &[(0, 0, "a"), (1, 1, "b"), (1, 2, "broken\x1b[2J\n"), (1, 3, "good")]);
+    run(&broker, "groups reset billing --topic orders --to 1 --yes");
+    broker
+}
+
+#[test]
+fn a_group_shows_its_record_and_the_command_that_skips_it() {
+    let broker = with_stuck_group();
+    let health = run(&broker, "health");
+    assert!(health.starts_with("1 group stands still;") && health.contains("billing"), "{health}");
+    let listed = columns(&run(&broker, "groups"));
+    assert_eq!(listed[0], "NAME STATE LAG BEHIND NOTE");
+    assert!(listed[1].ends_with("stands still at orders-1: nobody reads this partition"), "{listed:?}");
+    let described = columns(&run(&broker, "groups describe billing"));
+    for expected in [
+        "Behind: ",
+        "Stands still at offset 1 of orders-1",
+        "Why: nobody reads this partition",
+        "Since: 20",
+        "Written: 2020-03-01 14:30:02.000+00:00",
+        r"Value: broken\u{1b}[2J\n",
+    ] {
+        assert!(described.iter().any(|line| line.starts_with(expected)), "{expected}: {described:#?}");
+    }
+    let skip = described.iter().find_map(|line| line.strip_prefix("To skip: milena ")).unwrap();
+    for _ in 0..2 {
+        run(&broker, &format!("{skip} --yes"));
+    }
+    assert!(columns(&run(&broker, "groups describe billing")).contains(&"Value: good".to_owned()));
+    run(&broker, "groups reset billing --to end --yes");
+    assert!(run(&broker, "health").starts_with("All is well"));
+}
+
+#[test]
+fn the_same_offset_committed_again_keeps_its_time() {
+    let broker = with_stuck_group();
+    let since = || {
+        let groups: Value = serde_json::from_str(&run(&broker, "groups describe billing -o json")).unwrap();
+        groups[0]["progress"][1]["waiting"]["since"].as_i64().unwrap()
+    };
+    let first = since();
+    run(&broker, "groups reset billing --topic orders:0 --to 0 --yes");
+    // This commits both partitions.
+    run(&broker, "groups reset billing --topic orders --to 1 --yes");
+    assert_eq!(since(), first);
+    run(&broker, "groups reset billing --topic orders:1 --by 1 --yes");
+    assert_ne!(since(), first);
+}
+
+#[test]
+fn watch_shows_the_partitions_that_lag() {
+    let broker = with_stuck_group();
+    let mut child = command(&broker, &["groups", "describe", "billing", "--watch"]).spawn().unwrap();
+    let lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let rows: Vec<String> = lines.filter(|line| line.starts_with("orders")).take(2).collect();
+    child.kill().unwrap();
+    child.wait().unwrap();
+    let lags =
+        |row: &&String| row.starts_with("orders 1 1 3 2 ") && row.ends_with("nobody reads this partition");
+    assert_eq!(columns(&rows.join("\n")).iter().filter(lags).count(), 2, "{rows:?}");
+}
+
+#[test]
+fn records_keep_the_order_of_their_partition_and_then_follow() {
+    let broker = Broker::start(1, &[]);
+    run(&broker, "topics create one two -p 2");
+    write(&broker, "one", &[(0, 5, "b"), (0, 1, "c"), (1, 2, "a"), (1, 9, "e")]);
+    write(&broker, "two", &[(0, 7, "d")]);
+    for how in ["--tail 5", "--limit 5", "--from 2020-03-01"] {
+        assert_eq!(run(&broker, &format!("consume one two {how} --template {{value}}")), "abcde", "{how}");
+    }
+    let words = ["consume", "one", "--limit", "5", "-f", "--template", r"{value}{zone}\n"];
+    let mut child = command(&broker, &words).env("TZ", "IST-5:30").spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.by_ref().take(4).collect::<String>(), "a+05:30b+05:30c+05:30e+05:30");
+    write(&broker, "one", &[(0, 0, "new")]);
+    assert_eq!(lines.collect::<String>(), "new+05:30");
+    assert!(child.wait().unwrap().success());
+}
+
+#[test]
+fn every_answer_is_sorted_by_any_of_its_columns() {
+    let broker = with_stuck_group();
+    run(&broker, "topics create empty");
+    assert_eq!(run(&broker, "topics --sort records -o name"), "orders\nempty\n");
+    assert!(columns(&run(&broker, "topics --sort size"))[1].starts_with("orders"));
+    let described = columns(&run(&broker, "groups describe billing --sort behind"));
+    assert!(described.iter().find(|line| line.starts_with("orders")).unwrap().starts_with("orders 1"));
+}
+
+#[test]
+fn advice_is_about_what_went_wrong() {
+    let broker = with_stuck_group();
+    for (line, advice) in [
+        ("topics create new --set retension=1", "of any topic that exists"),
+        ("topics alter orders --set retention.ms=6M", "retention.ms takes a number, or a time"),
+        ("groups reset new --topic orders --by 1", "--to gives the group one"),
+        ("settings broker/7", "`milena brokers`"),
+        ("log-levels root=loud", "error, warn, info"),
+    ] {
+        let error = refusal(&broker, line);
+        assert!(error.contains(advice), "{line}: {error}");
+    }
+}
+
+#[test]
+fn three_brokers_make_three_replicas_even_while_one_is_away() {
+    let broker = Broker::start(3, &[]);
+    assert!(!run(&broker, "brokers").contains("away"));
+    broker.order(&["stop", "2"]);
+    until("it is away, although it holds nothing", || run(&broker, "brokers").contains("away"));
+    assert!(run(&broker, "health").starts_with("1 broker away"));
+    run(&broker, "topics create orders");
+    assert_eq!(columns(&run(&broker, "topics"))[1], "orders 1 3 1 under-replicated");
+    let told = Broker::start(3, &["--config", "default.replication.factor=1"]);
+    run(&told, "topics create orders");
+    assert_eq!(columns(&run(&told, "topics"))[1], "orders 1 1 ok");
+}
+
+#[test]
+fn a_client_is_listed_while_it_is_connected() {
+    let broker = Broker::start(1, &[]);
+    run(&broker, "topics create orders");
+    let mut child = command(&broker, &["-X", "client.id=tailer", "consume", "orders", "-f"]).spawn().unwrap();
+    let is_listed = || {
+        let rows = columns(&run(&broker, "clients"));
+        rows.iter().any(|row| row.starts_with("127.0.0.1:") && row.contains(" tailer ANONYMOUS 20"))
+    };
+    until("it is listed", is_listed);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    until("it is gone", || !is_listed());
+}

@@ -1,0 +1,100 @@
+// One group: how far it is in each partition, the records at which it stands, and why.
+
+import { get } from "./api.js";
+import { resetGroup, skipRecord } from "./changes.js";
+import { count, duration, line, many, zonedTime } from "./format.js";
+import { h } from "./dom.js";
+import { groupState, lagOf, partlyBegun } from "./groups.js";
+import { changed, link } from "./place.js";
+import { changeButton, openedRow, table } from "./parts.js";
+import { linkToRecord } from "./record.js";
+import { linkBack } from "./visits.js";
+
+// So many records that hold the group up stand above the table; the others open from their rows.
+const SHOWN_WAITING = 3;
+
+const nameOf = ({ topic, partition }) => `${topic}-${partition}`;
+
+export const group = {
+  title: ({ path }) => line(path[1]),
+  every: () => 2,
+
+  load: ({ path }, signal) => get("group", { group: path[1] }, signal),
+
+  render(told, { query }, session) {
+    const held = told.progress.filter(({ waiting }) => waiting?.reason);
+    held.sort(({ waiting: one }, { waiting: other }) => other.standsStill - one.standsStill || other.behindMs - one.behindMs);
+    return [
+      h("h1", null, h("a", { class: "dim", href: linkBack("#/groups") }, "Groups / "), line(told.name)),
+      summary(told),
+      held.slice(0, SHOWN_WAITING).map((at) => h("section", { class: "opened", key: nameOf(at), "aria-label": nameOf(at) }, waitingRecord(told, at, session))),
+      h(
+        "div",
+        { class: "tools", key: "tools" },
+        h("a", { class: "button", href: changed({ lagging: query.lagging ? null : 1 }) }, query.lagging ? "All partitions" : "Only those that lag"),
+        changeButton(session, "Reset offsets", () => resetGroup(told.name, told)),
+      ),
+      partitions(told, query, session),
+    ];
+  },
+};
+
+function summary(told) {
+  const { standing } = told;
+  return h(
+    "p",
+    null,
+    groupState(told),
+    ` · ${many(told.members.length, "member")} · `,
+    standing.lag === null ? "nothing committed" : [h("b", null, many(standing.lag, "record")), " behind"],
+    standing.behindMs !== null && [", or ", h("b", null, duration(standing.behindMs))],
+    partlyBegun(standing) && [" · ", h("span", { class: "warn" }, `${partlyBegun(standing)}; the others have ${many(standing.unread, "record")}`)],
+  );
+}
+
+function partitions(told, query, session) {
+  const rows = told.progress.filter(({ lag, unread }) => !query.lagging || (lag ?? unread) !== 0);
+  if (!rows.length) return h("p", { class: "empty" }, told.progress.length ? "No partition lags." : "This group has no partitions and no committed offsets.");
+  const isOpen = (at) => query.open === nameOf(at);
+  const toggle = (at) => h("a", { href: changed({ open: isOpen(at) ? null : nameOf(at) }), "data-row": true, "aria-expanded": String(isOpen(at)) }, nameOf(at));
+  const columns = [
+    { name: "Partition", cell: toggle },
+    { name: "Committed", number: true, cell: ({ committed }) => count(committed) },
+    { name: "Next offset", number: true, wide: true, cell: ({ end }) => count(end) },
+    { name: "Lag", number: true, cell: ({ lag, unread }) => (unread ? h("span", { class: "dim" }, "not begun") : lagOf(lag)) },
+    { name: "Behind", number: true, cell: ({ waiting }) => h("span", { class: waiting?.standsStill && "warn" }, duration(waiting?.behindMs)) },
+    { name: "Read by", grow: true, wide: true, cell: ({ client }) => (client === null ? h("span", { class: "dim" }, "nobody") : line(client)) },
+  ];
+  const nothingWaits = ({ topic, partition, committed, end }) => [
+    end === null ? "The partition is offline or gone. " : committed === null ? "The group has committed nothing here. " : "The group has read all. ",
+    h("a", { href: link(["topics", topic], { partition }) }, "Records of this partition"),
+  ];
+  const after = (at) => isOpen(at) && openedRow(columns, at.waiting ? waitingRecord(told, at, session) : nothingWaits(at));
+  return table("Partitions of the group", columns, rows, nameOf, { after });
+}
+
+function waitingRecord(told, at, session) {
+  const { record, behindMs, since, standsStill, inTransaction, reason } = at.waiting;
+  const fact = (name, text) => text && [h("dt", null, name), h("dd", null, text)];
+  const data = (text) => text && h("code", { dir: "auto" }, line(text));
+  const actions = () =>
+    inTransaction
+      ? h("a", { href: "#/clients/transactions" }, "Open transactions")
+      : [
+          session.changes && h("button", { type: "button", onclick: () => skipRecord(told, at) }, "Skip this record"),
+          h("a", { class: "button", href: linkToRecord(at.topic, at.partition, record.offset) }, "Show it in full"),
+        ];
+  return [
+    h("h2", { class: standsStill && "warn" }, `${standsStill ? "Stands still" : "Stands"} at offset ${record?.offset ?? at.committed} of ${nameOf(at)}`),
+    h(
+      "dl",
+      { class: "facts" },
+      fact("Why", reason && line(reason)),
+      fact("Since", since !== null && zonedTime(since)),
+      fact("Read by", at.client && line(at.client)),
+      fact("Written", behindMs !== null && `${zonedTime(record.timestamp)}, ${duration(behindMs)} ago`),
+      record ? [fact("Key", data(record.key)), fact("Value", data(record.value))] : fact("Record", "It cannot be read; you may lack the right to."),
+    ),
+    record && h("div", { class: "tools" }, actions()),
+  ];
+}

@@ -1,0 +1,46 @@
+//! Clients: their connections, their open transactions and their quotas.
+
+use milena_admin::ConnectedClient;
+use serde_json::json;
+
+use crate::{
+    answer::{self, Answer},
+    call::Call,
+    sessions::Session,
+};
+
+/// Answers `/api/clients`: one page of the connections.
+pub async fn connected(session: &Session, call: &Call) -> Answer {
+    let (from, count) = call.window()?;
+    let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
+    let mut clients = session.cluster().await?.connected_clients().await?.unwrap_or_default();
+    clients.retain(|it| {
+        [&it.address, &it.login]
+            .into_iter()
+            .chain(&it.client)
+            .any(|text| text.to_lowercase().contains(&wanted))
+    });
+    match call.get("sort") {
+        Some("address") => clients.sort_by(|one, other| one.address.cmp(&other.address)),
+        Some("client") => clients.sort_by(|one, other| one.client.cmp(&other.client)),
+        Some("login") => clients.sort_by(|one, other| one.login.cmp(&other.login)),
+        _ => {}
+    }
+    if call.get("up") == Some("0") {
+        clients.reverse();
+    }
+    let shown: Vec<&ConnectedClient> = clients.iter().skip(from).take(count).collect();
+    answer::json(&json!({ "found": clients.len(), "clients": shown }))
+}
+
+/// Answers `/api/transactions`.
+pub async fn transactions(session: &Session) -> Answer {
+    let transactions = session.cluster().await?.open_transactions().await?;
+    answer::json(&json!({ "transactions": transactions }))
+}
+
+/// Answers `/api/quotas`.
+pub async fn quotas(session: &Session) -> Answer {
+    let quotas = session.cluster().await?.quotas().await?;
+    answer::json(&json!({ "quotas": quotas }))
+}

@@ -1,0 +1,69 @@
+//! Records of a list in full, one JSON a line, as `milena produce --json` takes them.
+
+use std::collections::HashMap;
+
+use hyper::{
+    StatusCode,
+    header::{CACHE_CONTROL, HeaderValue},
+};
+use milena_admin::{Record, Span};
+
+use crate::{
+    answer::{self, Answer, Refusal},
+    call::Call,
+    sessions::Session,
+};
+
+/// An export is made in the broker's memory.
+const MAX_EXPORT_BYTES: usize = 64 << 20;
+/// As many as a list can have.
+const MAX_EXPORT_RECORDS: usize = 500;
+
+/// Answers `/api/export`: the records at `places`, which is like `0:17.3:5`, in that order.
+pub async fn export(session: &Session, call: &Call) -> Answer {
+    let spans: Option<Vec<Span>> = call.need("places")?.split('.').map(span_of).collect();
+    let spans = spans.filter(|spans| spans.len() <= MAX_EXPORT_RECORDS).ok_or_else(|| {
+        Refusal::wrong(format!(
+            "places are up to {MAX_EXPORT_RECORDS} of PARTITION:OFFSET, with dots between them"
+        ))
+    })?;
+    let cluster = session.cluster().await?;
+    let topic = cluster.topic(call.need("topic")?).await?;
+    let (mut lines, mut bytes) = (HashMap::new(), 0);
+    let keep = |span: Span, record: &Record| {
+        if bytes <= MAX_EXPORT_BYTES
+            && let Ok(line) = serde_json::to_vec(record)
+        {
+            bytes += line.len();
+            lines.insert((span.partition, span.from), line);
+        }
+    };
+    cluster.first_records(&topic, spans.clone(), true, keep).await?;
+    if bytes > MAX_EXPORT_BYTES {
+        let text = format!(
+            "these records have more than {} MiB: `milena consume -o json` exports any amount",
+            MAX_EXPORT_BYTES >> 20
+        );
+        return Err(Refusal::wrong(text));
+    }
+    let mut body = Vec::with_capacity(bytes + spans.len());
+    for Span { partition, from, .. } in spans {
+        let gone = || {
+            Refusal::new(
+                StatusCode::NOT_FOUND,
+                format!("offset {from} of partition {partition} is gone: show the list anew"),
+            )
+        };
+        body.extend(lines.remove(&(partition, from)).ok_or_else(gone)?);
+        body.push(b'\n');
+    }
+    let mut response = answer::respond(StatusCode::OK, "application/x-ndjson", body.into());
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+fn span_of(place: &str) -> Option<Span> {
+    let (partition, offset) = place.split_once(':')?;
+    let from: i64 = offset.parse().ok()?;
+    Some(Span { partition: partition.parse().ok()?, from, to: from.checked_add(1)? })
+}

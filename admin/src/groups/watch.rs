@@ -1,0 +1,219 @@
+//! Finds the records at which groups stand, and since when they do.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use super::{GroupDetails, Progress, RecordPreview, waiting::LagFacts};
+use crate::{Cluster, Place, Resource, Result, Span, Topic, Transaction};
+
+/// The setting of a group by which Milena tells when the group got to each of its offsets.
+const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
+/// What a look has found is kept so long: a page that stays open is not to fetch the same record every two seconds.
+const REMEMBER_MS: i64 = 60_000;
+
+/// Topic, partition and committed offset.
+type CommittedAt = (String, i32, i64);
+
+/// Looks at groups, once or again and again.
+pub struct GroupWatch {
+    still_after_ms: i64,
+    /// By group, topic and partition.
+    sightings: HashMap<(String, String, i32), Sighting>,
+    next_records: HashMap<CommittedAt, NextRecord>,
+}
+
+/// Where earlier looks found a group: Apache Kafka does not tell since when it is there.
+#[derive(Clone, Copy)]
+struct Sighting {
+    offset: i64,
+    first: i64,
+    last: i64,
+    has_moved: bool,
+}
+
+/// The record that follows a committed offset.
+struct NextRecord {
+    topic_id: Option<String>,
+    /// None where it cannot be read.
+    record: Option<RecordPreview>,
+    in_transaction: bool,
+    read_at: i64,
+}
+
+impl Default for GroupWatch {
+    fn default() -> GroupWatch {
+        GroupWatch::new(GroupWatch::STILL_AFTER_MS)
+    }
+}
+
+impl GroupWatch {
+    /// A group stands still once a record has waited so long: consumers commit, and restart, in less.
+    pub const STILL_AFTER_MS: i64 = 60_000;
+
+    /// One for which a group stands still after so many milliseconds.
+    #[must_use]
+    pub fn new(still_after_ms: i64) -> GroupWatch {
+        GroupWatch { still_after_ms, sightings: HashMap::new(), next_records: HashMap::new() }
+    }
+
+    /// Fills in [`Progress::waiting`] wherever these groups lag.
+    ///
+    /// # Errors
+    /// A leader does not tell its offsets.
+    pub async fn explain(&mut self, cluster: &Cluster, groups: &mut [GroupDetails]) -> Result<()> {
+        let places: BTreeSet<CommittedAt> =
+            groups.iter().flat_map(|group| &group.progress).filter_map(lagging_at).collect();
+        self.find_next_records(cluster, places).await?;
+        let reached = offsets_reached(cluster, groups).await;
+        let is_held = self.next_records.values().any(|next| next.in_transaction);
+        // A user that may not see transactions still learns that one is open.
+        let transactions =
+            if is_held { cluster.open_transactions().await.unwrap_or_default() } else { Vec::new() };
+        let now = now_ms();
+        self.sightings.retain(|_, seen| now - seen.last < REMEMBER_MS);
+        for group in groups {
+            for progress in &mut group.progress {
+                let Some(place) = lagging_at(progress) else { continue };
+                // Without one the lag is markers of transactions alone.
+                let Some(next) = self.next_records.get(&place) else { continue };
+                let (record, in_transaction) = (next.record.clone(), next.in_transaction);
+                let seen = self.note_sighting(&group.name, &place, now);
+                let is_here = |open: &&Transaction| {
+                    open.partitions.get(&progress.topic).is_some_and(|all| all.contains(&progress.partition))
+                };
+                let facts = LagFacts {
+                    record,
+                    reached: reached.get(&(group.name.clone(), place)).copied(),
+                    first_seen: Some(seen.first).filter(|first| *first < now),
+                    has_moved: seen.has_moved,
+                    has_reader: progress.client.is_some(),
+                    is_rebalancing: !group.members.is_empty() && group.state != "Stable",
+                    in_transaction,
+                    transaction: transactions.iter().find(is_here).filter(|_| in_transaction),
+                };
+                progress.waiting = Some(facts.judge(now, self.still_after_ms));
+            }
+        }
+        Ok(())
+    }
+
+    fn note_sighting(&mut self, group: &str, (topic, partition, offset): &CommittedAt, now: i64) -> Sighting {
+        let new = Sighting { offset: *offset, first: now, last: now, has_moved: false };
+        let seen = self.sightings.entry((group.to_owned(), topic.clone(), *partition)).or_insert(new);
+        *seen = if seen.offset == *offset {
+            Sighting { last: now, ..*seen }
+        } else {
+            Sighting { has_moved: true, ..new }
+        };
+        *seen
+    }
+
+    async fn find_next_records(
+        &mut self,
+        cluster: &Cluster,
+        mut places: BTreeSet<CommittedAt>,
+    ) -> Result<()> {
+        let mut names: Vec<&str> = places.iter().map(|(topic, ..)| topic.as_str()).collect();
+        names.dedup();
+        let mut topics = cluster.topics_that_exist(&names).await?;
+        let ids: HashMap<_, _> = topics.iter().map(|topic| (&topic.name, &topic.id)).collect();
+        let now = now_ms();
+        self.next_records.retain(|(topic, ..), next| {
+            let is_same_topic = ids.get(topic).is_none_or(|id| **id == next.topic_id);
+            is_same_topic && !next.in_transaction && now - next.read_at < REMEMBER_MS
+        });
+        places.retain(|place| !self.next_records.contains_key(place));
+        let mut by_topic: HashMap<String, Vec<(i32, i64)>> = HashMap::new();
+        for (topic, partition, offset) in places {
+            by_topic.entry(topic).or_default().push((partition, offset));
+        }
+        topics.retain(|topic| by_topic.contains_key(&topic.name));
+        let firsts = cluster.offsets(&topics, Place::Earliest, false).await?;
+        // Ends before stable ends: a record that is written between both is not to look like an open transaction.
+        let ends = cluster.offsets(&topics, Place::Latest, false).await?;
+        let stable_ends = cluster.offsets(&topics, Place::Latest, true).await?;
+        for topic in &topics {
+            let unread = |(partition, committed): (i32, i64)| {
+                let key = (topic.name.clone(), partition);
+                let span = Span { partition, from: committed.max(*firsts.get(&key)?), to: *ends.get(&key)? };
+                Some(Unread { committed, span, stable_end: *stable_ends.get(&key)? })
+            };
+            let unread = by_topic.remove(&topic.name).into_iter().flatten().filter_map(unread).collect();
+            self.read_next_records(cluster, topic, unread).await;
+        }
+        Ok(())
+    }
+
+    /// Looks among committed records, and where there is none, behind the beginning of an open transaction.
+    async fn read_next_records(&mut self, cluster: &Cluster, topic: &Topic, mut left: Vec<Unread>) {
+        for is_stable in [true, false] {
+            let spans = left.iter().map(|unread| unread.part(is_stable)).collect();
+            let mut found = HashMap::new();
+            let keep = |span: Span, record: &crate::Record| {
+                found.insert((span.partition, span.from), RecordPreview::of(record));
+            };
+            let has_failed = cluster.first_records(topic, spans, is_stable, keep).await.is_err();
+            left.retain(|unread| {
+                let span = unread.part(is_stable);
+                let record = found.get(&(span.partition, span.from)).cloned();
+                if span.from >= span.to || (record.is_none() && !has_failed) {
+                    return true;
+                }
+                // A group that is past the beginning of an open transaction does not wait for its end.
+                let in_transaction = !is_stable && unread.committed <= unread.stable_end;
+                let next =
+                    NextRecord { topic_id: topic.id.clone(), record, in_transaction, read_at: now_ms() };
+                self.next_records.insert((topic.name.clone(), span.partition, unread.committed), next);
+                false
+            });
+        }
+    }
+}
+
+/// What a group has before it in a partition.
+struct Unread {
+    committed: i64,
+    span: Span,
+    /// Where the oldest open transaction begins, else the end.
+    stable_end: i64,
+}
+
+impl Unread {
+    /// The part before the stable end, or that from there on.
+    fn part(&self, is_stable: bool) -> Span {
+        match is_stable {
+            true => Span { to: self.stable_end, ..self.span },
+            false => Span { from: self.span.from.max(self.stable_end), ..self.span },
+        }
+    }
+}
+
+fn lagging_at(progress: &Progress) -> Option<CommittedAt> {
+    let committed = progress.committed.filter(|_| progress.lag > Some(0))?;
+    Some((progress.topic.clone(), progress.partition, committed))
+}
+
+/// When each group that lags got to its offsets, as far as coordinators tell.
+async fn offsets_reached(cluster: &Cluster, groups: &[GroupDetails]) -> HashMap<(String, CommittedAt), i64> {
+    let mut by_coordinator: BTreeMap<i32, Vec<Resource>> = BTreeMap::new();
+    for group in groups.iter().filter(|group| group.lag() > Some(0)) {
+        by_coordinator.entry(group.coordinator).or_default().push(Resource::Group(group.name.clone()));
+    }
+    let mut reached = HashMap::new();
+    for (coordinator, groups) in by_coordinator {
+        let lists = cluster.json_lists(coordinator, groups, OFFSETS_REACHED_SETTING).await;
+        for (group, offsets) in lists.unwrap_or_default() {
+            for (topic, partition, offset, time) in offsets {
+                reached.insert((group.clone(), (topic, partition, offset)), time);
+            }
+        }
+    }
+    reached
+}
+
+fn now_ms() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}

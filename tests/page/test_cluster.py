@@ -1,0 +1,52 @@
+"""Settings, clients and quotas."""
+
+import re
+
+from confluent_kafka import Producer
+from playwright.sync_api import Page, expect
+
+from person import Person
+from site_of import SCRIPT, Site
+
+
+def test_settings_have_units_and_changed_ones_come_first(person: Person, page: Page, laptop: Site) -> None:
+    laptop.milena("topics", "create", "orders", "--set", "retention.ms=1d", "--set", "segment.bytes=512MiB")
+    person.open(laptop.url("#/topics/orders/settings"))
+    rows = page.locator("main tbody tr")
+    expect(rows.first).to_contain_text("retention.ms86400000 (1d)604800000 (7d)")
+    expect(rows.nth(1)).to_contain_text("segment.bytes536870912 (512 MiB)1073741824 (1 GiB)")
+    person.use("button", "Change")
+    person.type("Value", "36 hours")
+    person.use("button", "Change setting")
+    person.sees("129600000 (1d 12h)")
+    expect(rows.first.get_by_role("button")).to_be_focused()
+
+
+def test_connected_clients_are_listed(person: Person, page: Page, laptop: Site) -> None:
+    producer = Producer({"bootstrap.servers": laptop.broker.bootstrap, "client.id": SCRIPT})
+    producer.produce("orders", "v")
+    producer.flush()
+    person.open(laptop.url())
+    person.sees(" free of ")
+    person.use("link", "Clients")
+    person.sees(SCRIPT)
+    row = page.locator("main tbody tr", has_text=SCRIPT).first
+    expect(row).to_contain_text(re.compile(r"127\.0\.0\.1:\d+ANONYMOUS20\d\d-"))
+
+
+def test_a_quota_is_set(person: Person, laptop: Site) -> None:
+    person.open(laptop.url("#/clients/quotas"))
+    person.use("button", "New quota")
+    person.type("Of", "user/alice")
+    person.type("Value", "10 MiB/s")
+    person.use("button", "Set quota")
+    person.sees("10 MiB/s")
+    assert laptop.milena("quotas").split()[3:] == ["user/alice", "producer_byte_rate", "10", "MiB/s"]
+
+
+def test_a_page_that_only_reads_says_how_to_allow_changes(page: Page, site: Site) -> None:
+    for place, shown in {"topics": "Topics", "topics/orders": "Records", "groups/group-0001": "Partitions"}.items():
+        page.goto(site.url(f"#/{place}"))
+        expect(page.get_by_role("table", name=shown)).to_be_visible()
+        expect(page.locator("main")).to_contain_text("milena.page.changes=true")
+        expect(page.get_by_role("button", name=re.compile("New topic|Produce|Skip|Reset"))).to_have_count(0)

@@ -1,0 +1,131 @@
+"""Why a group stands still, on the page and in the shell."""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+from confluent_kafka import Consumer, Producer
+from harness import wait
+from playwright.sync_api import Page, expect
+
+from person import Person
+from site_of import LONG_AGO, SCRIPT, Site
+
+
+def committed(site: Site) -> list[int | None]:
+    [group] = json.loads(site.milena("groups", "describe", "billing", "-o", "json"))
+    return [partition["committed"] for partition in group["progress"]]
+
+
+def transactional(site: Site, name: str) -> Producer:
+    settings = {"transactional.id": name, "transaction.timeout.ms": 900_000}
+    producer = Producer({"bootstrap.servers": site.broker.bootstrap, **settings})
+    producer.init_transactions(wait.PATIENCE)
+    return producer
+
+
+@pytest.fixture
+def stuck(laptop: Site) -> Site:
+    """`billing` has begun in two of three partitions, and stands at a bad record in each."""
+    laptop.create(["orders"], partitions=3)
+    for partition in range(3):
+        records = [("a", "first"), ("bad", SCRIPT), ("c", "good")]
+        laptop.produce("orders", records, partition=partition, timestamp=LONG_AGO)
+    laptop.milena("groups", "reset", "billing", "--topic", "orders:0,1", "--to", "1", "--yes")
+    return laptop
+
+
+@pytest.fixture
+def member(stuck: Site) -> Iterator[None]:
+    """A member of `billing` that commits nothing."""
+    settings = {"group.id": "billing", "client.id": "biller", "enable.auto.commit": False}
+    consumer = Consumer({"bootstrap.servers": stuck.broker.bootstrap, **settings})
+    consumer.subscribe(["orders"])
+    wait.until(lambda: consumer.poll(0.1) is not None, "a record")
+    yield
+    consumer.close()
+
+
+def test_one_record_is_found_from_the_overview_and_skipped(person: Person, page: Page, stuck: Site) -> None:
+    person.open(stuck.url())
+    expect(page.get_by_role("heading", level=1)).to_have_text("1 group stands still")
+    person.sees("orders-0: nobody reads this partition")
+    person.sees("2 of 3 partitions begun")
+    person.use("link", "billing")
+    person.sees("2 of 3 partitions begun; the others have 3 records")
+    record = page.get_by_role("region", name="orders-0")
+    for text in ["Stands still at offset 1", SCRIPT, "Since", "2020-03-01 15:30:00 (Europe/Berlin)", " ago"]:
+        expect(record).to_contain_text(text)
+    person.use("button", "Skip this record")
+    person.sees("billing will go on at offset 2 of orders-0")
+    person.use("button", "Skip it")
+    expect(record).to_contain_text("good")
+    assert committed(stuck) == [2, 1, None]
+
+
+def test_nothing_is_skipped_once_the_group_has_moved(page: Page, stuck: Site) -> None:
+    page.goto(stuck.url("#/groups/billing"))
+    page.get_by_role("button", name="Skip this record").first.click()
+    stuck.commit("billing", "orders", 3)
+    page.get_by_role("button", name="Skip it").click()
+    form = page.get_by_role("dialog")
+    expect(form).to_contain_text("no longer stands at this record")
+    page.keyboard.press("Escape")
+    page.get_by_role("link", name="Only those that lag").click()
+    expect(page.locator("main tbody a")).to_have_text(["orders-1", "orders-2"])
+    page.get_by_role("button", name="Reset offsets").click()
+    form.get_by_label("Partition").fill("1")
+    form.get_by_label("Now").select_option("")
+    form.get_by_role("button", name="Go on").click()
+    expect(form).to_contain_text("Reset.")
+    assert committed(stuck) == [3, 0, None]
+
+
+@pytest.mark.usefixtures("member")
+def test_a_member_that_stays_at_the_same_record(page: Page, stuck: Site) -> None:
+    assert "the same record for" in stuck.milena("groups", "describe", "billing", "--still-after", "0s")
+    assert stuck.milena("health", "--still-after", "1d").startswith("All is well"), "old records alone say nothing"
+    page.goto(stuck.url("#/groups/billing"))
+    page.get_by_role("cell", name="biller").first.click()
+    page.locator("tr.opened").get_by_role("button", name="Skip this record").click()
+    expect(page.get_by_role("dialog")).to_contain_text("The group has 1 member")
+    page.get_by_role("button", name="Skip it").click()
+    expect(page.locator("output")).to_contain_text("stop them first")
+    assert committed(stuck) == [1, 1, None]
+
+
+def test_an_open_transaction_is_named_and_its_marker_is_no_record(page: Page, laptop: Site) -> None:
+    laptop.create(["orders"])
+    laptop.commit("billing", "orders", 0)
+    producer = transactional(laptop, "checkout-7")
+    producer.begin_transaction()
+    producer.produce("orders", "aborted", timestamp=LONG_AGO)
+    producer.flush()
+    assert "an open transaction of checkout-7" in laptop.milena("groups", "describe", "billing")
+    assert "checkout-7" in laptop.milena("transactions")
+    page.goto(laptop.url("#/groups/billing"))
+    expect(page.get_by_role("region")).to_contain_text("an open transaction of checkout-7")
+    expect(page.get_by_role("button", name="Skip this record")).to_have_count(0)
+    page.get_by_role("link", name="Open transactions").click()
+    expect(page.get_by_role("row", name="checkout-7")).to_contain_text("orders:0")
+    producer.abort_transaction()
+    expect(page.locator("main")).to_contain_text("No transaction is open")
+    assert laptop.milena("health", "--still-after", "0s").startswith("All is well")
+    laptop.produce("orders", [("k", "bad"), ("k", "good")])
+    page.go_back()
+    page.get_by_role("button", name="Skip this record").click()
+    page.get_by_role("button", name="Skip it").click()
+    expect(page.get_by_role("region")).to_contain_text("good")
+    assert committed(laptop) == [3]
+
+
+def test_the_overview_has_the_busiest_topics(page: Page, laptop: Site) -> None:
+    laptop.create(["busy", "idle"])
+    page.goto(laptop.url())
+    names = page.get_by_role("table", name="Busiest topics").get_by_role("link")
+
+    def shown_while_writing() -> list[str]:
+        laptop.produce("busy", [("k", "v")])
+        return names.all_inner_texts()
+
+    assert wait.until(shown_while_writing, "the busy topic") == ["busy"]

@@ -41,7 +41,9 @@ class Site:
         return AdminClient({"bootstrap.servers": self.broker.bootstrap})
 
     def create(self, topics: Iterable[str], partitions: int = 1) -> None:
-        for made in self.admin.create_topics([NewTopic(name, partitions) for name in topics]).values():
+        # Retention would delete records of long ago in the middle of a test.
+        kept = [NewTopic(name, partitions, config={"retention.ms": "-1"}) for name in topics]
+        for made in self.admin.create_topics(kept).values():
             made.result()
 
     def produce(self, topic: str, records: Iterable[tuple[str, str | bytes | None]], **options: object) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness import wait
+from harness import secured, wait
 from harness.broker import Broker
 from harness.secured import GROUP, Secured, secret
 from playwright.sync_api import Page, expect
@@ -58,6 +58,8 @@ def test_a_token_shows_what_its_user_may_see(page: Page, guarded: Guarded) -> No
     expect(page.locator(".verdict")).to_contain_text("1 topic ")
     page.get_by_role("button", name="Log out").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Log in")
+    log_in(Person(page, by_keyboard=False), "alice", secured.PASSWORD)
+    expect(page.locator(".verdict")).to_contain_text("1 topic ")
 
 
 def as_user(name: str, password: str = PASSWORD) -> list[str]:

@@ -31,9 +31,13 @@ pub fn script(shell: Shell) -> String {
     }
 }
 
-/// Has zsh ask for names where clap knows of none.
+/// Has zsh ask for names before it goes through what clap knows.
 fn zsh_with_names(script: &str) -> String {
-    script.trim_start_matches("#compdef milena").replace(":_default'", ":_milena_names'")
+    script.trim_start_matches("#compdef milena").replacen(
+        "_milena() {\n",
+        "_milena() {\n    _milena_names\n",
+        1,
+    )
 }
 
 /// Writes the names that may follow these words, as the cluster has them that the words lead to.

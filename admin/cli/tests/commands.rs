@@ -55,6 +55,8 @@ fn columns(text: &str) -> Vec<String> {
     text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
 }
 
+/// Keeps a broker from deleting records of long ago in the middle of a test.
+const KEEP_OLD_RECORDS: [&str; 2] = ["--config", "log.retention.ms=-1"];
 /// Lets a topic take [`four_records`].
 const TAKE_FUTURE: &str = "--set=message.timestamp.after.max.ms=999999d";
 
@@ -113,7 +115,7 @@ fn topics_are_made_changed_and_deleted() {
 
 #[test]
 fn records_go_in_and_come_out() {
-    let broker = Broker::start(1, &[]);
+    let broker = Broker::start(1, &KEEP_OLD_RECORDS);
     done(&broker, &["topics", "create", "sample", "-p", "3"], "");
     let json = r#"{"key":"k","value":{"a":{"b":4}},"headers":{"t":"y"},"timestamp":"2001-01-01T00:00:00Z"}"#;
     done(&broker, &["produce", "sample", "--json"], &format!("{json}\n"));
@@ -272,7 +274,7 @@ fn one_partition_is_reset_alone_and_what_has_not_begun_is_told() {
 
 #[test]
 fn the_first_records_are_those_of_all_partitions() {
-    let broker = Broker::start(1, &[]);
+    let broker = Broker::start(1, &KEEP_OLD_RECORDS);
     done(&broker, &["topics", "create", "one", "two", "-p", "3"], "");
     let line = |time: i64, partition: i64| {
         format!(

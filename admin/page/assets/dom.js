@@ -92,8 +92,9 @@ function update(old, wanted) {
   old[handlers] = wanted[handlers];
   reconcile(old, [...wanted.childNodes]);
   if (old[given] !== wanted[given]) {
+    const isSubmitted = old.form && old.value === old[given];
     old[given] = wanted[given];
     // A field in which a person types keeps its text.
-    if (old !== document.activeElement || old.nodeName === "SELECT") old.value = wanted.value;
+    if (old !== document.activeElement || isSubmitted || old.nodeName === "SELECT") old.value = wanted.value;
   }
 }

@@ -10,6 +10,8 @@ use tokio::sync::Mutex;
 
 /// Nothing is asked anew before that.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(900);
+/// An answer that waited for a failover is not to stand for minutes.
+const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 /// What took long is asked so much more seldom: a page that is open all day takes a small part of a processor.
 const REFRESH_REST_FACTOR: u32 = 20;
 
@@ -39,7 +41,8 @@ impl<T> Fresh<T> {
         }
         let begun = Instant::now();
         let told = Arc::new(ask().await?);
-        let until = Instant::now() + MIN_REFRESH_INTERVAL.max(begun.elapsed() * REFRESH_REST_FACTOR);
+        let until = Instant::now()
+            + (begun.elapsed() * REFRESH_REST_FACTOR).clamp(MIN_REFRESH_INTERVAL, MAX_REFRESH_INTERVAL);
         *known = Some(CachedAnswer { told: told.clone(), until });
         Ok(told)
     }

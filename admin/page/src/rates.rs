@@ -70,7 +70,8 @@ impl Rates {
             samples.topics.insert(topic, Sample { at, end, rate });
         }
         if all {
-            samples.all = Some(at + MIN_SAMPLE_AGE.max(begun.elapsed() * SAMPLING_REST_FACTOR));
+            samples.all =
+                Some(at + (begun.elapsed() * SAMPLING_REST_FACTOR).clamp(MIN_SAMPLE_AGE, MAX_SAMPLE_AGE / 2));
         }
         Ok(())
     }

@@ -19,8 +19,8 @@ Examples:
   milena quotas set 'client/*' request_percentage=50 each client that has none of its own
   milena quotas unset user/alice producer_byte_rate
 
-Limits are producer_byte_rate, consumer_byte_rate, request_percentage and controller_mutation_rate; of an
-ip/ADDRESS connection_creation_rate.";
+Limits are producer_byte_rate, consumer_byte_rate, request_percentage and controller_mutation_rate; in Apache Kafka
+of an ip/ADDRESS connection_creation_rate.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

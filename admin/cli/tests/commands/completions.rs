@@ -49,3 +49,13 @@ fn names_are_completed_as_the_cluster_has_them() {
         assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), expected, "{typed}");
     }
 }
+
+#[test]
+fn zsh_and_fish_ask_for_the_same_names() {
+    let broker = Broker::start(1, &[]);
+    done(&broker, &["topics", "create", "orders"], "");
+    for (shell, call) in [("zsh", "_milena() {\n    _milena_names\n"), ("fish", "(__milena_names)")] {
+        assert!(done(&broker, &["completions", shell], "").contains(call), "{shell}");
+        assert_eq!(done(&broker, &["completions", shell, "--", "milena", "consume"], ""), "orders\n");
+    }
+}

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 
 use serde_json::{Value, json};
 
-use super::{Broker, columns, command, done, milena, until};
+use super::{Broker, KEEP_OLD_RECORDS, columns, command, done, milena, until};
 
 /// What a command says whose words have no spaces.
 fn run(broker: &Broker, line: &str) -> String {
@@ -30,7 +30,7 @@ fn write(broker: &Broker, topic: &str, records: &[(i32, i64, &str)]) {
 
 /// The group `billing` has read partition 0 of `orders`, and stands at a record of partition 1.
 fn with_stuck_group() -> Broker {
-    let broker = Broker::start(1, &[]);
+    let broker = Broker::start(1, &KEEP_OLD_RECORDS);
     run(&broker, "topics create orders -p 2");
     write(&broker, "orders", &[(0, 0, "a"), (1, 1, "b"), (1, 2, "broken\x1b[2J\n"), (1, 3, "good")]);
     run(&broker, "groups reset billing --topic orders --to 1 --yes");
@@ -96,7 +96,7 @@ fn watch_shows_the_partitions_that_lag() {
 
 #[test]
 fn records_keep_the_order_of_their_partition_and_then_follow() {
-    let broker = Broker::start(1, &[]);
+    let broker = Broker::start(1, &KEEP_OLD_RECORDS);
     run(&broker, "topics create one two -p 2");
     write(&broker, "one", &[(0, 5, "b"), (0, 1, "c"), (1, 2, "a"), (1, 9, "e")]);
     write(&broker, "two", &[(0, 7, "d")]);

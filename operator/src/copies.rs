@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kube::ResourceExt as _;
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::context::Context;
 use crate::error::Error;
@@ -24,20 +24,21 @@ pub use back::lead_once_all_is_back;
 pub use ledger::Ledger;
 
 /// What comes together is written together.
-const GATHER: Duration = Duration::from_secs(1);
+const MIN_COPY_INTERVAL: Duration = Duration::from_secs(1);
 /// A KafkaCluster that tools delete and make anew at once is the same to its brokers.
 const MADE_ANEW: Duration = Duration::from_secs(5);
 /// Wait after something failed.
-const RETRY: Duration = Duration::from_secs(1);
+const COPY_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Wait where the operator may not do it.
 const REFUSED: Duration = Duration::from_secs(300);
 
 /// Keeps the copies of one cluster's objects for as long as the operator runs.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     loop {
-        if !context.working().await || handle.is_closed() {
+        if !context.working().await {
             return;
         }
+        let is_closed = handle.is_closed();
         let is_gone = handle.state().cluster.is_none();
         if is_gone {
             handle.state().copies.close();
@@ -48,23 +49,24 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
             false => keep::write(&context, &handle).await,
         };
         match done {
+            _ if is_closed => return,
             Ok(()) => {}
             Err(Error::Refused(reason)) => {
                 let (namespace, name) = &handle.name;
                 tracing::warn!(namespace, name, reason, "the cluster would not outlive its definition");
-                sleep(REFUSED).await;
+                let _ = timeout(REFUSED, handle.wake_copies.notified()).await;
                 continue;
             }
             Err(error) => {
                 if !error.is_harmless() {
                     tracing::debug!(%error, "copies of objects could not be written; trying again");
                 }
-                sleep(RETRY).await;
+                sleep(COPY_RETRY_DELAY).await;
                 continue;
             }
         }
         tokio::select! {
-            () = handle.wake_copies.notified() => sleep(GATHER).await,
+            () = handle.wake_copies.notified() => sleep(MIN_COPY_INTERVAL).await,
             () = context.deposed() => handle.state().copies.close(),
         }
     }

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::StreamExt as _;
 use k8s_openapi::jiff::Timestamp;
 use milena_controller::lease::Instant;
@@ -42,14 +43,17 @@ pub use objects::{Objects, Versions};
 pub use summary::summarize;
 
 /// Objects written at once.
-const AT_ONCE: usize = 4;
+const CONCURRENT_PARTITIONS_WRITES: usize = 4;
 /// Wait after a write that another one came before.
 const MOMENT: Duration = Duration::from_millis(20);
 /// Wait after a write that failed.
-const RETRY: Duration = Duration::from_millis(250);
-/// Wait in a namespace that is being deleted, at first and at most: each object that goes there asks for it to be put back,
+const PARTITIONS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Wait in a namespace that is being deleted: each object that goes there asks for it to be put back,
 /// and nothing can be made any more.
-const GOING: (Duration, Duration) = (RETRY, Duration::from_secs(4));
+const TERMINATING_NAMESPACE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(250))
+    .with_max_delay(Duration::from_secs(4))
+    .without_max_times();
 /// Shortest wait for a time to come.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 /// Longest wait for something to happen: deadlines are looked at again.
@@ -77,7 +81,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         questions,
         shown: Brokers::new(),
         told: Told::default(),
-        going: GOING.0,
+        terminating_waits: TERMINATING_NAMESPACE_WAITS.build(),
     };
     loop {
         if task.context.may_write().is_err() {
@@ -91,7 +95,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         task.liveness.tell_key();
         task.liveness.keep_members();
         if !task.liveness.confirm_expired_leases().await {
-            sleep(RETRY).await;
+            sleep(PARTITIONS_WRITE_RETRY_DELAY).await;
             continue;
         }
         let is_calm = task.round().await;
@@ -119,7 +123,7 @@ struct Task {
     /// What the task that looks after the cluster's objects knows.
     told: Told,
     /// The next wait in a namespace that is being deleted.
-    going: Duration,
+    terminating_waits: backon::ExponentialBackoff,
 }
 
 /// What a plan was made for: the KafkaCluster, if there is one, and the versions of the objects that it changes.
@@ -139,6 +143,7 @@ impl Task {
 
     /// Plans, writes, and hands back. `false`: there is more to do at once.
     async fn round(&mut self) -> bool {
+        let begun = std::time::Instant::now();
         let (processes, brokers) = {
             let state = self.handle.state();
             (state.brokers.processes(), state.brokers.judge(self.clock.now()))
@@ -162,33 +167,35 @@ impl Task {
         let writes = plan.chunks.into_iter().zip(versions);
         let writes = writes
             .map(|(write, version)| objects::write_and_apply(context, handle, &cluster, write, version));
-        let writes = futures::stream::iter(writes).buffer_unordered(AT_ONCE).collect();
+        let writes = futures::stream::iter(writes).buffer_unordered(CONCURRENT_PARTITIONS_WRITES).collect();
         let (results, all_marked): (Vec<Result<(), Error>>, bool) =
             futures::join!(writes, self.liveness.mark_dead_brokers());
         let mut errors = results.into_iter().filter_map(Result::err).peekable();
-        context.metrics.reconciled("partitions", errors.peek().is_none());
+        context.metrics.reconciled("partitions", errors.peek().is_none(), begun.elapsed());
+        if !plan.elections.is_empty() && errors.peek().is_none() {
+            context.metrics.election_time.observe(begun.elapsed());
+        }
         for error in errors {
             match error {
                 // Until the namespace is gone there is nothing to do.
                 Error::Terminating => {
-                    sleep(self.going).await;
-                    self.going = GOING.1.min(self.going * 2);
+                    sleep(self.terminating_waits.next().unwrap_or_default()).await;
                     return true;
                 }
                 // What is there now has been handed in.
                 error if error.is_harmless() => wait = wait.max(MOMENT),
                 error => {
-                    wait = RETRY;
+                    wait = PARTITIONS_WRITE_RETRY_DELAY;
                     let (namespace, name) = &handle.name;
                     tracing::warn!(namespace, name, %error, "partition state could not be written; trying again");
                 }
             }
         }
         if !all_marked {
-            wait = wait.max(RETRY);
+            wait = wait.max(PARTITIONS_WRITE_RETRY_DELAY);
         }
         if !is_calm {
-            self.going = GOING.0;
+            self.terminating_waits = TERMINATING_NAMESPACE_WAITS.build();
         }
         sleep(wait).await;
         is_calm && all_marked
@@ -199,7 +206,7 @@ impl Task {
         let mut wait = Duration::ZERO;
         for answer in answers {
             if let Err(error) = annotations::take_out_answered(&self.context, &self.handle, &answer).await {
-                wait = RETRY;
+                wait = PARTITIONS_WRITE_RETRY_DELAY;
                 if !error.is_harmless() {
                     let topic = answer.topic;
                     tracing::warn!(topic, %error, "an annotation that is carried out cannot be taken out; trying again");
@@ -219,7 +226,7 @@ impl Task {
         }
         // It is looked at again after the wait.
         self.handle.wake_partitions.notify_one();
-        RETRY
+        PARTITIONS_WRITE_RETRY_DELAY
     }
 
     /// What to write now, and what that was decided on. `None`: the cluster is to be left alone. `confirmed`: brokers that

@@ -10,15 +10,15 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::AclOperation;
+use milena_control::{
+    Refusal, quotas,
+    quotas::{Quota, QuotaChanges, QuotaEntity, Whose},
+};
 
 use super::{
     Call,
     describe_client_quotas::{CLIENT_ID, USER},
     group_text::text,
-};
-use crate::control::{
-    Refusal,
-    quotas::{self, Quota, QuotaChanges, QuotaEntity, Whose},
 };
 
 /// How long a change may take until this broker goes by it.
@@ -49,7 +49,7 @@ pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClie
 }
 
 async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
-    call.broker.control.alter_quotas(entity.clone(), changes.clone()).await?;
+    call.node.control.alter_quotas(entity.clone(), changes.clone()).await?;
     let name = |whose: &Option<Whose>| match whose {
         None => String::new(),
         Some(Whose::Others) => "<default>".to_owned(),
@@ -61,7 +61,7 @@ async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Resul
     };
     let change = changes.iter().map(value).collect::<Vec<_>>().join(", ");
     call.changed(AclOperation::AlterConfigs, object, Some(change));
-    let in_force = call.broker.wait_for(APPLIED_WITHIN, |view| {
+    let in_force = call.node.wait_for(APPLIED_WITHIN, |view| {
         let now = quotas::all(&view.image.users).remove(&entity).unwrap_or_default();
         changes.iter().all(|(quota, value)| quota.of(&now) == *value).then_some(())
     });
@@ -114,10 +114,10 @@ fn asked(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaEntity,
 
 fn check(quota: Quota, value: f64) -> Result<(), Refusal> {
     /// Beyond that a floating number stands for no single whole one.
-    const MOST: f64 = 9_007_199_254_740_992.0;
+    const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
     let wrong = match value {
         value if !value.is_finite() || value <= 0.0 => "must be greater than 0",
-        value if value > MOST => "is too large",
+        value if value > MAX_EXACT_FLOAT => "is too large",
         value if quota.is_whole() && value.fract() != 0.0 => "cannot be a fractional value",
         _ => return Ok(()),
     };

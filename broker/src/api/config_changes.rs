@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::AclOperation;
-use milena_crds::settings::{
-    self, Config, Scope, Setting, SettingError, broker_setting, canonical, group_setting, topic_setting,
+use milena_control::{ConfigChanges, Refusal};
+use milena_crds::{
+    settings,
+    settings::{
+        Config, Scope, Setting, SettingError, broker_setting, canonical, group_setting, topic_setting,
+    },
 };
 
 use super::{
-    Call,
+    Call, broker_loggers,
     describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_broker_name, check_rights},
 };
-use crate::{
-    control::{ConfigChanges, Refusal},
-    trail::{object_of_brokers, shown},
-};
+use crate::trail::{object_of_brokers, shown};
 
 /// How long a change may take until this broker goes by it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
@@ -42,7 +43,19 @@ pub async fn apply(
         TOPIC => apply_to_topic(call, name, validate_only, changes).await,
         BROKER => apply_to_brokers(call, name, validate_only, changes).await,
         GROUP => apply_to_group(call, name, validate_only, changes).await,
-        BROKER_LOGGER => refused("What a broker logs is said at its start: --log, or MILENA_LOG.".to_owned()),
+        BROKER_LOGGER => {
+            check_broker_name(call, name)?;
+            let changes = changes(&Subject { set: &Config::new(), find: |_| None })?;
+            broker_loggers::alter(&changes, validate_only)?;
+            if !validate_only {
+                call.changed(
+                    AclOperation::AlterConfigs,
+                    format_args!("broker-logger/{}", call.node.id),
+                    Some(shown(&changes)),
+                );
+            }
+            Ok(())
+        }
         other => refused(format!(
             "Settings of resource type {other} are not kept here: topics (2), brokers (4) and groups (32) are."
         )),
@@ -55,7 +68,7 @@ async fn apply_to_topic(
     validate_only: bool,
     changes: impl FnOnce(&Subject<'_>) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
-    let view = call.broker.view();
+    let view = call.node.view();
     let topic = view.image.topic(name).ok_or_else(|| {
         Refusal::new(ResponseError::UnknownTopicOrPartition, format!("There is no topic '{name}'."))
     })?;
@@ -68,10 +81,10 @@ async fn apply_to_topic(
     if validate_only || after(&topic.config, &changes) == topic.config {
         return Ok(());
     }
-    call.broker.control.alter_topic(&topic.name, changes.clone()).await?;
+    call.node.control.alter_topic(&topic.name, changes.clone()).await?;
     call.changed(AclOperation::AlterConfigs, format_args!("topic/{}", topic.name), Some(shown(&changes)));
     let id = topic.id;
-    let shown = call.broker.wait_for(APPLIED_WITHIN, |view| {
+    let shown = call.node.wait_for(APPLIED_WITHIN, |view| {
         is_made(&changes, &view.image.topic_by_id(id)?.config).then_some(())
     });
     shown.await.ok_or_else(late)
@@ -86,7 +99,7 @@ async fn apply_to_brokers(
 ) -> Result<(), Refusal> {
     check_broker_name(call, name)?;
     let scope = if name.is_empty() { Scope::AllBrokers } else { Scope::OneBroker };
-    let layers = call.broker.config().layers.clone();
+    let layers = call.node.config().layers.clone();
     let set = match scope {
         Scope::AllBrokers => layers.all.all(),
         Scope::OneBroker => layers.own.all(),
@@ -104,11 +117,11 @@ async fn apply_to_brokers(
     if validate_only || is_made(&changes, set) {
         return Ok(());
     }
-    let one = (scope == Scope::OneBroker).then_some(call.broker.id);
-    call.broker.control.alter_brokers(one, changes.clone()).await?;
+    let one = (scope == Scope::OneBroker).then_some(call.node.id);
+    call.node.control.alter_brokers(one, changes.clone()).await?;
     call.changed(AclOperation::AlterConfigs, object_of_brokers(one), Some(shown(&changes)));
-    let in_force = call.broker.wait_for(APPLIED_WITHIN, |_| {
-        let layers = call.broker.config().layers.clone();
+    let in_force = call.node.wait_for(APPLIED_WITHIN, |_| {
+        let layers = call.node.config().layers.clone();
         let now = if one.is_some() { &layers.own } else { &layers.all };
         is_made(&changes, now.all()).then_some(())
     });
@@ -124,7 +137,7 @@ async fn apply_to_group(
 ) -> Result<(), Refusal> {
     let refused = |error: SettingError| Refusal::new(ResponseError::InvalidRequest, error.to_string());
     settings::check_group_id(name).map_err(refused)?;
-    let config = call.broker.config();
+    let config = call.node.config();
     let mut groups = config.layers.groups.clone();
     let set = groups.remove(name).unwrap_or_default();
     let mut changes = changes(&Subject { set: &set, find: group_setting })?;
@@ -145,10 +158,10 @@ async fn apply_to_group(
             None => value,
         });
     }
-    call.broker.control.alter_group(name, changes.clone()).await?;
+    call.node.control.alter_group(name, changes.clone()).await?;
     call.changed(AclOperation::AlterConfigs, format_args!("group/{name}"), Some(shown(&changes)));
-    let in_force = call.broker.wait_for(APPLIED_WITHIN, |_| {
-        let layers = call.broker.config().layers.clone();
+    let in_force = call.node.wait_for(APPLIED_WITHIN, |_| {
+        let layers = call.node.config().layers.clone();
         is_made(&changes, layers.groups.get(name).unwrap_or(&Config::new())).then_some(())
     });
     in_force.await.ok_or_else(late)

@@ -6,8 +6,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_coordinators::{Guard, InTransaction, Write};
 use milena_records::{BatchBuilder, RecordsError};
-
-use crate::partitions::{Partition, PartitionError, Produced};
+use milena_replicas::{Partition, PartitionError, Produced};
 
 /// Writes that wait are appended together, up to about so many bytes.
 const MAX_BATCH_BYTES: usize = 256 * 1024;
@@ -40,8 +39,8 @@ fn size(write: &Write) -> usize {
 /// Appends writes as one batch.
 ///
 /// # Errors
-/// As [`Partition::append_own`]; NOT_LEADER_OR_FOLLOWER, too, if another leader epoch has begun.
-pub fn append(
+/// As [`Partition::write_coordinator_batch`]; NOT_LEADER_OR_FOLLOWER, too, if another leader epoch has begun.
+pub fn write_records(
     partition: &Partition,
     leader_epoch: i32,
     writes: &[Write],
@@ -52,7 +51,7 @@ pub fn append(
     }
     let batch = build(writes).map_err(|error| PartitionError::records(partition.index, &error))?;
     let transaction = writes.first().and_then(|write| write.transaction);
-    partition.append_guarded(&batch, transaction.map_or(Guard::Epoch, |transaction| transaction.guard))
+    partition.write_guarded_batch(&batch, transaction.map_or(Guard::Epoch, |transaction| transaction.guard))
 }
 
 fn build(writes: &[Write]) -> Result<Bytes, RecordsError> {
@@ -79,9 +78,9 @@ mod tests {
         Config, Effects, Replay,
         offsets::{CommitPartition, CommitRequest, CommitTopic},
     };
+    use milena_replicas::testing::{PRODUCER, end_transaction, leads};
 
     use super::*;
-    use crate::partitions::{PRODUCER, end_transaction, leads};
 
     /// An offset that is committed within a transaction.
     fn commit(guard: Guard) -> Vec<Write> {
@@ -112,8 +111,8 @@ mod tests {
         let partition = leads(4);
         let asked = partition.guard(PRODUCER).unwrap();
         end_transaction(&partition);
-        let refused = append(&partition, 5, &commit(asked)).map(drop).map_err(|error| error.code);
+        let refused = write_records(&partition, 5, &commit(asked)).map(drop).map_err(|error| error.code);
         assert_eq!(refused, Err(ResponseError::NotLeaderOrFollower));
-        append(&partition, 5, &commit(partition.guard(PRODUCER).unwrap())).unwrap();
+        write_records(&partition, 5, &commit(partition.guard(PRODUCER).unwrap())).unwrap();
     }
 }

@@ -7,9 +7,12 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
 use futures::future::OptionFuture;
 use milena_internal::Member;
+use milena_net::{Connection, FairShare};
+use milena_replicas::{Partition, Taken, Waiter};
 use milena_replication::{FollowerFetch, LeaderAnswer, Successor};
 use tokio::{
     sync::mpsc::UnboundedReceiver,
@@ -19,23 +22,23 @@ use tracing::{debug, info};
 use uuid::Uuid;
 
 use super::{
-    frame::{self, Frames},
+    Peers, frame,
+    frame::Frames,
     identity::{key_of, until_encrypted, until_replaced},
     probe::{note_hang_up, reach},
-    wire::{self, Ask, Asks, Hello, Welcome},
-};
-use crate::{
-    net::{Connection, FairShare},
-    node::Broker,
-    partitions::{Partition, Taken, Waiter},
+    wire,
+    wire::{Ask, Asks, Hello, Welcome},
 };
 
 /// A leader that says nothing for so long is called anew; it gives signs of life every half second.
 const SILENCE: Duration = Duration::from_secs(5);
 /// Between two tries to reach a leader: at first, and at most.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+const RECONNECT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(20))
+    .with_max_delay(Duration::from_millis(500))
+    .without_max_times();
 /// What failed is tried again after so long.
-const RETRY: Duration = Duration::from_secs(1);
+const FAILED_APPEND_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A leader hears from a follower this often at least: it answers signs of life, too.
 const SIGN_OF_LIFE: Duration = Duration::from_millis(400);
 /// Most partitions that one frame asks for.
@@ -45,13 +48,13 @@ const ASKS: u32 = 8_192;
 pub enum Command {
     /// That partition is to be followed from this leader, in the epoch that it knows.
     Follow(Arc<Partition>),
-    /// That one no longer; the leader that takes its place, where there is one.
+    /// That partition is no longer followed; the leader that takes its place, where there is one.
     Leave(Uuid, i32, Option<Successor>),
 }
 
 /// Follows one leader.
 pub struct Fetcher {
-    broker: Arc<Broker>,
+    peers: Arc<Peers>,
     leader: i32,
     numbers: HashMap<(Uuid, i32), u32>,
     followed: HashMap<u32, Followed>,
@@ -64,13 +67,13 @@ pub struct Fetcher {
     /// server alone goes on leading, and clients wait for it.
     hears_of_successors: bool,
     failed: HashSet<u32>,
-    /// Those whose leader is to be told that they cannot append.
+    /// Partitions whose leader is to be told that they cannot append.
     stuck: Vec<u32>,
     /// When the leader was told anything last.
     spoke_at: Instant,
-    /// Those whose disk has to have what was taken before they ask for more (`flush.messages`).
+    /// Partitions whose disk has to have what was taken before they ask for more (`flush.messages`).
     flushing: HashSet<u32>,
-    /// Those that are throttled and have to wait.
+    /// Partitions that are throttled and have to wait.
     held: HashSet<u32>,
     /// Woken when a disk has it.
     flushed: Arc<Waiter>,
@@ -94,9 +97,9 @@ enum Ended {
 
 impl Fetcher {
     /// Follows nothing yet.
-    pub fn new(broker: Arc<Broker>, leader: i32) -> Fetcher {
+    pub fn new(peers: Arc<Peers>, leader: i32) -> Fetcher {
         Fetcher {
-            broker,
+            peers,
             leader,
             numbers: HashMap::new(),
             followed: HashMap::new(),
@@ -115,12 +118,12 @@ impl Fetcher {
 
     /// Follows until the broker stops.
     pub async fn run(mut self, mut commands: UnboundedReceiver<Command>) {
-        let mut pause = PAUSES.0;
+        let mut waits = RECONNECT_WAITS.build();
         loop {
             if self.followed.is_empty() {
                 let Some(command) = commands.recv().await else { return };
                 self.apply_command(command);
-                pause = PAUSES.0;
+                waits = RECONNECT_WAITS.build();
                 continue;
             }
             let begun = Instant::now();
@@ -128,14 +131,14 @@ impl Fetcher {
                 Ok(Ended::Stopped) => return,
                 Ok(Ended::Idle) => continue,
                 Err(error) => {
-                    note_hang_up(&self.broker, self.leader, error.kind());
-                    debug!(me = self.broker.id, leader = self.leader, %error, "not following for now")
+                    note_hang_up(&self.peers, self.leader, error.kind());
+                    debug!(me = self.peers.node.id, leader = self.leader, %error, "not following for now")
                 }
             }
-            if begun.elapsed() > RETRY {
-                pause = PAUSES.0;
+            if begun.elapsed() > FAILED_APPEND_RETRY_DELAY {
+                waits = RECONNECT_WAITS.build();
             }
-            if !self.pause(&mut pause, &mut commands).await {
+            if !self.pause(waits.next().unwrap_or_default(), &mut commands).await {
                 return;
             }
         }
@@ -143,12 +146,11 @@ impl Fetcher {
 
     /// Waits before the leader is called again, or until another partition is to be followed from it, or none any more. One
     /// that leaves is no reason to call at once: thousands leave a leader that is gone. False: the broker stops.
-    async fn pause(&mut self, pause: &mut Duration, commands: &mut UnboundedReceiver<Command>) -> bool {
-        let until = Instant::now() + *pause;
+    async fn pause(&mut self, pause: Duration, commands: &mut UnboundedReceiver<Command>) -> bool {
+        let until = Instant::now() + pause;
         while !self.followed.is_empty() {
             tokio::select! {
                 () = sleep_until(until) => {
-                    *pause = (*pause * 2).min(PAUSES.1);
                     break;
                 }
                 command = commands.recv() => {
@@ -192,8 +194,8 @@ impl Fetcher {
 
     /// One connection, from the first word to the last.
     async fn exchange(&mut self, commands: &mut UnboundedReceiver<Command>) -> io::Result<Ended> {
-        let connection = reach(&self.broker, self.leader).await?;
-        let mut frames = Frames::new(self.broker.config().max_frame_bytes);
+        let connection = reach(&self.peers, self.leader).await?;
+        let mut frames = Frames::new(self.peers.node.config().max_frame_bytes);
         let Some(follower) = self.followed.values().next().map(|one| one.partition.member()) else {
             return Ok(Ended::Idle);
         };
@@ -206,15 +208,15 @@ impl Fetcher {
             let text = format!("broker {} is where broker {} should be", welcome.leader, self.leader);
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
         }
-        self.broker.replication.health.lock().on_answer(self.leader);
-        info!(me = self.broker.id, leader = self.leader, partitions = self.followed.len(), "following");
+        self.peers.replication.health.lock().on_answer(self.leader);
+        info!(me = self.peers.node.id, leader = self.leader, partitions = self.followed.len(), "following");
         // The leader knows nothing yet: all is asked for.
         self.left.clear();
         self.stuck.clear();
         self.due = self.followed.keys().copied().collect();
         self.followed.values_mut().for_each(|one| one.asked = None);
         let (broker, leader, key) =
-            (self.broker.clone(), Member::Broker(self.leader), key_of(&connection).ok());
+            (self.peers.clone(), Member::Broker(self.leader), key_of(&connection).ok());
         let encrypted = OptionFuture::from(key.map(|_| until_encrypted(&broker, &connection)));
         let replaced = OptionFuture::from(key.map(|key| until_replaced(&broker, leader, key)));
         tokio::select! {
@@ -254,14 +256,14 @@ impl Fetcher {
                     }
                     share.count(bytes).await;
                 }
-                () = sleep(self.broker.throttles.follower.pause()), if !self.held.is_empty() => {
+                () = sleep(self.peers.node.throttles.follower.pause()), if !self.held.is_empty() => {
                     self.due.extend(self.held.drain());
                 }
                 () = self.flushed.woken(), if !self.flushing.is_empty() => self.due.extend(self.flushing.drain()),
                 () = sleep_until(retry_at), if !nothing_failed => self.due.extend(self.failed.drain()),
             }
             if nothing_failed && !self.failed.is_empty() {
-                retry_at = Instant::now() + RETRY;
+                retry_at = Instant::now() + FAILED_APPEND_RETRY_DELAY;
             }
         }
     }
@@ -282,7 +284,7 @@ impl Fetcher {
                 self.flushing.insert(number);
                 continue;
             }
-            if is_throttled(&one.partition) && !self.broker.throttles.follower.pause().is_zero() {
+            if is_throttled(&one.partition) && !self.peers.node.throttles.follower.pause().is_zero() {
                 self.held.insert(number);
                 continue;
             }
@@ -341,7 +343,7 @@ impl Fetcher {
                 continue;
             };
             if is_throttled(&one.partition) {
-                self.broker.throttles.follower.took(told.records.len());
+                self.peers.node.throttles.follower.took(told.records.len());
             }
             match one.partition.take_answer(&asked, &told.answer, &told.records) {
                 Taken::Again => self.due.push(told.slot),

@@ -11,17 +11,18 @@ use kube::api::{Patch, PatchParams};
 use milena_controller::StatusWrite;
 use milena_crds::names;
 use milena_crds::topic::KafkaTopic;
+use milena_crds::topic::requests::Remembers as _;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use crate::api::{MANAGER, within};
+use crate::api::{CARRIED_OUT, MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::watch::trim;
 use crate::world::Handle;
 
 /// Writes under way at once. The API server takes about 1,000 small writes a second from sixteen writers.
-const AT_ONCE: usize = 16;
+const CONCURRENT_STATUS_WRITES: usize = 16;
 /// Of those that tell of replicas out of sync alone: after a failure there are thousands of them, while the changes of
 /// partitions that end it are waited for.
 const MINOR_AT_ONCE: usize = 2;
@@ -29,7 +30,7 @@ const MINOR_AT_ONCE: usize = 2;
 /// them, and unmakes them a moment later.
 const MINOR_WAIT: Duration = Duration::from_secs(5);
 /// Wait after a write that failed.
-const RETRY: Duration = Duration::from_millis(500);
+const STATUS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Fields that may be absent: a merge patch has to say so.
 const OPTIONAL: [&str; 3] = ["observedGeneration", "topicId", "topicName"];
 
@@ -67,7 +68,7 @@ impl Lines {
     fn next(&mut self, under_way: usize) -> Option<StatusWrite> {
         match under_way {
             ..MINOR_AT_ONCE => self.due.pop_front().or_else(|| self.due_minor.pop_front()),
-            MINOR_AT_ONCE..AT_ONCE => self.due.pop_front(),
+            MINOR_AT_ONCE..CONCURRENT_STATUS_WRITES => self.due.pop_front(),
             _ => None,
         }
     }
@@ -120,7 +121,7 @@ impl Statuses {
             }
             tokio::select! {
                 Some((name, answer)) = under_way.next() => hand_in(&handle, &name, answer),
-                () = self.more.notified(), if under_way.len() < AT_ONCE => {}
+                () = self.more.notified(), if under_way.len() < CONCURRENT_STATUS_WRITES => {}
                 () = until(next), if next.is_some() => {}
             }
         }
@@ -147,7 +148,7 @@ fn judge_anew(handle: &Handle, names: &[String]) {
 fn hand_in(handle: &Handle, name: &str, answer: Option<KafkaTopic>) {
     let mut state = handle.state();
     if let Some(topic) = answer {
-        state.controller.apply_topic(Arc::new(trim(topic)));
+        state.controller.apply_topic(Arc::new(trim(topic).with_open_requests()));
     }
     state.controller.status_done(name);
     drop(state);
@@ -167,7 +168,7 @@ async fn carry_out(
                 tracing::warn!(topic = write.name, %error, "the status of a topic could not be written");
             }
             // An object that is gone, or not ours to write, is no reason to hurry.
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(STATUS_WRITE_RETRY_DELAY).await;
             None
         }
     };
@@ -179,6 +180,7 @@ async fn patch(context: &Context, api: &Api<KafkaTopic>, write: &StatusWrite) ->
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let mut status = serde_json::to_value(&write.status)?;
     if let Some(fields) = status.as_object_mut() {
+        fields.remove(CARRIED_OUT);
         for name in OPTIONAL {
             fields.entry(name).or_insert(Value::Null);
         }
@@ -226,7 +228,7 @@ mod tests {
         lines.put(write("passing", true), begun + 3 * MINOR_WAIT);
         assert_eq!((lines.due_minor.len(), lines.minor.len()), (1, 1));
         let name = |write: Option<StatusWrite>| write.map(|write| write.name);
-        assert_eq!(name(lines.next(AT_ONCE)), None);
+        assert_eq!(name(lines.next(CONCURRENT_STATUS_WRITES)), None);
         assert_eq!(name(lines.next(MINOR_AT_ONCE)).as_deref(), Some("offline"));
         assert_eq!(
             name(lines.next(MINOR_AT_ONCE)),

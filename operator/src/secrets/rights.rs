@@ -1,8 +1,9 @@
 //! The right to Secrets. An operator for all namespaces is installed without it: in a namespace with a KafkaCluster it gives itself the
-//! ClusterRole that the chart made for that, by a RoleBinding that goes with the KafkaCluster.
+//! ClusterRole that the chart made for that, by a RoleBinding that goes with the last of the cluster's objects.
 
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
@@ -13,15 +14,18 @@ use kube::{Api, Client};
 use tokio::time::sleep;
 
 use super::Owner;
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, Scope, within};
 use crate::context::Context;
 use crate::error::Error;
 
 /// A new right counts a moment later: it is looked so often whether it does, with this pause.
-const LOOKS: u32 = 40;
-const PAUSE: Duration = Duration::from_millis(100);
-/// Longest pause between two looks whether another replica has obtained it.
-const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+const NEW_RIGHT_CHECKS: u32 = 40;
+const NEW_RIGHT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Waits between two looks whether another replica has obtained it.
+const MISSING_RIGHT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(100))
+    .with_max_delay(Duration::from_secs(15))
+    .without_max_times();
 
 /// Obtains the right for a KafkaCluster, unless it is there. Where the operator may not, what it does with Secrets is refused, and says so.
 pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
@@ -41,21 +45,38 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
         }
         Err(error) => return Err(error),
     }
-    for _ in 0..LOOKS {
+    for _ in 0..NEW_RIGHT_CHECKS {
         if is_there(&context.client, namespace).await? {
             break;
         }
-        sleep(PAUSE).await;
+        sleep(NEW_RIGHT_CHECK_INTERVAL).await;
     }
     Ok(())
 }
 
+/// Has the right last as long as a second owner, the copies of the cluster's objects: the operator reads and deletes those after
+/// the KafkaCluster is gone. Each cluster has its own binding, so none loses the right with a neighbour.
+pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
+    if matches!(context.scope, Scope::Only(_)) {
+        return Ok(());
+    }
+    context.may_write()?;
+    let Some(binding) = binding(&context.client, copies).await? else { return Ok(()) };
+    let api = Api::<RoleBinding>::namespaced(context.client.clone(), &copies.namespace);
+    // Under the name of another manager this owner stands beside the first.
+    let parameters = PatchParams::apply(&format!("{MANAGER}-copies")).force();
+    match within(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
+        // Roles that were made by other means grant the right themselves.
+        Ok(_) | Err(Error::Refused(_) | Error::NotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
 /// Waits until the right is there, whoever has obtained it.
-pub async fn await_it(client: &Client, namespace: &str) {
-    let mut pause = PAUSE;
+pub async fn wait_until_granted(client: &Client, namespace: &str) {
+    let mut waits = MISSING_RIGHT_WAITS.build();
     while !matches!(is_there(client, namespace).await, Ok(true)) {
-        sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        sleep(waits.next().unwrap_or_default()).await;
     }
 }
 

@@ -1,0 +1,88 @@
+use std::{
+    io::{ErrorKind, Read, Write},
+    net::{SocketAddr, TcpStream},
+    sync::LazyLock,
+};
+
+use parking_lot::{MutexGuard, RwLock};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpListener,
+    runtime::{Builder, Runtime},
+};
+
+use super::*;
+use crate::testing::{TEST_TIMEOUT, until};
+
+/// A runtime of two threads that are watched, and of which none was held up lately. One test has it at a time, for it holds up
+/// both.
+pub fn two_threads() -> MutexGuard<'static, Runtime> {
+    static RUNTIME: LazyLock<Mutex<Runtime>> = LazyLock::new(|| {
+        let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+        watch_threads(runtime.handle().clone()).unwrap();
+        Mutex::new(runtime)
+    });
+    let runtime = RUNTIME.lock();
+    until("no thread waits", || !IS_SLOW.load(Ordering::Relaxed));
+    runtime
+}
+
+/// Waits until it is noticed that some thread is held up.
+pub fn until_noticed() {
+    until("a thread waits", || IS_SLOW.load(Ordering::Relaxed));
+}
+
+/// The disk of this test: a thread that reads it waits while another one writes.
+static DISK: RwLock<()> = RwLock::new(());
+
+/// Answers each byte. A 1 takes the disk.
+async fn serve(listener: TcpListener) {
+    while let Ok((mut client, _)) = listener.accept().await {
+        tokio::spawn(async move {
+            while let Ok(byte) = client.read_u8().await {
+                watched(|| (byte == 1).then(|| drop(DISK.read())));
+                client.write_u8(byte).await.unwrap();
+            }
+        });
+    }
+}
+
+fn is_answered(client: &mut TcpStream) {
+    client.read_exact(&mut [0]).expect("no answer");
+}
+
+fn connect(address: SocketAddr) -> TcpStream {
+    let mut client = TcpStream::connect(address).unwrap();
+    client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+    client.write_all(&[0]).unwrap();
+    is_answered(&mut client);
+    client
+}
+
+/// More wait than there are threads, one after another.
+#[test]
+fn others_are_answered_while_some_wait_for_the_disk() {
+    let runtime = two_threads();
+    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    let address = listener.local_addr().unwrap();
+    runtime.spawn(serve(listener));
+    let mut other = connect(address);
+    let busy = DISK.write();
+    let mut waiting: Vec<TcpStream> = (0..4)
+        .map(|_| {
+            let mut client = connect(address);
+            client.write_all(&[1]).unwrap();
+            until_noticed();
+            client
+        })
+        .collect();
+    other.write_all(&[0]).unwrap();
+    is_answered(&mut other);
+    for client in &mut waiting {
+        client.set_nonblocking(true).unwrap();
+        assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock, "it waits");
+        client.set_nonblocking(false).unwrap();
+    }
+    drop(busy);
+    waiting.iter_mut().for_each(is_answered);
+}

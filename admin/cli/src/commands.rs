@@ -30,7 +30,7 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
     if let Command::Completions { shell, typed } = args.command {
         return match typed.is_empty() {
             true => Ok(out.write_all(script(shell).as_bytes())?),
-            false => write_names(typed, out).await,
+            false => write_names(shell, typed, out).await,
         };
     }
     let cluster = connect(&args.connect).await?;

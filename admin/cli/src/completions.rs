@@ -41,11 +41,20 @@ fn zsh_with_names(script: &str) -> String {
 }
 
 /// Writes the names that may follow these words, as the cluster has them that the words lead to.
-pub async fn write_names(typed: Vec<OsString>, out: &mut Out) -> Done {
+pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> Done {
     let mut words = in_order(typed);
     words.push(CURSOR_WORD.into());
     let Ok(matches) = Args::command().ignore_errors(true).try_get_matches_from(words) else { return Ok(()) };
     let Ok(cluster) = Connect::from_arg_matches(&matches) else { return Ok(()) };
+    // Clap's script for zsh offers no actions where names may stand in their place.
+    if let (Shell::Zsh, Some((command, inner))) = (shell, matches.subcommand())
+        && inner.subcommand().is_none()
+    {
+        let all = Args::command();
+        for action in all.find_subcommand(command).into_iter().flat_map(clap::Command::get_subcommands) {
+            out.say(action.get_name())?;
+        }
+    }
     let mut innermost = &matches;
     while let Some((_, inner)) = innermost.subcommand() {
         innermost = inner;

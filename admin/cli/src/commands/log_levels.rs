@@ -14,14 +14,14 @@ use crate::{
 pub const EXAMPLES: &str = "\
 Examples:
   milena log-levels                                  the level of each module, on every broker
-  milena log-levels --broker 1 milena_broker::api=debug
+  milena log-levels --broker 1 milena_broker.api=debug
   milena log-levels root=warn                        all modules without a level of their own
-  milena log-levels --unset milena_broker::api
+  milena log-levels --unset milena_broker.api
 
 A level holds until its broker starts again.";
 
 /// The levels by Kafka's names.
-const LOG_LEVELS: [&str; 6] = ["FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
+const LOG_LEVELS: [&str; 7] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -58,4 +58,5 @@ fn zsh_and_fish_ask_for_the_same_names() {
         assert!(done(&broker, &["completions", shell], "").contains(call), "{shell}");
         assert_eq!(done(&broker, &["completions", shell, "--", "milena", "consume"], ""), "orders\n");
     }
+    assert!(done(&broker, &["completions", "zsh", "--", "milena", "topics"], "").starts_with("describe\n"));
 }

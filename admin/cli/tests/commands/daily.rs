@@ -165,3 +165,18 @@ fn a_client_is_listed_while_it_is_connected() {
     child.wait().unwrap();
     until("it is gone", || !is_listed());
 }
+
+#[test]
+fn the_log_level_of_a_module_changes_while_its_broker_runs() {
+    let broker = Broker::start(1, &[]);
+    let shows = |row: &str| columns(&run(&broker, "log-levels")).contains(&row.to_owned());
+    assert!(shows("0 root WARN"));
+    assert_eq!(
+        run(&broker, "log-levels --broker 0 milena_broker.api=debug"),
+        "log levels of broker 0 changed\n"
+    );
+    assert!(shows("0 milena_broker.api DEBUG") && shows("0 root WARN"));
+    run(&broker, "log-levels --unset milena_broker.api");
+    assert!(!shows("0 milena_broker.api DEBUG"));
+    assert!(refusal(&broker, "log-levels --broker 7").contains("no broker 7"));
+}

@@ -9,14 +9,16 @@ use std::{
 use tokio::sync::Mutex;
 
 /// Nothing is asked anew before that.
-const LEAST: Duration = Duration::from_millis(900);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(900);
+/// An answer that waited for a failover is not to stand for minutes.
+const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 /// What took long is asked so much more seldom: a page that is open all day takes a small part of a processor.
-const REST: u32 = 20;
+const REFRESH_REST_FACTOR: u32 = 20;
 
-/// One thing that is known of the cluster. Whoever comes while it is being asked waits for that answer.
-pub struct Fresh<T>(Mutex<Option<Known<T>>>);
+/// One thing that is known of the cluster. A request that comes while it is being asked waits for that answer.
+pub struct Fresh<T>(Mutex<Option<CachedAnswer<T>>>);
 
-struct Known<T> {
+struct CachedAnswer<T> {
     told: Arc<T>,
     until: Instant,
 }
@@ -39,8 +41,9 @@ impl<T> Fresh<T> {
         }
         let begun = Instant::now();
         let told = Arc::new(ask().await?);
-        let until = Instant::now() + LEAST.max(begun.elapsed() * REST);
-        *known = Some(Known { told: told.clone(), until });
+        let until = Instant::now()
+            + (begun.elapsed() * REFRESH_REST_FACTOR).clamp(MIN_REFRESH_INTERVAL, MAX_REFRESH_INTERVAL);
+        *known = Some(CachedAnswer { told: told.clone(), until });
         Ok(told)
     }
 

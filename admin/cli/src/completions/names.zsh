@@ -1,9 +1,8 @@
 #compdef milena
 
-# Names of topics and groups, as the cluster has them.
-_milena_topics() {
-    compadd -- ${(f)"$(milena -X socket.connection.setup.timeout.ms=1000 topics -o name 2> /dev/null)"}
-}
-_milena_groups() {
-    compadd -- ${(f)"$(milena -X socket.connection.setup.timeout.ms=1000 groups -o name 2> /dev/null)"}
+# Names of topics and groups, as the cluster has them that the line is for.
+_milena_names() {
+    [[ $PREFIX == -* ]] && return
+    local -a typed=("${(@Q)words[1,CURRENT-1]}")
+    compadd -- ${(f)"$(milena completions zsh -- "${typed[@]}" 2> /dev/null)"}
 }

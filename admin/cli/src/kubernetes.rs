@@ -5,8 +5,7 @@ mod listener;
 
 use std::{env, sync::Arc, time::Duration};
 
-use hyper::Request;
-use kube::Client;
+use kube::{Client, api::ListParams, core::Request};
 use milena_admin::{Config, Endpoint, Properties};
 use milena_kubeclient::Access;
 use serde::Deserialize;
@@ -94,10 +93,10 @@ pub async fn find(
     let name = name.or(own.as_deref());
     let namespace = namespace.unwrap_or(&access.namespace).to_owned();
     let client = milena_kubeclient::client(&access, USER_AGENT).map_err(Stop::because)?;
-    let mut clusters = list(&client, &format!("/namespaces/{namespace}")).await?;
+    let mut clusters = list(&client, &format!("/namespaces/{namespace}"), name).await?;
     if clusters.is_empty() && anywhere {
         // Somewhere else, if one may look there.
-        clusters = list(&client, "").await.unwrap_or_default();
+        clusters = list(&client, "", name).await.unwrap_or_default();
     }
     clusters.retain(|cluster| name.is_none_or(|name| cluster.metadata.name == name));
     let [cluster] = clusters.as_slice() else {
@@ -154,9 +153,15 @@ fn refusal(clusters: &[KafkaCluster], name: Option<&str>, namespace: Option<&str
     Stop::advise(format!("there is no KafkaCluster{name} in namespace {namespace}"), advice)
 }
 
-async fn list(client: &Client, place: &str) -> Result<Vec<KafkaCluster>, Stop> {
-    let path = format!("/apis/milena.dev/v1alpha1{place}/kafkaclusters");
-    let request = Request::get(path).body(Vec::new()).map_err(Stop::because)?;
+async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<KafkaCluster>, Stop> {
+    // By name, where there is one: a broker's pod may see no other.
+    let selected = ListParams {
+        field_selector: name.map(|name| format!("metadata.name={name}")),
+        ..ListParams::default()
+    };
+    let request = Request::new(format!("/apis/milena.dev/v1alpha1{place}/kafkaclusters"))
+        .list(&selected)
+        .map_err(Stop::because)?;
     match client.request::<List>(request).await {
         Ok(list) => Ok(list.items),
         // Milena is not installed there.

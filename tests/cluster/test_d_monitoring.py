@@ -6,6 +6,7 @@ import yaml
 from harness import client, prometheus
 from harness.kube import helm, topic
 from harness.operators import CHART, holder
+from harness.people import milena
 from harness.wait import Refused, until
 
 
@@ -21,6 +22,7 @@ def test_every_query_finds_what_it_is_about(demo, operator):
     demo.wait_ready("kafkatopic", "watched")
     client.write_and_read("watched", ["a", "b"], group="watchers")
     objects = monitoring()
+    prometheus.engine()
     panels = json.loads(objects["ConfigMap"]["data"]["milena.json"])["panels"]
     shown = [target["expr"] for panel in panels for target in panel["targets"]]
     shown = [re.sub(r"\$(namespace|cluster)", ".*", query).replace("$__rate_interval", "1m") for query in shown]
@@ -45,8 +47,9 @@ def test_the_log_level_of_one_module_changes_while_the_operator_runs(operator):
         return {line["target"].partition("::")[0] for line in lines if line["level"] in ("DEBUG", "TRACE")}
 
     assert not debugged()
-    operator.run("annotate", "lease", "milena", "milena.dev/log-levels=hyper_util=trace")
+    milena("log-levels", "--operator", "hyper_util=trace")
     try:
         assert until("the module says more", debugged) == {"hyper_util"}
     finally:
-        operator.run("annotate", "lease", "milena", "milena.dev/log-levels-")
+        milena("log-levels", "--operator", "--unset", "hyper_util")
+    assert not operator.get("lease", "milena")["metadata"].get("annotations")

@@ -33,6 +33,11 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
             false => write_names(shell, typed, out).await,
         };
     }
+    if let Command::LogLevels(levels) = &args.command
+        && levels.operator
+    {
+        return log_levels::run_for_operator(levels, args.connect.namespace.as_deref(), out).await;
+    }
     let cluster = connect(&args.connect).await?;
     match args.command {
         Command::Topics(args) => topics::run(args, &cluster, out).await,

@@ -2,6 +2,7 @@
 
 mod forward;
 mod listener;
+pub mod operator;
 
 use std::{env, sync::Arc, time::Duration};
 
@@ -72,6 +73,16 @@ fn one() -> i32 {
 /// Whether an API server is known here: a kubeconfig, or that of this pod.
 pub fn is_known() -> bool {
     Access::find().is_ok()
+}
+
+/// A client of the API server that kubectl's current context leads to.
+pub fn api_server() -> Result<Client, Stop> {
+    let access = Access {
+        connect: API_SERVER_TIMEOUT,
+        answer: Some(API_SERVER_TIMEOUT),
+        ..Access::find().map_err(Stop::because)?
+    };
+    milena_kubeclient::client(&access, USER_AGENT).map_err(Stop::because)
 }
 
 /// The way to a KafkaCluster: that of the name, or the only one; and which one it is. What the settings leave open is as the

@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::{
     Done,
     args::pair,
+    kubernetes::{api_server, operator},
     output::{Cell, Out, Table},
 };
 
@@ -17,8 +18,9 @@ Examples:
   milena log-levels --broker 1 milena_broker.api=debug
   milena log-levels root=warn                        all modules without a level of their own
   milena log-levels --unset milena_broker.api
+  milena log-levels --operator milena_operator.cluster=debug
 
-A level holds until its broker starts again.";
+A level holds until its broker starts again; the operator's until it is unset.";
 
 /// The levels by Kafka's names.
 const LOG_LEVELS: [&str; 7] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
@@ -34,6 +36,17 @@ pub struct Args {
     /// A module that is to lose its own level
     #[arg(long, value_name = "MODULE")]
     unset: Vec<String>,
+    /// The operator's levels, in place of the brokers'
+    #[arg(long, conflicts_with = "broker")]
+    pub operator: bool,
+}
+
+impl Args {
+    /// New levels by module; none for a module that is to lose its own.
+    fn changes(&self) -> BTreeMap<String, Option<String>> {
+        let set = self.levels.iter().cloned().map(|(module, level)| (module, Some(level)));
+        set.chain(self.unset.iter().map(|module| (module.clone(), None))).collect()
+    }
 }
 
 #[derive(Serialize)]
@@ -50,12 +63,11 @@ fn module_level(text: &str) -> Result<(String, String), String> {
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+    let changes = args.changes();
     let brokers = match args.broker.is_empty() {
         true => cluster.brokers().await?.iter().map(|broker| broker.id).collect(),
         false => args.broker,
     };
-    let set = args.levels.into_iter().map(|(module, level)| (module, Some(level)));
-    let changes: BTreeMap<_, _> = set.chain(args.unset.into_iter().map(|module| (module, None))).collect();
     if changes.is_empty() {
         return list(brokers, cluster, out).await;
     }
@@ -64,6 +76,20 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         out.say(&format!("{levels} changed"))?;
     }
     Ok(())
+}
+
+/// Changes the operator's levels, and shows those that are set beyond the ones of its start.
+pub async fn run_for_operator(args: &Args, namespace: Option<&str>, out: &mut Out) -> Done {
+    let levels = operator::change_levels(&api_server()?, namespace, args.changes()).await?;
+    let levels: Vec<(String, String)> = levels.into_iter().collect();
+    let table = |levels: &[(String, String)], _| {
+        let mut table = Table::new(&["MODULE", "LEVEL"]);
+        for (module, level) in levels {
+            table.row([module.into(), level.into()]);
+        }
+        table
+    };
+    Ok(out.show(&levels, |(module, _)| module.clone(), table)?)
 }
 
 async fn list(brokers: Vec<i32>, cluster: &Cluster, out: &mut Out) -> Done {

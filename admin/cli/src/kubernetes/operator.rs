@@ -1,0 +1,89 @@
+//! The operator's log levels, which it reads from an annotation of its Lease.
+
+use std::collections::BTreeMap;
+
+use kube::{
+    Client,
+    api::{ListParams, ObjectMeta, Patch, PatchParams},
+    core::Request,
+};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::Stop;
+
+const LEVELS_ANNOTATION: &str = "milena.dev/log-levels";
+/// The chart gives the Lease the name of the Deployment with this label.
+const OPERATOR_LABEL: &str = "app.kubernetes.io/name=milena-operator";
+
+#[derive(Deserialize)]
+struct Objects {
+    items: Vec<Object>,
+}
+
+#[derive(Deserialize)]
+struct Object {
+    metadata: ObjectMeta,
+}
+
+/// Sets levels by module, takes out those without one, and answers all that are set then.
+pub async fn change_levels(
+    client: &Client,
+    namespace: Option<&str>,
+    changes: BTreeMap<String, Option<String>>,
+) -> Result<BTreeMap<String, String>, Stop> {
+    let (namespace, name) = find_operator(client, namespace).await?;
+    let leases = Request::new(format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"));
+    let failed =
+        |error| Stop::because(format!("the operator's Lease {name} in namespace {namespace}: {error}"));
+    let request = leases.get(&name, &Default::default()).map_err(Stop::because)?;
+    let lease: Object = client.request(request).await.map_err(failed)?;
+    let annotations = lease.metadata.annotations.unwrap_or_default();
+    let mut levels = read_levels(annotations.get(LEVELS_ANNOTATION).map_or("", String::as_str));
+    if changes.is_empty() {
+        return Ok(levels);
+    }
+    for (module, level) in changes {
+        let module = module.replace('.', "::");
+        match level {
+            Some(level) => levels.insert(module, level.replace("FATAL", "OFF")),
+            None => levels.remove(&module),
+        };
+    }
+    let patch =
+        Patch::Merge(json!({ "metadata": { "annotations": { LEVELS_ANNOTATION: write_levels(&levels) } } }));
+    let request = leases.patch(&name, &PatchParams::default(), &patch).map_err(Stop::because)?;
+    client.request::<Object>(request).await.map_err(failed)?;
+    Ok(levels)
+}
+
+/// Namespace and name of the only operator.
+async fn find_operator(client: &Client, namespace: Option<&str>) -> Result<(String, String), Stop> {
+    let advice = "Name the namespace that the chart was installed in: -n milena-system.";
+    let place = namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
+    let request = Request::new(format!("/apis/apps/v1{place}/deployments"))
+        .list(&ListParams::default().labels(OPERATOR_LABEL));
+    let found: Objects =
+        client.request(request.map_err(Stop::because)?).await.map_err(|error| Stop::advise(error, advice))?;
+    match <[Object; 1]>::try_from(found.items) {
+        Ok([Object { metadata }]) => {
+            Ok((metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default()))
+        }
+        Err(all) => Err(Stop::advise(format!("{} operators were found", all.len()), advice)),
+    }
+}
+
+fn read_levels(text: &str) -> BTreeMap<String, String> {
+    let each = text
+        .split(',')
+        .filter(|one| !one.trim().is_empty())
+        .map(|one| one.split_once('=').unwrap_or(("root", one)));
+    each.map(|(module, level)| (module.trim().to_owned(), level.trim().to_uppercase())).collect()
+}
+
+fn write_levels(levels: &BTreeMap<String, String>) -> Option<String> {
+    let each = levels
+        .iter()
+        .map(|(module, level)| if module == "root" { level.clone() } else { format!("{module}={level}") });
+    (!levels.is_empty()).then(|| each.collect::<Vec<_>>().join(","))
+}

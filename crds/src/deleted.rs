@@ -11,10 +11,6 @@ use uuid::Uuid;
 use crate::settings::{Config, broker_setting};
 use crate::{ConfigValue, KafkaTopicSpec, names};
 
-/// Where partitions have their number: `<topic id>/deleted`. Operators and brokers of earlier releases pass over what is no
-/// partition, and leave it as it is.
-const KEY: &str = "deleted";
-
 /// How long deleted topics can be brought back, as the settings of a cluster say.
 #[must_use]
 pub fn kept_for(config: &Config) -> SignedDuration {
@@ -50,19 +46,6 @@ pub struct DeletedTopic {
 }
 
 impl DeletedTopic {
-    /// The key of a deleted topic.
-    #[must_use]
-    pub fn key(topic: Uuid) -> String {
-        format!("{}/{KEY}", topic.as_hyphenated())
-    }
-
-    /// The id of the deleted topic that a key is of; none for that of a partition.
-    #[must_use]
-    pub fn topic_of(key: &str) -> Option<Uuid> {
-        let (id, rest) = key.split_once('/')?;
-        if rest == KEY { Uuid::parse_str(id).ok() } else { None }
-    }
-
     /// What a text says; none where it cannot be read.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
@@ -132,15 +115,10 @@ impl std::str::FromStr for ForGood {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::PartitionKey;
 
     #[test]
-    fn a_deleted_topic_is_no_partition_and_reads_back() {
+    fn a_deleted_topic_reads_back() {
         let id = Uuid::from_u128(7);
-        let key = DeletedTopic::key(id);
-        assert_eq!(DeletedTopic::topic_of(&key), Some(id));
-        assert!(key.parse::<PartitionKey>().is_err(), "earlier releases pass over it");
-        assert_eq!(DeletedTopic::topic_of(&PartitionKey { topic_id: id, partition: 0 }.to_string()), None);
         let spec: KafkaTopicSpec =
             serde_json::from_str(r#"{"cluster": "demo", "topicName": "Orders.v1", "partitions": 2}"#)
                 .unwrap();

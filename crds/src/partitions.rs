@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 
 use kube::CustomResource;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
-use crate::deleted::DeletedTopic;
+use serde::Deserialize;
+use serde::Serialize;
 
 /// Most partitions that one KafkaPartitions object holds; new objects are begun beyond it.
 pub const MAX_PARTITIONS_PER_OBJECT: usize = 256;
@@ -41,11 +40,14 @@ pub struct KafkaPartitionsSpec {
     /// Name of the KafkaCluster.
     pub cluster: String,
     /// State by partition, `<topic id>/<partition>`: replicas, leader, leader epoch, partition epoch, in-sync
-    /// replicas, eligible leader replicas. Of a deleted topic that can be brought back all of that, and what its KafkaTopic
-    /// said, is in one text, `<topic id>/deleted`.
+    /// replicas, eligible leader replicas.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub partitions: BTreeMap<String, String>,
+    /// Deleted topics that can be brought back, by id: what the KafkaTopic said and the states of its partitions, in one text.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
+    pub restorable: BTreeMap<String, String>,
     /// Ids of deleted topics, with the time of the deletion. Brokers drop their data.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -71,8 +73,7 @@ impl KafkaPartitionsSpec {
     /// of which this object has not taken note.
     pub fn not_settled(&self, declared: Option<&str>) -> impl Iterator<Item = &String> {
         let all = declared.is_some_and(|declared| declared != self.restored);
-        let is_partition = |key: &&String| DeletedTopic::topic_of(key).is_none();
-        let every = all.then(|| self.partitions.keys().filter(is_partition));
+        let every = all.then(|| self.partitions.keys());
         let some = (!all).then(|| self.held.keys());
         every.into_iter().flatten().chain(some.into_iter().flatten())
     }

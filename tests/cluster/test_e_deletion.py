@@ -19,7 +19,7 @@ def recorded(space, topic_id):
 
 def away(space, topic_id):
     """Whether the topic was deleted and can be brought back."""
-    return any(f"{topic_id}/deleted" in one["spec"]["partitions"] for one in space.list("kafkapartitions"))
+    return any(topic_id in one["spec"].get("restorable", {}) for one in space.list("kafkapartitions"))
 
 
 def milena(space, *words):

@@ -164,16 +164,14 @@ impl Assembler {
             self.image.held.insert(*key);
             touched.insert(key.topic_id);
         }
-        let is_partition = |key: &String| DeletedTopic::topic_of(key).is_none();
-        let gone = old.spec.partitions.keys().filter(|key| !new.spec.partitions.contains_key(*key));
-        for key in gone.filter(|key| is_partition(key)) {
+        for key in old.spec.partitions.keys().filter(|key| !new.spec.partitions.contains_key(*key)) {
             if let Some(key) = parse_key(&name, key) {
                 self.forget_state(key);
                 touched.insert(key.topic_id);
             }
         }
         let same = |key: &String, text: &String| old.spec.partitions.get(key) == Some(text);
-        let texts = new.spec.partitions.iter().filter(|(key, text)| is_partition(key) && !same(key, text));
+        let texts = new.spec.partitions.iter().filter(|(key, text)| !same(key, text));
         for (key, text) in texts {
             let Some(key) = parse_key(&name, key) else { continue };
             match text.parse::<PartitionState>() {
@@ -237,11 +235,11 @@ impl Assembler {
 /// The deleted topics of an object. What did not change since `old` is not read again.
 fn away(spec: &KafkaPartitionsSpec, old: &Texts) -> BTreeMap<Uuid, Arc<DeletedTopic>> {
     let read = |(key, text): (&String, &String)| {
-        let id = DeletedTopic::topic_of(key)?;
-        let known = old.away.get(&id).filter(|_| old.spec.partitions.get(key) == Some(text));
+        let id = Uuid::parse_str(key).ok()?;
+        let known = old.away.get(&id).filter(|_| old.spec.restorable.get(key) == Some(text));
         Some((id, known.cloned().or_else(|| DeletedTopic::read(text).map(Arc::new))?))
     };
-    spec.partitions.iter().filter_map(read).collect()
+    spec.restorable.iter().filter_map(read).collect()
 }
 
 fn parse_key(object: &str, text: &str) -> Option<PartitionKey> {

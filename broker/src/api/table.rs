@@ -123,7 +123,8 @@ apis! {
     SaslHandshake 0..=1 SaslHandshakeRequest => sasl_handshake::handle();
     ApiVersions 0..=4 ApiVersionsRequest => api_versions::handle();
     CreateTopics 0..=7 CreateTopicsRequest => create_topics::handle(),
-        needs [Create Cluster, Create Topic, DescribeConfigs Topic];
+        needs [Create Cluster, Create Topic, DescribeConfigs Topic, Describe Topic, Read Topic, Delete Cluster,
+            Delete Topic];
     DeleteTopics 0..=6 DeleteTopicsRequest => delete_topics::handle(),
         needs [Delete Cluster, Delete Topic, Describe Topic];
     DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(), needs [Delete Topic];

@@ -78,14 +78,16 @@ impl Partitions<'_> {
             partitions: [(0, state)].into(),
             held: Default::default(),
         };
-        (DeletedTopic::key(id), record.text().unwrap())
+        (id.to_string(), record.text().unwrap())
     }
 
-    async fn write(&self, partitions: &[(String, String)], deleted: &[Uuid]) {
+    async fn write(&self, texts: &[(String, String)], deleted: &[Uuid]) {
+        let (partitions, restorable) = texts.iter().cloned().partition(|(key, _)| key.contains('/'));
         let now = || "2026-03-01T14:30:00Z".to_owned();
         let spec = KafkaPartitionsSpec {
             cluster: "demo".into(),
-            partitions: partitions.iter().cloned().collect(),
+            partitions,
+            restorable,
             deleted: deleted.iter().map(|id| (id.to_string(), now())).collect(),
             ..Default::default()
         };

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
 use milena_crds::KafkaPartitionsSpec;
-use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::partitions::{MAX_PARTITIONS_PER_OBJECT, RUN};
 use uuid::Uuid;
@@ -112,25 +111,23 @@ impl Chunks {
             if after == Some(text) {
                 continue;
             }
-            if let Some(id) = DeletedTopic::topic_of(key) {
-                self.deleted.replace(chunk, id, None);
-                changed.insert(id);
-            } else {
-                self.count(key, text, false);
-                self.arrived += usize::from(moves(text) && after.is_some_and(|after| !moves(after)));
-                changed.extend(topic_of(key));
-            }
+            self.count(key, text, false);
+            self.arrived += usize::from(moves(text) && after.is_some_and(|after| !moves(after)));
+            changed.extend(topic_of(key));
         }
         for (key, text) in &new.partitions {
             if old.partitions.get(key) == Some(text) {
                 continue;
             }
-            if let Some(id) = DeletedTopic::topic_of(key) {
-                self.deleted.replace(chunk, id, Some(text));
+            self.count(key, text, true);
+            changed.extend(topic_of(key));
+        }
+        for key in old.restorable.keys().chain(new.restorable.keys()) {
+            let text = new.restorable.get(key);
+            if let Some(id) = Uuid::parse_str(key).ok().filter(|_| old.restorable.get(key) != text) {
+                self.deleted.replace(chunk, id, None);
+                self.deleted.replace(chunk, id, text);
                 changed.insert(id);
-            } else {
-                self.count(key, text, true);
-                changed.extend(topic_of(key));
             }
         }
         for id in &changed {

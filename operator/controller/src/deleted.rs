@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_crds::{KafkaPartitionsSpec, KafkaTopic, names};
+use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
 use uuid::Uuid;
 
 use crate::chunks::Chunks;
@@ -85,12 +85,9 @@ impl Deleted {
         self.topics.len()
     }
 
-    /// Room that their partitions need in each object once they are back, beside that of their texts.
+    /// Room that their partitions need in each object once they are back.
     pub(crate) fn room(&self) -> impl Iterator<Item = (u32, usize)> {
-        self.topics
-            .values()
-            .flat_map(|away| &away.chunks)
-            .map(|(chunk, count)| (*chunk, count.saturating_sub(1)))
+        self.topics.values().flat_map(|away| &away.chunks).map(|(chunk, count)| (*chunk, *count))
     }
 
     /// The topic of that name that was deleted last.
@@ -233,7 +230,8 @@ impl Writes<'_> {
             object: topic.metadata.name.clone().unwrap_or_default(),
             uid: topic.own_id().unwrap_or_default(),
             deleted: Time(now),
-            spec: topic.spec.clone(),
+            // The name that clients knew, whatever the object asked for in the end.
+            spec: KafkaTopicSpec { topic_name: Some(topic.topic_name().to_owned()), ..topic.spec.clone() },
             own_replicas: annotations.and_then(|all| all.get(names::OWN_REPLICAS)).cloned(),
             count: i32::try_from(self.known_partitions(id)).unwrap_or(i32::MAX),
             partitions: BTreeMap::new(),
@@ -261,13 +259,12 @@ fn put_away(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic
     let Some(text) = record.text() else { return false };
     object.partitions.retain(|key, _| is_its(key).is_none());
     object.held.retain(|key, _| is_its(key).is_none());
-    object.partitions.insert(DeletedTopic::key(id), text);
+    object.restorable.insert(id.to_string(), text);
     true
 }
 
 fn take_back(object: &mut KafkaPartitionsSpec, id: Uuid) {
-    let Some(record) =
-        object.partitions.remove(&DeletedTopic::key(id)).and_then(|text| DeletedTopic::read(&text))
+    let Some(record) = object.restorable.remove(&id.to_string()).and_then(|text| DeletedTopic::read(&text))
     else {
         return;
     };
@@ -277,7 +274,6 @@ fn take_back(object: &mut KafkaPartitionsSpec, id: Uuid) {
             object.held.insert(key.clone(), ADOPTED.to_owned());
         }
         let state = text.parse::<PartitionState>().ok().and_then(|state| state.put_back([]).ok());
-        // An operator of an earlier release may have made it anew, above all that brokers remember.
-        object.partitions.entry(key).or_insert_with(|| state.map_or(text, |state| state.to_string()));
+        object.partitions.insert(key, state.map_or(text, |state| state.to_string()));
     }
 }

@@ -33,11 +33,8 @@ fn delete(world: &mut World, name: &str) -> Uuid {
 }
 
 fn records(world: &World) -> Vec<DeletedTopic> {
-    let texts = world.chunks.values().flat_map(|spec| &spec.partitions);
-    texts
-        .filter(|(key, _)| DeletedTopic::topic_of(key).is_some())
-        .map(|(_, text)| DeletedTopic::read(text).unwrap())
-        .collect()
+    let texts = world.chunks.values().flat_map(|spec| &spec.restorable);
+    texts.map(|(_, text)| DeletedTopic::read(text).unwrap()).collect()
 }
 
 fn is_recorded(world: &World, id: Uuid) -> bool {

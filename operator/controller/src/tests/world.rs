@@ -224,13 +224,10 @@ impl World {
         assert!(old.is_some() || write.create, "a put of an object that is not there");
         assert!(write.spec.partitions.len() <= MAX_PARTITIONS_PER_OBJECT);
         let away = |spec: &KafkaPartitionsSpec, key: &PartitionKey| {
-            let record = spec.partitions.get(&DeletedTopic::key(key.topic_id));
+            let record = spec.restorable.get(&key.topic_id.to_string());
             record.and_then(|text| DeletedTopic::read(text)?.partitions.get(&key.partition).cloned())
         };
         for (key, text) in &write.spec.partitions {
-            if DeletedTopic::topic_of(key).is_some() {
-                continue;
-            }
             let new: PartitionState = text.parse().unwrap();
             if let Some(old) = old.as_ref().and_then(|old| away(old, &key.parse().unwrap())) {
                 let old: PartitionState = old.parse().unwrap();

@@ -49,7 +49,7 @@ def member(stuck: Site) -> Iterator[None]:
 def test_one_record_is_found_from_the_overview_and_skipped(person: Person, page: Page, stuck: Site) -> None:
     person.open(stuck.url())
     expect(page.get_by_role("heading", level=1)).to_have_text("1 group stands still")
-    person.sees("orders-0: nobody reads this partition")
+    person.sees("partition 0 of orders: nobody reads this partition")
     person.sees("2 of 3 partitions begun")
     person.use("link", "billing")
     person.sees("2 of 3 partitions begun; the others have 3 records")

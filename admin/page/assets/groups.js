@@ -43,7 +43,7 @@ export const groups = {
 export function groupWithNotes({ group, reason, standsStill }) {
   return [
     h("a", { href: link(["groups", group]), "data-row": true }, line(group) || "(no name)"),
-    reason && h("small", { class: standsStill ? "note warn" : "note" }, standsStill && "stands still at ", line(reason)),
+    reason && h("small", { class: standsStill ? "note warn" : "note" }, standsStill && "stands still in ", line(reason)),
   ];
 }
 

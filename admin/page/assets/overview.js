@@ -13,9 +13,7 @@ export const overview = {
   every: () => 3,
 
   async load(place, signal) {
-    // These fail when brokers do, which is when the rest is needed most.
-    const optional = (route) => get(route, {}, signal).catch((error) => ({ error: error.message }));
-    const [told, traffic, lagging, busiest] = await Promise.all([get("overview", {}, signal), get("traffic", {}, signal), optional("lagging"), optional("busiest")]);
+    const [told, traffic, lagging, busiest] = await Promise.all(["overview", "traffic", "lagging", "busiest"].map((route) => get(route, {}, signal)));
     return { ...told, traffic, lagging, busiest };
   },
 

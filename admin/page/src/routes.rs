@@ -48,8 +48,8 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
             answer::json(&page.host.traffic().await)
         }
         "topics" => topics::answer(session, &call).await,
-        "busiest" => topics::busiest(session).await,
-        "lagging" => groups::lagging(session).await,
+        "busiest" => topics::busiest(session).await.or_else(missing_part),
+        "lagging" => groups::lagging(session).await.or_else(missing_part),
         "clients" => clients::connected(session, &call).await,
         "transactions" => clients::transactions(session).await,
         "quotas" => clients::quotas(session).await,
@@ -63,5 +63,13 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
         "record" => records::one(session, &call).await,
         "bytes" => records::bytes(session, &call).await,
         _ => Err(Refusal::new(StatusCode::NOT_FOUND, format!("there is no /api/{route}"))),
+    }
+}
+
+/// Says why a part of the overview is missing. Parts fail when brokers do, which is when the rest is needed most.
+fn missing_part(refusal: Refusal) -> Answer {
+    match refusal.status {
+        StatusCode::UNAUTHORIZED => Err(refusal),
+        _ => answer::json(&json!({ "error": refusal.text })),
     }
 }

@@ -120,7 +120,7 @@ pub struct Standing {
     pub behind_ms: Option<i64>,
     /// Whether it stands still in any partition.
     pub stands_still: bool,
-    /// The partition that is worst off, and why: `orders-3: nobody reads this partition`.
+    /// The partition that is worst off, and why: `partition 3 of orders: nobody reads this partition`.
     pub reason: Option<String>,
 }
 
@@ -136,7 +136,7 @@ impl Standing {
             behind_ms: waiting().filter_map(|waiting| waiting.behind_ms).max(),
             stands_still: waiting().any(|waiting| waiting.stands_still),
             reason: worst.and_then(|(at, waiting)| {
-                Some(format!("{}-{}: {}", at.topic, at.partition, waiting.reason.as_ref()?))
+                Some(format!("partition {} of {}: {}", at.partition, at.topic, waiting.reason.as_ref()?))
             }),
         }
     }

@@ -128,7 +128,7 @@ pub fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
             .reason
             .as_ref()
             .filter(|_| standing.stands_still)
-            .map(|why| format!("stands still at {why}"));
+            .map(|why| format!("stands still in {why}"));
         let begun = standing.begun.is_partly().then(|| standing.begun.to_string());
         begun.into_iter().chain(still).reduce(|begun, still| format!("{begun}; {still}"))
     };

@@ -44,7 +44,10 @@ fn a_group_shows_its_record_and_the_command_that_skips_it() {
     assert!(health.starts_with("1 group stands still;") && health.contains("billing"), "{health}");
     let listed = columns(&run(&broker, "groups"));
     assert_eq!(listed[0], "NAME STATE LAG BEHIND NOTE");
-    assert!(listed[1].ends_with("stands still at orders-1: nobody reads this partition"), "{listed:?}");
+    assert!(
+        listed[1].ends_with("stands still in partition 1 of orders: nobody reads this partition"),
+        "{listed:?}"
+    );
     let described = columns(&run(&broker, "groups describe billing"));
     for expected in [
         "Behind: ",

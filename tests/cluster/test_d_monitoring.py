@@ -6,7 +6,8 @@ import yaml
 from harness import client, prometheus
 from harness.kube import helm, topic
 from harness.operators import CHART, holder
-from harness.wait import until
+from harness.people import milena
+from harness.wait import Refused, until
 
 
 def monitoring():
@@ -21,15 +22,21 @@ def test_every_query_finds_what_it_is_about(demo, operator):
     demo.wait_ready("kafkatopic", "watched")
     client.write_and_read("watched", ["a", "b"], group="watchers")
     objects = monitoring()
+    prometheus.engine()
     panels = json.loads(objects["ConfigMap"]["data"]["milena.json"])["panels"]
     shown = [target["expr"] for panel in panels for target in panel["targets"]]
     shown = [re.sub(r"\$(namespace|cluster)", ".*", query).replace("$__rate_interval", "1m") for query in shown]
     rules = [rule["expr"] for group in objects["PrometheusRule"]["spec"]["groups"] for rule in group["rules"]]
     # An alert finds nothing while all is well; what it looks at is there all the same.
     figures = sorted({name for rule in rules for name in re.findall(r"milena_\w+", rule)})
-    found = until("groups have their lag", lambda: (
-        found := prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)) and all(
-        found[query] for query in shown + figures if "elections_total" not in query) and found)
+
+    def all_find_something():
+        found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)
+        if empty := [query for query in shown + figures if not found[query] and "elections_total" not in query]:
+            raise Refused(f"no series: {empty}")
+        return found
+
+    found = until("groups have their lag", all_find_something)
     assert not [rule for rule in rules if found[rule]], "no alert while nothing is wrong"
     demo.delete("kafkatopic", "watched")
 
@@ -40,8 +47,9 @@ def test_the_log_level_of_one_module_changes_while_the_operator_runs(operator):
         return {line["target"].partition("::")[0] for line in lines if line["level"] in ("DEBUG", "TRACE")}
 
     assert not debugged()
-    operator.run("annotate", "lease", "milena", "milena.dev/log-levels=hyper_util=trace")
+    milena("log-levels", "--operator", "hyper_util=trace")
     try:
         assert until("the module says more", debugged) == {"hyper_util"}
     finally:
-        operator.run("annotate", "lease", "milena", "milena.dev/log-levels-")
+        milena("log-levels", "--operator", "--unset", "hyper_util")
+    assert not operator.get("lease", "milena")["metadata"].get("annotations")

@@ -121,7 +121,9 @@ def patiently(step):
     end = time.monotonic() + PATIENCE
     while True:
         try:
-            return step(PATIENCE)
+            # Briefly: a batch that fails during an abort is queued again but never sent, and only the next call
+            # purges it. One long call would wait until the transaction has timed out.
+            return step(3)
         except KafkaException as error:
             if not error.args[0].retriable() or time.monotonic() > end:
                 raise

@@ -422,7 +422,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         SettingType::Bool,
         "false",
         "Let people change something on the page, with the rights that they have: produce records, make and alter topics, reset \
-         groups.",
+         groups. Without Kubernetes it is `true` while the page listens on loopback.",
     ),
     setting(
         "milena.page.hosts",

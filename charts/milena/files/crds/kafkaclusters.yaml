@@ -720,7 +720,7 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
                   milena.page.changes:
-                    description: 'Let people change something on the page, with the rights that they have: produce records, make and alter topics, reset groups. Default: false.'
+                    description: 'Let people change something on the page, with the rights that they have: produce records, make and alter topics, reset groups. Without Kubernetes it is `true` while the page listens on loopback. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -956,7 +956,7 @@ spec:
                     maxLength: 32767
                     type: string
                   request.timeout.ms:
-                    description: 'How long a broker waits for another. Without effect: comes with a later version. Default: 30000.'
+                    description: 'How long a broker waits for another. Without effect: each exchange between brokers has a time limit of its own. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

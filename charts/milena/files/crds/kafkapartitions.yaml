@@ -62,8 +62,13 @@ spec:
                 default: {}
                 description: |-
                   State by partition, `<topic id>/<partition>`: replicas, leader, leader epoch, partition epoch, in-sync
-                  replicas, eligible leader replicas. Of a deleted topic that can be brought back all of that, and what its KafkaTopic
-                  said, is in one text, `<topic id>/deleted`.
+                  replicas, eligible leader replicas.
+                type: object
+                x-kubernetes-map-type: atomic
+              restorable:
+                additionalProperties:
+                  type: string
+                description: 'Deleted topics that can be brought back, by id: what the KafkaTopic said and the states of its partitions, in one text.'
                 type: object
                 x-kubernetes-map-type: atomic
               restored:

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use futures::future::join_all;
 use kafka_protocol::{
     messages::{MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic},
@@ -15,9 +16,11 @@ use tokio::time::sleep;
 
 use crate::{Config, Endpoint, Error, Result, connection::Connection, tls::Encryption};
 
-/// The first pause before something is tried again; each further one is twice as long.
-const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Before a request is sent again.
+const REQUEST_RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(50))
+    .with_max_delay(Duration::from_secs(1))
+    .without_max_times();
 
 /// A cluster that can be asked. Copies share their connections.
 #[derive(Clone)]
@@ -166,7 +169,7 @@ impl Cluster {
 
     /// Backoff for something that is tried again.
     pub(crate) fn backoff(&self) -> Backoff<'_> {
-        Backoff { cluster: self, begin: Instant::now(), pause: FIRST_RETRY_PAUSE }
+        Backoff { cluster: self, begin: Instant::now(), waits: REQUEST_RETRY_WAITS.build() }
     }
 
     /// A connection to one broker.
@@ -224,7 +227,7 @@ impl Cluster {
 pub(crate) struct Backoff<'a> {
     cluster: &'a Cluster,
     begin: Instant,
-    pause: Duration,
+    waits: ExponentialBackoff,
 }
 
 impl Backoff<'_> {
@@ -238,8 +241,7 @@ impl Backoff<'_> {
         }
         // Another broker may be the one to ask by now.
         self.cluster.known(|known| known.controller = None);
-        sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(LONGEST_RETRY_PAUSE);
+        sleep(self.waits.next().unwrap_or_default()).await;
         Ok(())
     }
 }

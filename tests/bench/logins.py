@@ -1,4 +1,4 @@
-"""Logins a second, and what each costs the broker: `tests/bench/logins.py [SECONDS]`, after `cargo build --release`.
+"""Logins a second, and what each costs the broker at MILENA_BROKER: `tests/bench/logins.py [SECONDS]`.
 
 Each login is a connection of its own over TLS 1.3, without resumption, from processes on the same machine. The broker's
 time of a processor is the figure to compare: clients and broker share the machine.

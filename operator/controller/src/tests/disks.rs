@@ -99,7 +99,8 @@ fn a_topic_gets_the_records_that_its_name_has_on_disks() {
     let after = world.states("a");
     assert!(after.iter().all(|state| state.is_successor_of(&before) && state.isr == before.isr));
     assert!(after.iter().all(|state| state.leader == Some(1)));
-    assert!(world.condition("a").message.contains("set partitions to 3"));
+    let conditions = &world.topics["a"].status.as_ref().unwrap().conditions;
+    assert!(conditions.iter().any(|one| one.reason == "PartitionsStay"), "{conditions:?}");
     world.change("a", |topic| topic.spec.partitions = 3);
     world.settle();
     assert_eq!(world.reason("a"), "Ready");

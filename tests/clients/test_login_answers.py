@@ -181,6 +181,9 @@ def test_a_token_for_others_opens_nothing(start_broker, tmp_path):
         with Client(f"127.0.0.1:{first + 1}") as client:
             assert client.choose("OAUTHBEARER") == (0, 1)
             client.prove(b"n,,\x01auth=Bearer " + tokens.token(aud=audience).encode() + b"\x01\x01")
+            if audience == "others":
+                # RFC 7628: a client acknowledges the refusal, and the login ends then.
+                client.prove(b"\x01")
             taken[str(audience)] = client.is_served()
     tokens.close()
     assert [audience for audience, is_taken in taken.items() if is_taken] == ["milena", "None", "['others', 'milena']"]

@@ -133,6 +133,13 @@ impl Ledger {
         let key = (plural.to_owned(), name.to_owned());
         let owned = metadata.and_then(|metadata| {
             let owners = metadata.owner_references.as_ref()?;
+            // Kubernetes copies the labels of a Service to its own EndpointSlices, which stay that Service's.
+            if owners
+                .iter()
+                .any(|owner| owner.controller == Some(true) && !owner.api_version.starts_with("milena.dev/"))
+            {
+                return None;
+            }
             let component = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));
             Some(Owned {
                 is_users: plural == "secrets" && component.is_some_and(|one| one == Component::User.name()),
@@ -161,6 +168,17 @@ mod tests {
 
     fn changes(all: &[(&str, Option<&str>)]) -> Changes {
         all.iter().map(|(key, text)| ((*key).to_owned(), text.map(str::to_owned))).collect()
+    }
+
+    #[test]
+    fn what_another_controller_owns_is_not_the_clusters() {
+        let mut ledger = Ledger::default();
+        for (version, kind) in [("v1", "Service"), ("milena.dev/v1alpha1", "KafkaCluster")] {
+            let owner = serde_json::json!({ "apiVersion": version, "kind": kind, "name": "demo", "uid": "1", "controller": true });
+            let metadata = serde_json::from_value(serde_json::json!({ "ownerReferences": [owner] })).unwrap();
+            ledger.see("endpointslices", kind, Some(&metadata));
+        }
+        assert_eq!(ledger.owned().map(|(name, _)| name.1.as_str()).collect::<Vec<_>>(), ["KafkaCluster"]);
     }
 
     #[test]

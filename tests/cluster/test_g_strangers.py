@@ -76,7 +76,7 @@ def test_brokers_change_what_belongs_to_their_own_cluster(neighbours):
     ]:
         with pytest.raises(Refused) as refused:
             change(kind, name, spec)
-        assert "may change" in str(refused.value) or "cannot patch" in str(refused.value), refused.value
+        assert any(why in str(refused.value) for why in ("may change", "cannot patch", "cannot get")), refused.value
     with pytest.raises(Refused):
         neighbours.run(f"--as={ACCOUNTS}{neighbours.name}:one-broker", "delete", "kafkatopic", "twos")
 

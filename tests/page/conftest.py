@@ -55,8 +55,9 @@ def context(browser: Browser) -> Iterator[BrowserContext]:
     wrong: list[str] = []
     hosts: set[str | None] = set()
     context.on("request", lambda request: hosts.add(urlsplit(request.url).hostname))
-    # Chromium notes each refusal, of which the page tells by itself.
-    is_wrong = lambda message: message.type == "error" and "status of 40" not in message.text  # noqa: E731
+    # Chromium notes each refusal, and a broker that ends before the window does. The page tells of both by itself.
+    told = ("status of 40", "net::ERR_CONNECTION_", "net::ERR_EMPTY_RESPONSE", "net::ERR_SOCKET_NOT_CONNECTED")
+    is_wrong = lambda message: message.type == "error" and not any(one in message.text for one in told)  # noqa: E731
     context.on("console", lambda message: wrong.append(message.text) if is_wrong(message) else None)
     context.on("weberror", lambda error: wrong.append(str(error.error)))
     yield context

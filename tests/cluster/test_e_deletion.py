@@ -63,6 +63,18 @@ def test_what_kubectl_deletes_comes_back(demo):
     until("it is gone for good", lambda: recorded(demo, topic_id))
 
 
+def test_a_copy_of_an_object_takes_nothing_from_the_topic(demo):
+    copy = topic("copy")
+    copy["metadata"]["annotations"] = {"milena.dev/topic-id": made(demo, "original")}
+    ask("produce", "original", "mine")
+    demo.apply(copy)
+    until("the operator has seen the copy", lambda: demo.get("kafkatopic", "copy").get("status", {}).get("conditions"))
+    assert ask("consume", "original", 1, "beside-a-copy") == ["mine"]
+    demo.delete("kafkatopic", "copy")
+    assert ask("consume", "original", 1, "after-a-copy") == ["mine"]
+    ask("delete", "original")
+
+
 def test_deleting_twice_succeeds(demo):
     made(demo, "twice")
     ask("delete", "twice")

@@ -19,7 +19,7 @@ def uids(space):
 def test_objects_come_back(space, operator, restarted):
     space.apply(cluster("outlives", 3))
     space.wait_ready("kafkacluster", "outlives")
-    space.apply(topic("kept", "outlives", 3, replicas=3, config={"retention.ms": 86400000}))
+    space.apply(topic("kept", "outlives", 3, replicas=3, config={"retention.ms": "86400000"}))
     space.wait_ready("kafkatopic", "kept")
     servers = f"outlives-bootstrap.{space.name}.svc:9092"
     write_and_read("kept", ["a", "b"], bootstrap=servers)

@@ -43,7 +43,7 @@ impl Index {
     /// An object that is new or changed.
     pub fn apply(&mut self, object: &KafkaTopic) -> Difference {
         let name = object.name_any();
-        let Some(id) = object.topic_id() else {
+        let Some(id) = object.topic_id().filter(|id| self.may_have(object, &name, *id)) else {
             return Difference { changed: false, former: self.remove(&name) };
         };
         let topic = Arc::from(object.topic_name());
@@ -59,13 +59,22 @@ impl Index {
         Difference { changed: true, former }
     }
 
-    /// An object that is gone; answers the topic that it was.
+    /// An id that another object has goes to this one only once the operator says so: it may be a mere copy of that object.
+    fn may_have(&self, object: &KafkaTopic, name: &str, id: Uuid) -> bool {
+        let served = object.status.as_ref().filter(|status| {
+            let mut reasons = status.conditions.iter().map(|one| one.reason.as_str());
+            status.partitions > 0 && !reasons.any(|reason| matches!(reason, "NameTaken" | "InvalidName"))
+        });
+        self.by_id.get(&id).is_none_or(|holder| holder == name)
+            || served.is_some_and(|status| status.topic_id == Some(id.to_string()))
+    }
+
+    /// An object that is gone; answers the topic that it was, unless another object has that topic by now.
     pub fn remove(&mut self, name: &str) -> Option<Uuid> {
         let entry = self.objects.remove(name)?;
         self.by_topic.remove(&(entry.topic, name.to_owned()));
-        if self.by_id.get(&entry.id).is_some_and(|object| object == name) {
-            self.by_id.remove(&entry.id);
-        }
+        self.by_id.get(&entry.id).filter(|holder| *holder == name)?;
+        self.by_id.remove(&entry.id);
         Some(entry.id)
     }
 
@@ -88,7 +97,7 @@ impl Index {
 
 #[cfg(test)]
 mod tests {
-    use milena_crds::{KafkaTopicSpec, names};
+    use milena_crds::{KafkaTopicSpec, KafkaTopicStatus, names};
 
     use super::*;
 
@@ -141,6 +150,21 @@ mod tests {
         assert_eq!(index.remove("orders--12345678"), Some(id(ID)));
         assert_eq!(index.claims("Orders"), None);
         assert_eq!(index.remove("orders--12345678"), None);
+    }
+
+    #[test]
+    fn of_two_objects_with_one_id_the_one_that_the_operator_serves_has_the_topic() {
+        let mut index = Index::default();
+        index.apply(&object("first", None, ID, 1));
+        let mut second = object("second", None, OTHER, 1);
+        second.annotations_mut().insert(names::TOPIC_ID.to_owned(), ID.to_owned());
+        assert_eq!(index.apply(&second), Difference { changed: false, former: None });
+        assert_eq!(index.remove("second"), None);
+        second.status =
+            Some(KafkaTopicStatus { topic_id: Some(ID.into()), partitions: 1, ..Default::default() });
+        assert!(index.apply(&second).changed);
+        assert_eq!(index.remove("first"), None, "its end is seen late");
+        assert_eq!(index.by_id(id(ID)).unwrap().0, "second");
     }
 
     #[test]

@@ -3,9 +3,8 @@
 
 use std::fmt::Debug;
 
+use kube::ResourceExt as _;
 use kube::api::{Api, Patch, PatchParams};
-use kube::{Resource, ResourceExt as _};
-use milena_crds::names;
 use milena_crds::topic::requests::{Remembers, remember};
 use milena_kubeclient::Annotation;
 use serde::de::DeserializeOwned;
@@ -15,9 +14,6 @@ use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::watch::trim;
-
-/// Field manager of what brokers write for Kafka's clients.
-const BROKERS: &str = "milena-broker";
 
 /// A request that is carried out, or a part of one.
 pub struct Done<'a> {
@@ -37,17 +33,6 @@ pub struct Done<'a> {
     pub left: Option<&'a str>,
 }
 
-/// Whether a program was the last to set an annotation.
-fn was_written_by<K: Resource>(object: &K, manager: &str, annotation: &str) -> bool {
-    let field = format!("f:{annotation}");
-    let mut theirs = object.managed_fields().iter().filter(|entry| entry.manager.as_deref() == Some(manager));
-    theirs.any(|entry| {
-        let fields =
-            entry.fields_v1.as_ref().and_then(|fields| fields.0.pointer("/f:metadata/f:annotations"));
-        fields.is_some_and(|fields| fields.get(&field).is_some())
-    })
-}
-
 /// Remembers a request and takes it away. Answers with the object as it is then.
 ///
 /// # Errors
@@ -65,16 +50,12 @@ where
         return Ok(trim(found).with_open_requests());
     };
     let before = found.carried_out().cloned().unwrap_or_default();
-    // Kafka's clients may move partitions to and fro, and nobody puts back what a broker has written for them.
-    let is_brokers = was_written_by(&found, BROKERS, done.annotation);
     let open = found.with_open_requests();
     if open.annotations().get(done.annotation).map(String::as_str) != Some(done.text) {
         return Err(Error::Conflict);
     }
     let mut carried_out = before.clone();
-    if done.annotation == names::ELECT_LEADERS || !is_brokers {
-        remember(&mut carried_out, done.annotation, done.carried_out);
-    }
+    remember(&mut carried_out, done.annotation, done.carried_out);
     context.may_write()?;
     if carried_out != before {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };

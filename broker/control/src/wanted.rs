@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use kube::ResourceExt as _;
-use milena_crds::{KafkaTopic, moves::Moves, names, own::OwnReplicas, topic::requests::keep_open};
+use milena_crds::{KafkaTopic, moves::Moves, names, own::OwnReplicas};
 
 use crate::Refusal;
 
@@ -61,13 +61,9 @@ pub fn annotate(topic: &mut KafkaTopic, annotations: Annotations) {
     }
 }
 
-/// What an annotation asks for already. What was carried out may stand there, too.
+/// What an annotation asks for already.
 fn noted(topic: &KafkaTopic, annotation: &str) -> Moves {
-    let mut annotations = topic.annotations().clone();
-    if let Some(status) = &topic.status {
-        keep_open(&mut annotations, &status.carried_out);
-    }
-    annotations.get(annotation).and_then(|text| text.parse().ok()).unwrap_or_default()
+    topic.annotations().get(annotation).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -109,18 +105,6 @@ mod tests {
         topic.status = Some(KafkaTopicStatus { partitions: 3, ..KafkaTopicStatus::default() });
         assert_eq!(growth(&topic, 2, &Moves::default()).unwrap_err().code, ResponseError::InvalidPartitions);
         assert_eq!(growth(&topic, 4, &Moves::default()).unwrap(), Some(Annotations::new()));
-    }
-
-    #[test]
-    fn what_was_carried_out_is_not_asked_for_again() {
-        let mut topic = topic(2);
-        topic.annotations_mut().insert(names::REASSIGN.to_owned(), "0=7,8".to_owned());
-        let moves = Moves([(1, vec![1, 2])].into());
-        let asked = |topic: &KafkaTopic| reassignment(topic, &moves, Some(2))[names::REASSIGN].clone();
-        assert_eq!(asked(&topic).as_deref(), Some("0=7,8;1=1,2"));
-        let carried_out = [(names::REASSIGN.to_owned(), vec!["0=7,8".to_owned()])].into();
-        topic.status = Some(KafkaTopicStatus { carried_out, ..KafkaTopicStatus::default() });
-        assert_eq!(asked(&topic).as_deref(), Some("1=1,2"));
     }
 
     #[test]

@@ -21,18 +21,14 @@ const MAX_TEXT: usize = 4096;
 enum Form {
     /// There are several, with commas between them.
     List,
-    /// It is one.
-    One,
     /// It is one, whatever it says of brokers that are given up.
     Restore,
 }
 
-/// Annotations that ask for something once.
-const ANNOTATIONS: [(&str, Form); 5] = [
+/// Annotations whose requests would do harm a second time.
+const ANNOTATIONS: [(&str, Form); 3] = [
     (names::ELECT_LEADERS, Form::List),
     (names::REPLACE_BROKERS, Form::List),
-    (names::REASSIGN, Form::One),
-    (names::ASSIGN, Form::One),
     (names::RESTORED, Form::Restore),
 ];
 
@@ -86,12 +82,14 @@ pub fn keep_open(annotations: &mut BTreeMap<String, String>, carried_out: &Carri
     }
 }
 
-/// Remembers the requests of an annotation. Elections with `@` are for one leader epoch alone, and count once by themselves.
+/// Remembers the requests of an annotation. Elections with `@` are for one leader epoch alone, and count once by themselves;
+/// preferred ones lose nothing, and scripts ask for them again and again.
 pub fn remember(carried_out: &mut CarriedOut, annotation: &str, text: &str) {
     let Some((_, form)) = ANNOTATIONS.iter().find(|(name, _)| *name == annotation) else { return };
     let known = carried_out.entry(annotation.to_owned()).or_default();
     for one in requests(text, *form) {
-        if !one.contains('@') && one.len() <= MAX_TEXT && !known.iter().any(|known| known == one) {
+        let may_repeat = one.contains('@') || one.starts_with("preferred:");
+        if !may_repeat && one.len() <= MAX_TEXT && !known.iter().any(|known| known == one) {
             known.push(one.to_owned());
         }
     }
@@ -105,7 +103,6 @@ pub fn remember(carried_out: &mut CarriedOut, annotation: &str, text: &str) {
 fn requests(text: &str, form: Form) -> Vec<&str> {
     match form {
         Form::List => text.split(',').map(str::trim).collect(),
-        Form::One => vec![text.trim()],
         Form::Restore => vec![text.split("without=").next().unwrap_or_default().trim()],
     }
 }
@@ -138,8 +135,8 @@ mod tests {
             // Each time that a client asks.
             (names::ELECT_LEADERS, "unclean:0@3", &["unclean:0@3"], Some("unclean:0@3")),
             (names::REPLACE_BROKERS, "1,2", &["1"], Some("2")),
-            (names::REASSIGN, "0=1,2;1=2", &["0=1,2;1=2"], None),
-            (names::REASSIGN, "0=1,2", &["0=2,1"], Some("0=1,2")),
+            (names::ELECT_LEADERS, "preferred:0", &["preferred:0"], Some("preferred:0")),
+            (names::REASSIGN, "0=1,2", &["0=1,2"], Some("0=1,2")),
             (names::RESTORED, "true without=2", &["true"], None),
             (names::RESTORED, "24 December", &["true"], Some("24 December")),
             (names::EMPTY_BROKERS, "1", &["1"], Some("1")),

@@ -171,7 +171,8 @@ class Transactions:
                 patiently(sender.commit_transaction)
                 return True
         except KafkaException as error:
-            if not error.args[0].txn_requires_abort():
+            # `produce` says _STATE in a transaction that has to be aborted.
+            if not error.args[0].txn_requires_abort() and error.args[0].code() != confluent_kafka.KafkaError._STATE:
                 raise
         patiently(sender.abort_transaction)
         return False

@@ -24,6 +24,12 @@ ELSEWHERE = {
     "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_b_objects.py",
     "kubectl delete pod demo-1 --force": "tests/cluster: a volume that is lost, with its pod",
     "kubectl annotate --overwrite kc demo milena.dev/restored=": "tests/cluster/test_l_restore.py",
+    "kafka-configs.sh --bootstrap-server localhost:9092 --entity-type broker-loggers": "tests/clients/test_tools.py",
+    "kubectl -n milena-system annotate lease milena milena.dev/log-levels=": "tests/cluster/test_d_monitoring.py",
+    "milena topics deleted": "tests/cluster/test_e_deletion.py",
+    "milena topics restore": "tests/cluster/test_e_deletion.py",
+    "cp 00000000000000004711": "nothing: it gives the file a name that Kafka's tool takes",
+    "kafka-dump-log.sh --files /tmp/": "the walk on a laptop, with a segment",
     "kafka-acls.sh": "tests/clients/test_rights.py",
     "milena-broker --tls": "tests/clients/test_tls.py",
 }

@@ -129,7 +129,9 @@ def cluster():
             name, value = line.split("=", 1)
             os.environ[name] = value.replace("$PATH", os.environ["PATH"])
     ready = ["kubectl", "get", "--raw=/readyz"]
-    up = subprocess.run(ready, capture_output=True, check=False).returncode == 0
+    # Without that file kubectl asks localhost:8080, where anything may answer.
+    is_configured = Path(os.environ["KUBECONFIG"]).is_file()
+    up = is_configured and subprocess.run(ready, capture_output=True, check=False).returncode == 0
     if up:
         clear()
         yield program

@@ -63,6 +63,11 @@ def steps(walk):
 
 def whole_object(text):
     """The object that the manual shows, or to which the shown part belongs."""
+    if text.startswith("networkPolicy:"):
+        # Values of the chart: what they make.
+        command = ["helm", "template", REPOSITORY / "charts/milena", "--values=-", "--show-only=templates/networkpolicy.yaml"]
+        values = text.replace("[kafka]", "[default]")
+        return subprocess.run(command, input=values, capture_output=True, text=True, check=True).stdout
     before, indentation, after = PARTS.get(text.partition(":")[0], ("", "", ""))
     return before + textwrap.indent(text, indentation) + after
 

@@ -2,13 +2,14 @@
 
 import contextlib
 import os
+import threading
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import pytest
 from harness import wait
 from harness.broker import Broker
-from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
 
 from person import Person
 from site_of import Site, fill
@@ -43,7 +44,13 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture
-def context(browser: Browser) -> Iterator[BrowserContext]:
+def broker_ends() -> threading.Event:
+    """Set once a test is over and its broker ends, while the window still refreshes."""
+    return threading.Event()
+
+
+@pytest.fixture
+def context(browser: Browser, broker_ends: threading.Event) -> Iterator[BrowserContext]:
     """A browser window of its own. What goes wrong in it fails the test."""
     context = browser.new_context(
         viewport={"width": 1400, "height": 800},
@@ -55,9 +62,12 @@ def context(browser: Browser) -> Iterator[BrowserContext]:
     wrong: list[str] = []
     hosts: set[str | None] = set()
     context.on("request", lambda request: hosts.add(urlsplit(request.url).hostname))
-    # Chromium notes each refusal, and a broker that ends before the window does. The page tells of both by itself.
-    told = ("status of 40", "net::ERR_CONNECTION_", "net::ERR_EMPTY_RESPONSE", "net::ERR_SOCKET_NOT_CONNECTED")
-    is_wrong = lambda message: message.type == "error" and not any(one in message.text for one in told)  # noqa: E731
+
+    def is_wrong(message: ConsoleMessage) -> bool:
+        # Chromium notes each refusal, of which the page tells by itself.
+        is_expected = "status of 40" in message.text or (broker_ends.is_set() and "net::ERR_" in message.text)
+        return message.type == "error" and not is_expected
+
     context.on("console", lambda message: wrong.append(message.text) if is_wrong(message) else None)
     context.on("weberror", lambda error: wrong.append(str(error.error)))
     yield context
@@ -106,10 +116,11 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 
 @pytest.fixture
-def laptop() -> Iterator[Site]:
+def laptop(broker_ends: threading.Event) -> Iterator[Site]:
     """A broker for one test."""
     with running([], **{"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}) as site:
         yield site
+        broker_ends.set()
 
 
 @pytest.fixture(scope="module")

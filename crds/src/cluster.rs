@@ -2,11 +2,13 @@
 // Columns of one type look like attributes given twice.
 #![allow(clippy::duplicated_attributes)]
 
+mod pod;
+mod pools;
+mod upgrade;
+
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{
-    Affinity, LocalObjectReference, ResourceRequirements, Toleration, TopologySpreadConstraint,
-};
+use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
@@ -15,11 +17,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ConfigValue,
+    balance::Balance,
     listeners::Listener,
     names,
+    namespaces::Namespaces,
     topic::requests::CarriedOut,
     user::{Authorization, SharedQuotas},
 };
+
+pub use pod::{PodOptions, PodPart};
+pub use pools::Pool;
+pub use upgrade::{Upgrade, Window};
 
 /// Most brokers that one KafkaCluster may have.
 pub const MAX_BROKERS: i32 = 1000;
@@ -47,8 +55,8 @@ pub const MAX_VOLUMES: i32 = 16;
     printcolumn(
         name = "Brokers",
         type_ = "integer",
-        json_path = ".spec.brokers",
-        description = "Brokers wanted"
+        json_path = ".status.brokers",
+        description = "Brokers that have a pod"
     ),
     printcolumn(
         name = "Ready",
@@ -74,11 +82,23 @@ pub const MAX_VOLUMES: i32 = 16;
         json_path = ".status.underReplicatedPartitions",
         description = "Partitions of which some replica is not in sync"
     ),
+    printcolumn(
+        name = "Image",
+        type_ = "string",
+        json_path = ".status.image",
+        description = "The image that all brokers run, or ran before an upgrade began"
+    ),
+    printcolumn(
+        name = "Upgrade",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Upgraded\")].reason",
+        description = "How far brokers are with a new image"
+    ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaClusterSpec {
-    /// How many brokers run. Brokers have the ids 0, 1, 2, …; scaling down takes the highest away.
+    /// How many brokers run, beside those of pools. They have the ids 0, 1, 2, …; scaling down takes the highest away.
     #[serde(default = "one_broker")]
     #[schemars(range(min = 0, max = 1000))]
     pub brokers: i32,
@@ -111,7 +131,7 @@ pub struct KafkaClusterSpec {
     /// are not. Switching it on or off restarts the brokers one by one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zookeeper: Option<ZooKeeper>,
-    /// CPU and memory of each broker's container.
+    /// CPU and memory of each broker's container. Left out: it requests 100m and 128Mi, and has no limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
     /// Where the brokers' pods run and what they carry.
@@ -121,6 +141,19 @@ pub struct KafkaClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub image: Option<String>,
+    /// When brokers take a new image. Left out: at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<Upgrade>,
+    /// Further brokers, with machines or volumes of their own. A pool that is taken out goes once its partitions have left.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub pools: Vec<Pool>,
+    /// Other namespaces that may have KafkaTopics and KafkaUsers of this cluster. Left out: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespaces: Option<Namespaces>,
+    /// Whether leaders and replicas move where disks or traffic of brokers differ for long. Left out: they do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balance: Option<Balance>,
 }
 
 impl KafkaClusterSpec {
@@ -140,6 +173,10 @@ impl KafkaClusterSpec {
             resources: None,
             pod: PodOptions::default(),
             image: None,
+            upgrade: None,
+            pools: Vec::new(),
+            namespaces: None,
+            balance: None,
         }
     }
 }
@@ -190,14 +227,15 @@ fn zookeeper_port() -> u16 {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of each volume, for example 10Gi. It can grow where the storage class allows it, never shrink.
+    /// Size of each volume, for example 10Gi. Volumes grow where the storage class allows it, and never shrink.
     pub size: Quantity,
     /// How many volumes each broker has, with a log directory on each (Kafka's log.dirs). More can be added, for which
     /// the brokers restart one by one; none can be taken away.
     #[serde(default = "one_volume")]
     #[schemars(range(min = 1, max = 16))]
     pub volumes: i32,
-    /// Storage class of the volumes. Left out: the default class of the Kubernetes cluster. It cannot change.
+    /// Storage class of the volumes. Left out: the default class of the Kubernetes cluster. Another one
+    /// holds for new volumes, and for those that the annotation milena.dev/replace-brokers replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
@@ -209,43 +247,6 @@ pub struct Storage {
 /// One volume: several are for machines with several disks.
 fn one_volume() -> i32 {
     1
-}
-
-/// Where the brokers' pods run and what they carry.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct PodOptions {
-    /// Labels to add to the pods. Those that the operator sets win.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
-    /// Annotations to add to the pods. Those that the operator sets win.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub annotations: BTreeMap<String, String>,
-    /// Labels that a node must have.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub node_selector: BTreeMap<String, String>,
-    /// Taints of nodes that the pods tolerate.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub tolerations: Vec<Toleration>,
-    /// Affinity of the pods. Left out: brokers keep apart from each other by node where they can.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub affinity: Option<Affinity>,
-    /// How the pods spread over the cluster. Left out: evenly over zones where there are zones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
-    /// Priority class of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub priority_class_name: Option<String>,
-    /// Secrets with which the image is pulled.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub image_pull_secrets: Vec<LocalObjectReference>,
-}
-
-impl PodOptions {
-    fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
 }
 
 /// What the operator sees of a cluster.
@@ -271,6 +272,9 @@ pub struct KafkaClusterStatus {
     /// Version of Milena that every broker runs; left out while it differs between them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// The image that all brokers run, or ran before an upgrade began; the condition Upgraded tells of that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
     /// The cluster id as Kafka clients see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
@@ -302,7 +306,7 @@ pub struct KafkaClusterStatus {
     /// Partitions that have moved since moves began; 0 once nothing is left to move.
     #[serde(default)]
     pub partitions_moved: i32,
-    /// Brokers that have had their share of partitions. One of spec.brokers that is not among them joins: it takes its
+    /// Brokers that have had their share of partitions. One that is not among them joins: it takes its
     /// share by itself, and then belongs here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_brokers: Option<Vec<i32>>,
@@ -319,7 +323,7 @@ pub struct KafkaClusterStatus {
     pub carried_out: CarriedOut,
 }
 
-/// A broker that begins anew on empty disks, as the annotation `milena.dev/replace-brokers` asks for.
+/// A broker that begins anew on empty disks, as the annotation `milena.dev/replace-brokers` asks for, or because its node is gone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Replacing {
@@ -331,6 +335,9 @@ pub struct Replacing {
     /// Uids of the PersistentVolumeClaims that go.
     #[serde(default)]
     pub claims: Vec<String>,
+    /// The node that is gone with those volumes; left out where the annotation asks for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_node: Option<String>,
 }
 
 /// One address of the cluster.

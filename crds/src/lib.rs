@@ -3,6 +3,7 @@
 //! Everything here is plain data and pure functions: the operator, the brokers and the embedded mode read
 //! the same types, and what the API server refuses is generated from the same tables that they check with.
 
+pub mod balance;
 pub mod cluster;
 pub mod credentials;
 pub mod deleted;
@@ -10,6 +11,7 @@ pub mod elections;
 pub mod listeners;
 pub mod moves;
 pub mod names;
+pub mod namespaces;
 pub mod own;
 pub mod partition;
 pub mod partitions;

@@ -145,6 +145,23 @@ pub struct ListenerConfiguration {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub load_balancer_source_ranges: Vec<String>,
+    /// loadbalancer: which controller makes the load balancer, for example service.k8s.aws/nlb.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub load_balancer_class: Option<String>,
+    /// nodeport, loadbalancer: with Local brokers see the addresses of clients. A listener of type loadbalancer then has a
+    /// load balancer for each broker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["Cluster", "Local"]))]
+    pub external_traffic_policy: Option<String>,
+    /// Whether its Services have addresses of both families.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["SingleStack", "PreferDualStack", "RequireDualStack"]))]
+    pub ip_family_policy: Option<String>,
+    /// Which families, the preferred one first: IPv4, IPv6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 2), inner(regex(pattern = "^IPv[46]$")))]
+    pub ip_families: Vec<String>,
 }
 
 /// Where clients begin.

@@ -7,9 +7,9 @@ mod topic;
 mod tests;
 
 pub use objects::{
-    authority_config_map, authority_secret, bootstrap_service, broker_host, broker_of_pod, broker_service,
-    chunk_of_object, config_map, credentials_secret, external_service, headless_service, kafka_uuid,
-    listeners_secret, partitions_object, pod, zookeeper_service,
+    authority_config_map, authority_secret, bootstrap_service, broker_host, broker_of_lease, broker_of_pod,
+    broker_service, chunk_of_object, config_map, credentials_secret, external_service, headless_service,
+    kafka_uuid, lease, listeners_secret, partitions_object, pod, stateful_set, zookeeper_service,
 };
 pub use topic::{
     InvalidName, MAX_TOPIC_NAME, check_topic_name, is_internal, metric_name, object_name, object_name_in,
@@ -19,6 +19,8 @@ pub use topic::{
 pub const CLUSTER: &str = "milena.dev/cluster";
 /// Label on pods and leases of brokers: the broker id.
 pub const BROKER: &str = "milena.dev/broker";
+/// Label on the pods, claims and StatefulSet of a pool: its name.
+pub const POOL: &str = "milena.dev/pool";
 /// Label on a broker's pod, `true` while Services are to lead to it. The operator takes it off when the pod is to go.
 pub const REACHABLE: &str = "milena.dev/reachable";
 /// Label on objects that the operator or a broker made: what they are for, for example `broker`.
@@ -51,6 +53,8 @@ pub const EMPTY_BROKERS: &str = "milena.dev/empty-brokers";
 /// Annotation of a KafkaCluster: ids of brokers that are to begin anew on empty disks, one after the other, with commas
 /// between them. The operator takes each out once it has caught up.
 pub const REPLACE_BROKERS: &str = "milena.dev/replace-brokers";
+/// Annotation of a KafkaCluster: with a text that it did not have then, brokers try an image again that they went back from.
+pub const RETRY_UPGRADE: &str = "milena.dev/retry-upgrade";
 /// Annotation of a KafkaCluster: etcd was restored from a backup, see [`crate::restore::Declared`]. The operator takes it
 /// out once the newest state of every partition is put back.
 pub const RESTORED: &str = "milena.dev/restored";

@@ -69,6 +69,27 @@ const CLUSTER: &[Rule] = &[
     },
 ];
 
+/// Rules of spec.pools.
+const POOLS: &[Rule] = &[
+    Rule {
+        path: &["spec", "pools"],
+        rule: "self.all(one, one.firstId + one.brokers <= 1000)",
+        message: "'broker ids end at 999: firstId and brokers of a pool are 1000 at most together'",
+    },
+    Rule {
+        path: &["spec", "pools"],
+        rule: "self.all(one, self.all(other, one.name == other.name || one.brokers == 0 || other.brokers == 0 || \
+               one.firstId + one.brokers <= other.firstId || other.firstId + other.brokers <= one.firstId))",
+        message: "'two pools have the same broker id: each takes as many ids from its firstId on as it has brokers'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.pools) || self.pools.all(one, one.brokers == 0 || one.firstId >= self.brokers)",
+        message: "'a pool begins below spec.brokers, which takes the ids from 0 on: give it a higher firstId, or set \
+                  spec.brokers to 0'",
+    },
+];
+
 /// Rules of spec.zookeeper.
 const ZOOKEEPER: &[Rule] = &[
     Rule {
@@ -157,7 +178,7 @@ const USER: &[Rule] = &[
 #[must_use]
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     vec![
-        with_rules(with_rules(with_rules(KafkaCluster::crd(), CLUSTER), LISTENERS), ZOOKEEPER),
+        [CLUSTER, LISTENERS, POOLS, ZOOKEEPER].into_iter().fold(KafkaCluster::crd(), with_rules),
         with_rules(KafkaPartitions::crd(), &[]),
         with_rules(KafkaTopic::crd(), TOPIC),
         with_rules(KafkaUser::crd(), USER),
@@ -167,7 +188,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
 /// How many rules there are besides those of the settings; for tests.
 #[must_use]
 pub fn count() -> usize {
-    TOPIC.len() + CLUSTER.len() + LISTENERS.len() + ZOOKEEPER.len() + USER.len()
+    TOPIC.len() + CLUSTER.len() + LISTENERS.len() + POOLS.len() + ZOOKEEPER.len() + USER.len()
 }
 
 fn with_rules(mut definition: CustomResourceDefinition, rules: &[Rule]) -> CustomResourceDefinition {

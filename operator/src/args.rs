@@ -16,6 +16,10 @@ pub struct Args {
     #[arg(long, env = "MILENA_BROKER_IMAGE_PULL_POLICY", default_value = "IfNotPresent")]
     pub broker_image_pull_policy: PullPolicy,
 
+    /// Secrets with which that image is pulled, in the namespace of each KafkaCluster, separated by commas.
+    #[arg(long, env = "MILENA_BROKER_IMAGE_PULL_SECRETS", value_delimiter = ',')]
+    pub broker_image_pull_secrets: Vec<String>,
+
     /// What the brokers log, as --log says it.
     #[arg(long, env = "MILENA_BROKER_LOG", default_value = "info")]
     pub broker_log: String,

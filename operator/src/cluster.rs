@@ -153,7 +153,7 @@ async fn round(
     memory: &mut Memory,
 ) -> Result<bool, Error> {
     let in_use = validate::InUse {
-        brokers: observed.summary.brokers_in_use,
+        brokers: observed.summary.brokers_in_use.last().map_or(0, |id| id.saturating_add(1)),
         volumes: observed.owned.values().map(|object| volumes::count(object)).max().unwrap_or(0),
     };
     let resolved = validate::validate(&observed.cluster, &context.defaults, in_use);

@@ -102,6 +102,7 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
         defaults: cluster::Defaults {
             image: args.broker_image.clone(),
             pull_policy: args.broker_image_pull_policy,
+            pull_secrets: args.broker_image_pull_secrets.clone(),
             log: args.broker_log.clone(),
             log_format: args.broker_log_format.name(),
         },

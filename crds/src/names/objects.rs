@@ -2,19 +2,41 @@
 
 use uuid::Uuid;
 
-/// The pod of a broker, and its Lease: `demo-0`.
+/// The StatefulSet of the brokers that are in no pool, or of a pool: `demo`, `demo-large`.
 #[must_use]
-pub fn pod(cluster: &str, broker: i32) -> String {
+pub fn stateful_set(cluster: &str, pool: Option<&str>) -> String {
+    pool.map_or_else(|| cluster.to_owned(), |pool| format!("{cluster}-{pool}"))
+}
+
+/// The pod of a broker of that StatefulSet: `demo-0`, `demo-large-100`.
+#[must_use]
+pub fn pod(stateful_set: &str, broker: i32) -> String {
+    format!("{stateful_set}-{broker}")
+}
+
+/// The broker id in the name of a pod of `cluster`, in a pool or not.
+#[must_use]
+pub fn broker_of_pod(cluster: &str, pod: &str) -> Option<i32> {
+    let (stateful_set, _) = pod.rsplit_once('-')?;
+    let pool = stateful_set.strip_prefix(cluster)?;
+    let is_pool =
+        pool.strip_prefix('-').is_some_and(|pool| pool.starts_with(|first: char| first.is_ascii_lowercase()));
+    numbered(stateful_set, pod).filter(|_| pool.is_empty() || is_pool)
+}
+
+/// The Lease of a broker, in a pool or not: `demo-0`.
+#[must_use]
+pub fn lease(cluster: &str, broker: i32) -> String {
     format!("{cluster}-{broker}")
 }
 
-/// The broker id in the name of a pod or Lease of `cluster`.
+/// The broker id in the name of a Lease of `cluster`.
 #[must_use]
-pub fn broker_of_pod(cluster: &str, pod: &str) -> Option<i32> {
-    numbered(cluster, pod)
+pub fn broker_of_lease(cluster: &str, lease: &str) -> Option<i32> {
+    numbered(cluster, lease)
 }
 
-/// The headless Service that gives each pod its name, and the StatefulSet: `demo`.
+/// The headless Service that gives each pod its name: `demo`.
 #[must_use]
 pub fn headless_service(cluster: &str) -> String {
     cluster.to_owned()

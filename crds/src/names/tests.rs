@@ -52,6 +52,12 @@ fn objects_are_named_by_their_cluster() {
     for other in ["demo", "demo-", "demo-x", "demo-02", "demo--1", "demo-+1", "demo-1-0", "other-1"] {
         assert_eq!(broker_of_pod("demo", other), None, "{other}");
     }
+    let pooled = pod(&stateful_set("demo", Some("large-2")), 100);
+    assert_eq!((pooled.as_str(), broker_of_pod("demo", &pooled)), ("demo-large-2-100", Some(100)));
+    assert_eq!(
+        (broker_of_lease("demo", &lease("demo", 100)), broker_of_lease("demo", &pooled)),
+        (Some(100), None)
+    );
     assert_eq!(chunk_of_object("demo", "demo-12"), Some(12));
     assert_eq!(broker_host("demo", "default", 0), "demo-broker-0.default.svc");
     assert_eq!(bootstrap_service("demo"), "demo-bootstrap");

@@ -35,7 +35,7 @@ impl Controller {
         assigned.values().for_each(|replicas| writes.load().add(replicas));
         let placed = match count {
             0 => Ok(Vec::new()),
-            _ => place(count, replicas, &self.willing(), cluster.ids().end, writes.load()),
+            _ => place(count, replicas, &self.willing(), cluster.span().end, writes.load()),
         };
         let mut placed = placed
             .map_err(|error| {

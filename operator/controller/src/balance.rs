@@ -42,7 +42,7 @@ struct Evacuation {
 impl Cluster {
     /// Whether a broker is to have no partitions.
     pub(crate) fn is_leaving(&self, broker: i32) -> bool {
-        !self.ids().contains(&broker) || self.leaving.contains(&broker)
+        !self.wants(broker) || self.leaving.contains(&broker)
     }
 
     /// Brokers that are to have partitions.

@@ -188,10 +188,10 @@ impl Chunks {
         &self.lacking
     }
 
-    /// The highest id of a broker that has a replica, be it one that is about to leave.
+    /// Brokers that have a replica, be it one that is about to leave.
     #[must_use]
-    pub fn highest_in_use(&self) -> Option<i32> {
-        self.in_use.0.keys().next_back().copied()
+    pub fn brokers_in_use(&self) -> BTreeSet<i32> {
+        self.in_use.0.keys().copied().collect()
     }
 
     /// How many replicas a broker has, those that are about to leave included.

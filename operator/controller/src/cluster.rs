@@ -15,8 +15,10 @@ use crate::chunks::Found;
 /// A KafkaCluster, as far as its topics and partitions depend on it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Cluster {
-    /// How many brokers it wants.
+    /// How many brokers it wants beside those of pools.
     pub brokers: i32,
+    /// The ids of the brokers that it wants in pools.
+    pub pooled: BTreeSet<i32>,
     /// The id that brokers are numbered from: 0, but for a data directory that Apache Kafka numbered.
     pub first_broker: i32,
     /// Its settings.
@@ -41,7 +43,26 @@ pub struct Cluster {
 
 impl Cluster {
     /// The ids of the brokers that it wants.
-    pub(crate) fn ids(&self) -> Range<i32> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = i32> + Clone {
+        self.unpooled().chain(self.pooled.iter().copied())
+    }
+
+    /// Whether it wants the broker with that id.
+    pub(crate) fn wants(&self, broker: i32) -> bool {
+        self.unpooled().contains(&broker) || self.pooled.contains(&broker)
+    }
+
+    /// How many brokers it wants.
+    pub(crate) fn size(&self) -> i32 {
+        self.brokers.saturating_add(i32::try_from(self.pooled.len()).unwrap_or(i32::MAX))
+    }
+
+    /// The range in which all of those ids lie.
+    pub(crate) fn span(&self) -> Range<i32> {
+        self.first_broker..self.pooled.last().map_or(self.unpooled().end, |last| last.saturating_add(1))
+    }
+
+    fn unpooled(&self) -> Range<i32> {
         self.first_broker..self.first_broker.saturating_add(self.brokers)
     }
 
@@ -69,13 +90,14 @@ impl From<&KafkaCluster> for Cluster {
         let settled = object.status.as_ref().and_then(|status| status.settled_brokers.as_ref());
         Self {
             brokers: object.spec.brokers,
+            pooled: object.spec.broker_ids().split_off(&object.spec.brokers),
             settled: settled.map(|ids| ids.iter().copied().collect()),
             restored: Declared::of(object.metadata.annotations.as_ref()),
             first_broker: 0,
             names_ids: true,
             deleted_kept: deleted::kept_for(&object.spec.config),
             config: object.spec.config.clone(),
-            usual: usual(object.spec.brokers),
+            usual: usual(object.spec.broker_count()),
             missing: missing
                 .filter_map(|topic| Some((Uuid::parse_str(&topic.topic_id).ok()?, topic.since.clone())))
                 .collect(),

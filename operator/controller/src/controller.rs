@@ -354,10 +354,10 @@ impl Controller {
 
     /// Brokers that may be given replicas, as far as a person has a say in it.
     pub(crate) fn willing(&self) -> Cow<'_, Brokers> {
-        match self.cluster.as_ref().map(|cluster| &cluster.leaving).filter(|leaving| !leaving.is_empty()) {
+        match self.cluster.as_ref().filter(|cluster| self.brokers.keys().any(|id| cluster.is_leaving(*id))) {
             None => Cow::Borrowed(&self.brokers),
-            Some(leaving) => {
-                let stays = |(id, _): &(&i32, &Broker)| !leaving.contains(id);
+            Some(cluster) => {
+                let stays = |(id, _): &(&i32, &Broker)| !cluster.is_leaving(**id);
                 let stay = self.brokers.iter().filter(stays).map(|(id, broker)| (*id, broker.clone()));
                 Cow::Owned(stay.collect())
             }

@@ -1,8 +1,6 @@
 //! The brokers of a new cluster come up one after the other. Its first topics wait for all of them, for a while:
 //! partitions that were placed on the first broker alone would stay there.
 
-use std::ops::Range;
-
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::broker::{Brokers, Liveness};
@@ -19,10 +17,16 @@ pub(crate) struct Gathering {
 
 impl Gathering {
     /// Looks at the brokers of a cluster that wants `wanted` of them; `empty`: it has no partitions.
-    pub(crate) fn update(&self, brokers: &Brokers, wanted: Range<i32>, empty: bool, now: Timestamp) -> Self {
+    pub(crate) fn update(
+        &self,
+        brokers: &Brokers,
+        mut wanted: impl Iterator<Item = i32> + Clone,
+        empty: bool,
+        now: Timestamp,
+    ) -> Self {
         // A broker that was here and has gone, by a command perhaps, is waited for no more.
         let to_come = |id| brokers.get(&id).is_none_or(|broker| broker.liveness == Liveness::Unknown);
-        if !empty || alive(brokers, wanted.clone()) == 0 || !wanted.into_iter().any(to_come) {
+        if !empty || alive(brokers, wanted.clone()) == 0 || !wanted.any(to_come) {
             return Self::default();
         }
         let last = now.saturating_add(FIRST_BROKERS_TIMEOUT).unwrap_or(Timestamp::MAX);
@@ -38,8 +42,7 @@ impl Gathering {
 }
 
 /// How many of the brokers with these ids are alive.
-pub(crate) fn alive(brokers: &Brokers, wanted: Range<i32>) -> i32 {
-    let wanted = wanted.start..wanted.end.max(wanted.start);
-    let alive = brokers.range(wanted).filter(|(_, broker)| broker.liveness == Liveness::Alive);
+pub(crate) fn alive(brokers: &Brokers, wanted: impl Iterator<Item = i32>) -> i32 {
+    let alive = wanted.filter_map(|id| brokers.get(&id)).filter(|broker| broker.liveness == Liveness::Alive);
     i32::try_from(alive.count()).unwrap_or(i32::MAX)
 }

@@ -138,7 +138,7 @@ impl Controller {
                 continue;
             }
             let next = if target.len() < wanted {
-                add_replicas(&target, wanted, &brokers, cluster.ids(), writes.load())?
+                add_replicas(&target, wanted, &brokers, cluster.span(), writes.load())?
             } else {
                 drop_replicas(state, wanted, &brokers, writes.load())
             };

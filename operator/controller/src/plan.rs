@@ -118,8 +118,8 @@ pub struct Summary {
     pub deleted: usize,
     /// Topics that have data and no KafkaTopic.
     pub missing: Vec<MissingTopic>,
-    /// One more than the highest id of a broker that holds a replica: below this the cluster cannot be scaled.
-    pub brokers_in_use: i32,
+    /// Brokers that hold a replica: none of them can be taken away.
+    pub brokers_in_use: BTreeSet<i32>,
     /// Partitions that move.
     pub moving: usize,
     /// Replicas that are still to leave a broker, or to go to one that joins, beyond those that move.
@@ -240,7 +240,7 @@ impl Controller {
             settled: self.settled.clone(),
             deleted: self.chunks.deleted().len(),
             missing: missing.map(|(id, since)| self.missing_topic(*id, since)).collect(),
-            brokers_in_use: self.chunks.highest_in_use().map_or(0, |id| id.saturating_add(1)),
+            brokers_in_use: self.chunks.brokers_in_use(),
             held: self.chunks.objects().values().map(|object| object.held.len()).sum(),
             awaited: self.awaited(),
             evictable: self.evictable,

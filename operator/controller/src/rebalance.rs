@@ -19,7 +19,7 @@ impl Rebalance {
     /// Whether a round is due, and when the next one is.
     pub(crate) fn update(self, cluster: Option<&Cluster>, now: Timestamp) -> (bool, Self) {
         let enabled = |cluster: &&Cluster| {
-            cluster.brokers > 1 && value(&cluster.config, "auto.leader.rebalance.enable") == Some("true")
+            cluster.size() > 1 && value(&cluster.config, "auto.leader.rebalance.enable") == Some("true")
         };
         let Some(cluster) = cluster.filter(enabled) else { return (false, Self::default()) };
         let seconds = value(&cluster.config, "leader.imbalance.check.interval.seconds");

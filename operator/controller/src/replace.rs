@@ -44,6 +44,7 @@ impl Controller {
                 broker,
                 generation: generation.unwrap_or_default(),
                 claims: claims.into_iter().map(|claim| claim.uid).collect(),
+                lost_node: None,
             };
             return self.can_spare(broker).map_or_else(Step::Blocked, |()| Step::Remember(next));
         };

@@ -189,7 +189,7 @@ impl Controller {
     /// which had an earlier topic's partition, its log may lie with any broker.
     fn missing_for(&self, restore: &Restore, newest: &PartitionState, is_unknown: bool) -> BTreeSet<i32> {
         let alive = self.brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Alive);
-        let wanted = self.cluster.as_ref().filter(|_| is_unknown).map_or(0..0, |cluster| cluster.ids());
+        let wanted = self.cluster.iter().filter(|_| is_unknown).flat_map(|cluster| cluster.ids());
         let all = newest.replicas.iter().copied().chain(alive.map(|(id, _)| *id)).chain(wanted);
         let is_heard = |id: &i32| {
             let now = self.brokers.get(id).map(|broker| broker.generation);

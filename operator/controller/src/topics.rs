@@ -173,8 +173,8 @@ impl Controller {
             return Created::Wait(Standing::not_ready("Restoring", message.to_owned()));
         }
         let replicas = cluster.replicas_for(object, found);
-        if replicas > cluster.brokers {
-            let brokers = cluster.brokers;
+        if replicas > cluster.size() {
+            let brokers = cluster.size();
             let message = format!(
                 "replicas: {replicas}, and the cluster has {brokers} broker(s): use at most {brokers} replicas, or give \
                  it more brokers"
@@ -182,7 +182,7 @@ impl Controller {
             return Created::Wait(Standing::not_ready("TooFewBrokers", message));
         }
         if self.gathering.deadline().is_some() {
-            let (alive, wanted) = (alive(&self.brokers, cluster.ids()), cluster.brokers);
+            let (alive, wanted) = (alive(&self.brokers, cluster.ids()), cluster.size());
             let message = format!(
                 "{alive} of {wanted} brokers are up; the first topics of a cluster wait up to {} s for all of them",
                 FIRST_BROKERS_TIMEOUT.as_secs()

@@ -51,8 +51,8 @@ pub struct Summary {
     pub under_replicated: i32,
     /// Topics that were found missing.
     pub missing: Vec<MissingTopic>,
-    /// One more than the highest id of a broker that holds a replica.
-    pub brokers_in_use: i32,
+    /// Brokers that hold a replica.
+    pub brokers_in_use: BTreeSet<i32>,
     /// Brokers that cannot serve some of their partitions, with how many that are, where that can be told.
     pub troubled: BTreeMap<i32, Option<usize>>,
     /// Partitions that are held since etcd was restored.
@@ -285,6 +285,7 @@ fn status(
         ready_brokers: progress.ready_replicas.unwrap_or(0),
         selector: Some(selector(cluster)),
         version: summary.version,
+        image: None,
         cluster_id: id.map(names::kafka_uuid),
         listeners: steps.listeners.map_or_else(|| vec![plain], |listeners| listeners.plan.statuses.clone()),
         topics: summary.topics,

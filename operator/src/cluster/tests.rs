@@ -28,6 +28,7 @@ fn defaults() -> Defaults {
     Defaults {
         image: "broker:1".to_owned(),
         pull_policy: PullPolicy::IfNotPresent,
+        pull_secrets: Vec::new(),
         log: "info".to_owned(),
         log_format: "text",
     }

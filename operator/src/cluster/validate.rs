@@ -24,6 +24,8 @@ pub struct Defaults {
     pub image: String,
     /// When it is pulled.
     pub pull_policy: PullPolicy,
+    /// Secrets with which it is pulled.
+    pub pull_secrets: Vec<String>,
     /// What brokers log.
     pub log: String,
     /// Form of their log lines: `text` or `json`.

@@ -1,6 +1,6 @@
 //! One record of each broker, from its Lease and its pod as the watches bring them. Pure; time comes in.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -109,7 +109,7 @@ impl Brokers {
 
     /// A Lease was deleted, or is missing.
     pub fn remove_lease(&mut self, cluster: &str, name: &str) -> bool {
-        let Some(id) = names::broker_of_pod(cluster, name) else { return false };
+        let Some(id) = names::broker_of_lease(cluster, name) else { return false };
         self.leases.removed(id);
         self.records.get_mut(&id).and_then(|record| record.said.take()).is_some()
     }
@@ -291,12 +291,12 @@ impl Brokers {
         self.members.operator.is_some() && self.unproven().next().is_none()
     }
 
-    /// What is missing among the members, with an operator of that key and so many brokers.
-    pub fn missing(&self, operator: PublicKey, brokers: i32) -> Missing {
+    /// What is missing among the members, with an operator of that key and these brokers.
+    pub fn missing(&self, operator: PublicKey, brokers: &BTreeSet<i32>) -> Missing {
         let is_gone = |id: &i32| {
             let record = self.records.get(id);
             let said = record.and_then(|record| record.said.as_ref());
-            *id >= brokers
+            !brokers.contains(id)
                 && record.is_none_or(|record| record.address.is_none())
                 && said.is_none_or(|said| !said.facts.is_held)
         };
@@ -322,10 +322,10 @@ impl Brokers {
         })
     }
 
-    /// The version of Milena that all of the first `brokers` run, if it is one.
-    pub fn version(&self, brokers: i32) -> Option<String> {
+    /// The version of Milena that all of these brokers run, if it is one.
+    pub fn version(&self, brokers: &BTreeSet<i32>) -> Option<String> {
         let version = |id: i32| self.records.get(&id)?.said.as_ref()?.facts.version.as_deref();
-        let mut versions = (0..brokers).map(version);
+        let mut versions = brokers.iter().copied().map(version);
         let first = versions.next()??;
         versions.all(|version| version == Some(first)).then(|| first.to_owned())
     }

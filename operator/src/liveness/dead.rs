@@ -47,6 +47,6 @@ impl Liveness {
             "annotations": { names::BELIEVED_DEAD: unmarked.epoch.to_string() },
         }});
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        within(api.patch(&names::pod(cluster, unmarked.broker), &parameters, &Patch::Merge(patch))).await
+        within(api.patch(&names::lease(cluster, unmarked.broker), &parameters, &Patch::Merge(patch))).await
     }
 }

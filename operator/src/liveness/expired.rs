@@ -40,7 +40,7 @@ impl Liveness {
     async fn confirm_expired_lease(&self, id: i32, process: Process, is_suspicious: bool) -> Option<Gone> {
         let (namespace, cluster) = &self.handle.name;
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
-        let lease = timeout(LEASE_READ_TIMEOUT, api.get_opt(&names::pod(cluster, id))).await.ok()?.ok()?;
+        let lease = timeout(LEASE_READ_TIMEOUT, api.get_opt(&names::lease(cluster, id))).await.ok()?.ok()?;
         let is_renewed = lease.is_some_and(|lease| {
             self.handle.state().brokers.apply_lease(cluster, &lease, false, self.clock.now())
         });

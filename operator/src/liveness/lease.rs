@@ -54,7 +54,7 @@ pub struct Facts {
 
 /// A broker's Lease. `None`: it is none, or not filled in yet.
 pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
-    let id = names::broker_of_pod(cluster, lease.metadata.name.as_deref()?)?;
+    let id = names::broker_of_lease(cluster, lease.metadata.name.as_deref()?)?;
     let spec = lease.spec.as_ref()?;
     let note = |name: &str| lease.annotations().get(name).filter(|text| !text.is_empty());
     let life = spec.lease_transitions?;

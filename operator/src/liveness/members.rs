@@ -79,8 +79,8 @@ impl Liveness {
     fn missing(&self) -> (Missing, Option<Arc<KafkaCluster>>) {
         let state = self.handle.state();
         let cluster = state.cluster.clone().filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
-        let wanted = cluster.as_ref().map_or(0, |cluster| cluster.spec.brokers);
-        (state.brokers.missing(self.context.identity.key(), wanted), cluster)
+        let wanted = cluster.as_ref().map(|cluster| cluster.spec.broker_ids()).unwrap_or_default();
+        (state.brokers.missing(self.context.identity.key(), &wanted), cluster)
     }
 }
 

@@ -15,6 +15,7 @@ use crate::error::Error;
 /// A pod with the label that is to go, or one without it that stays.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mislabelled {
+    name: String,
     uid: String,
     stays: bool,
 }
@@ -24,7 +25,7 @@ impl Mislabelled {
     pub fn of(pod: &Pod) -> Option<Self> {
         let stays = pod.metadata.deletion_timestamp.is_none();
         let is_right = stays == pod.labels().contains_key(names::REACHABLE);
-        (!is_right).then(|| Self { uid: pod.uid().unwrap_or_default(), stays })
+        (!is_right).then(|| Self { name: pod.name_any(), uid: pod.uid().unwrap_or_default(), stays })
     }
 }
 
@@ -36,7 +37,7 @@ impl Liveness {
         }
         let mislabelled = self.handle.state().brokers.mislabelled();
         for (broker, pod) in mislabelled {
-            match self.label_pod(broker, &pod).await {
+            match self.label_pod(&pod).await {
                 Err(error) if !error.is_harmless() => {
                     tracing::warn!(broker, %error, "the label that leads clients to a broker's pod cannot be changed; trying again");
                 }
@@ -45,14 +46,13 @@ impl Liveness {
         }
     }
 
-    async fn label_pod(&self, broker: i32, pod: &Mislabelled) -> Result<(), Error> {
-        let (namespace, cluster) = &self.handle.name;
-        let api: Api<Pod> = Api::namespaced(self.context.client.clone(), namespace);
+    async fn label_pod(&self, pod: &Mislabelled) -> Result<(), Error> {
+        let api: Api<Pod> = Api::namespaced(self.context.client.clone(), &self.handle.name.0);
         let value = pod.stays.then(|| true.to_string());
         // With its uid: not the pod that has taken its place.
         let patch = json!({ "metadata": { "uid": pod.uid, "labels": { names::REACHABLE: value } } });
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        within(api.patch_metadata(&names::pod(cluster, broker), &parameters, &Patch::Merge(patch))).await?;
+        within(api.patch_metadata(&pod.name, &parameters, &Patch::Merge(patch))).await?;
         Ok(())
     }
 }

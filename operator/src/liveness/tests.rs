@@ -199,26 +199,26 @@ fn a_broker_is_to_prove_its_key_where_it_is_known_by_another() {
     };
     let mut brokers = Brokers::default();
     brokers.apply_lease("demo", &said(1, Some(&key)), true, SECOND);
-    assert_eq!(brokers.missing(operator, 1).unproven, [], "no pod runs");
+    assert_eq!(brokers.missing(operator, &[0].into()).unproven, [], "no pod runs");
     assert!(brokers.apply_pod("demo", &runs_at("10.0.0.5"), SECOND), "its address is news");
     let unproven =
         |epoch, port| vec![Unproven { broker: 0, epoch, address: "10.0.0.5".parse().unwrap(), port }];
-    let missing = brokers.missing(operator, 1);
+    let missing = brokers.missing(operator, &[0].into());
     assert!(missing.operator && missing.unproven == unproven(1, Some(9091)) && !brokers.has_all_members());
 
     let known = format!("epoch=1 address=10.0.0.5 port=9091 key={key}");
     brokers.apply_members(Some(&members(&[("milena.dev/operator", &mine), ("milena.dev/broker-0", &known)])));
-    assert_eq!(brokers.missing(operator, 1), Missing::default());
+    assert_eq!(brokers.missing(operator, &[0].into()), Missing::default());
     assert!(brokers.has_all_members());
     brokers.apply_lease("demo", &said(2, Some(&next)), true, SECOND);
-    assert_eq!(brokers.missing(operator, 1).unproven, unproven(2, Some(9091)), "another process");
+    assert_eq!(brokers.missing(operator, &[0].into()).unproven, unproven(2, Some(9091)), "another process");
     brokers.apply_lease("demo", &said(3, None), true, SECOND);
-    assert_eq!(brokers.missing(operator, 1).unproven, unproven(3, None), "of the first release");
+    assert_eq!(brokers.missing(operator, &[0].into()).unproven, unproven(3, None), "of the first release");
     brokers.remove_pod("demo", "demo-0", SECOND);
-    assert!(brokers.missing(operator, 0).departed.is_empty(), "its Lease is still held");
+    assert!(brokers.missing(operator, &[].into()).departed.is_empty(), "its Lease is still held");
     brokers.remove_lease("demo", "demo-0");
     assert_eq!(
-        (brokers.missing(operator, 1).departed, brokers.missing(operator, 0).departed),
+        (brokers.missing(operator, &[0].into()).departed, brokers.missing(operator, &[].into()).departed),
         (vec![], vec![0])
     );
 }
@@ -280,13 +280,13 @@ fn leases_that_make_no_sense_are_left_out() {
 #[test]
 fn the_version_is_told_when_it_is_one() {
     let mut brokers = running();
-    assert_eq!(brokers.version(1).as_deref(), Some("0.1.0"));
-    assert_eq!(brokers.version(2), None, "one is missing");
+    assert_eq!(brokers.version(&[0].into()).as_deref(), Some("0.1.0"));
+    assert_eq!(brokers.version(&[0, 1].into()), None, "one is missing");
     let mut newer = lease(1, 1, 0);
     newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/version".to_owned(), "0.2.0".to_owned());
     brokers.apply_lease("demo", &newer, true, Duration::ZERO);
-    assert_eq!(brokers.version(2), None, "they differ");
-    assert_eq!(brokers.version(0), None);
+    assert_eq!(brokers.version(&[0, 1].into()), None, "they differ");
+    assert_eq!(brokers.version(&[].into()), None);
 }
 
 #[tokio::test]

@@ -106,5 +106,5 @@ async fn annotate(
     let patch =
         json!({ "metadata": { "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) } } });
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    within(api.patch(&names::pod(cluster, broker), &parameters, &Patch::Merge(patch))).await
+    within(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
 }

@@ -76,6 +76,6 @@ impl Liveness {
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
         let patch = json!({ "metadata": { "annotations": { names::ZONE: zone } } });
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        within(api.patch(&names::pod(cluster, broker), &parameters, &Patch::Merge(patch))).await
+        within(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
     }
 }

@@ -63,7 +63,7 @@ impl Told {
 pub fn summarize(state: &State) -> Summary {
     let summary = state.controller.summary();
     let size = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-    let brokers = state.cluster.as_ref().map_or(0, |cluster| cluster.spec.brokers);
+    let brokers = state.cluster.as_ref().map(|cluster| cluster.spec.broker_ids()).unwrap_or_default();
     let annotations = state.cluster.as_ref().and_then(|cluster| cluster.metadata.annotations.as_ref());
     Summary {
         topics: size(summary.topics),
@@ -88,7 +88,7 @@ pub fn summarize(state: &State) -> Summary {
         stuck: summary.stuck,
         left_alone: summary.left_alone,
         evictable: summary.evictable,
-        version: state.brokers.version(brokers),
+        version: state.brokers.version(&brokers),
         has_all_members: state.brokers.has_all_members(),
     }
 }

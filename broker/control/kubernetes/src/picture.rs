@@ -1,6 +1,10 @@
 //! From what the watches show to the picture of the cluster. No I/O and no clock: the time comes in.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::Secret};
 use kube::ResourceExt as _;
@@ -41,7 +45,7 @@ pub struct Picture {
     /// Brokers with a Lease, as they are believed to be.
     brokers: BTreeMap<i32, BrokerInfo>,
     /// Brokers that the KafkaCluster asks for; none before it was seen.
-    wanted: Option<i32>,
+    wanted: Option<BTreeSet<i32>>,
     topics: Arc<RwLock<Index>>,
     objects: Arc<RwLock<Objects>>,
     listed: Listed,
@@ -212,7 +216,7 @@ impl Picture {
         self.assembler.change_users(|users| users.apply_cluster(&cluster.spec));
         let declared = Declared::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
         self.assembler.set_declared(declared.map(|declared| declared.id));
-        self.wanted = Some(cluster.spec.brokers);
+        self.wanted = Some(cluster.spec.broker_ids());
         self.unjudged = true;
     }
 
@@ -245,7 +249,7 @@ impl Picture {
     }
 
     fn apply_lease(&mut self, lease: &Lease, now: Instant) {
-        let Some(id) = names::broker_of_pod(&self.place.cluster, &lease.name_any()) else { return };
+        let Some(id) = names::broker_of_lease(&self.place.cluster, &lease.name_any()) else { return };
         let Some(mut broker) = broker_info(lease) else { return };
         let spec = lease.spec.clone().unwrap_or_default();
         let epoch = i64::from(record::epoch(lease));
@@ -266,7 +270,7 @@ impl Picture {
     }
 
     fn remove_lease(&mut self, name: &str) {
-        if let Some(id) = names::broker_of_pod(&self.place.cluster, name) {
+        if let Some(id) = names::broker_of_lease(&self.place.cluster, name) {
             self.leases.removed(id);
             self.brokers.remove(&id);
             self.unjudged = true;
@@ -275,8 +279,9 @@ impl Picture {
 
     /// Shows clients the brokers that are there, or that are wanted and may come back; this one always.
     fn show_brokers(&mut self) {
-        let stays =
-            |id: &i32, broker: &BrokerInfo| broker.alive || self.wanted.is_none_or(|wanted| *id < wanted);
+        let stays = |id: &i32, broker: &BrokerInfo| {
+            broker.alive || self.wanted.as_ref().is_none_or(|wanted| wanted.contains(id))
+        };
         let mut shown: BTreeMap<i32, BrokerInfo> = self
             .brokers
             .iter()

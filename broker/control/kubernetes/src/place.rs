@@ -46,7 +46,7 @@ pub struct Place {
     pub cluster: String,
     /// Namespace of the KafkaCluster.
     pub namespace: String,
-    /// Name of the pod, and of the broker's Lease.
+    /// Name of the broker's Lease, and of its pod where that is in no pool.
     pub pod: String,
     /// Broker id (`node.id`): the number at the end of the pod's name.
     pub broker: i32,
@@ -76,6 +76,7 @@ impl Place {
         let broker = names::broker_of_pod(&cluster, &pod).ok_or_else(|| {
             format!("MILENA_POD_NAME is '{pod}'; a broker of this cluster is '{cluster}-' and a number")
         })?;
+        let pod = names::lease(&cluster, broker);
         Ok(Place { cluster, namespace, pod, broker, pod_ip: given(&args.pod_ip), rack: given(&args.rack) })
     }
 

@@ -96,8 +96,8 @@ impl Settings {
             all: spec.config.clone(),
             own: own.filter_map(|(id, config)| Some((id.parse().ok()?, config.clone()))).collect(),
             groups: spec.config_by_group.clone(),
-            usual: usual(spec.brokers),
-            brokers: spec.brokers,
+            usual: usual(spec.broker_count()),
+            brokers: spec.broker_count(),
         }
     }
 

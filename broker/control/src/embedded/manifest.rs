@@ -201,6 +201,10 @@ impl Document<'_> {
                 format!("{} is out of range; allowed in one process: 1 to 100", cluster.spec.brokers);
             return Err(self.wrong(file, &["spec", "brokers"], &message));
         }
+        if !cluster.spec.pools.is_empty() {
+            let message = "pools are for Kubernetes; in one process spec.brokers says how many brokers run";
+            return Err(self.wrong(file, &["spec", "pools"], message));
+        }
         self.check_config(file, &["spec", "config"], &cluster.spec.config, settings::check_broker)?;
         let of_one = |name: &str, value: &str| settings::check_dynamic(Scope::OneBroker, name, value);
         for (id, config) in &cluster.spec.config_by_broker {
@@ -376,6 +380,9 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
             "resources",
             "pod",
             "image",
+            "upgrade",
+            "namespaces",
+            "balance",
         ],
     }
 }

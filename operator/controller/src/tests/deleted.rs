@@ -48,7 +48,10 @@ fn a_deleted_topic_comes_back_in_epochs_that_no_broker_knows() {
     let id = delete(&mut world, "a");
     assert!(world.controller.partitions(id).is_empty() && !is_recorded(&world, id));
     let summary = world.controller.summary();
-    assert_eq!((summary.deleted, summary.partitions, summary.offline, summary.brokers_in_use), (1, 0, 0, 0));
+    assert_eq!(
+        (summary.deleted, summary.partitions, summary.offline, summary.brokers_in_use.len()),
+        (1, 0, 0, 0)
+    );
     assert!(summary.missing.is_empty());
     assert!(
         world.notes.iter().any(|note| note.reason == "TopicsDeleted" && note.message.contains("restore a"))

@@ -195,7 +195,7 @@ fn partitions_leave_brokers_that_are_to_go() {
     assert!((1..=8).contains(&most), "{most} at a time");
     assert_eq!(counts(&world, &["a"])[3], 0);
     let summary = world.controller.summary();
-    assert_eq!((summary.brokers_in_use, summary.moving, summary.to_move), (3, 0, 0));
+    assert_eq!((summary.brokers_in_use.len(), summary.moving, summary.to_move), (3, 0, 0));
     assert!(replicas(&world, "a").iter().all(|replicas| replicas[0] != replicas[1]));
     // One in the middle, for its replacement.
     set_brokers(&mut world, 3, &[1]);
@@ -214,12 +214,12 @@ fn topics_with_too_many_replicas_keep_brokers_from_going() {
     set_brokers(&mut world, 2, &[]);
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.stuck, summary.brokers_in_use), (vec!["wide".to_owned()], 3));
+    assert_eq!((summary.stuck, summary.brokers_in_use.len()), (vec!["wide".to_owned()], 3));
     assert!(replicas(&world, "narrow").iter().all(|replicas| replicas != &[2]));
     world.change("wide", |topic| topic.spec.replicas = Some(2));
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.stuck, summary.brokers_in_use), (vec![], 2));
+    assert_eq!((summary.stuck, summary.brokers_in_use.len()), (vec![], 2));
 }
 
 #[test]
@@ -231,9 +231,9 @@ fn who_is_away_for_a_moment_makes_no_topic_too_wide() {
     set_brokers(&mut world, 2, &[]);
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.stuck, summary.brokers_in_use), (vec![], 3));
+    assert_eq!((summary.stuck, summary.brokers_in_use.len()), (vec![], 3));
     assert!(summary.to_move > 0);
     world.start(0, true);
     settle(&mut world);
-    assert_eq!(world.controller.summary().brokers_in_use, 2);
+    assert_eq!(world.controller.summary().brokers_in_use.len(), 2);
 }

@@ -90,7 +90,12 @@ fn enough_others_have_to_be_in_sync_and_up() {
         world.kill(2);
         world.settle();
         // What was decided before does not count when it comes to it.
-        let known = Replacing { broker: 1, generation: String::new(), claims: vec!["old".to_owned()] };
+        let known = Replacing {
+            broker: 1,
+            generation: String::new(),
+            claims: vec!["old".to_owned()],
+            lost_node: None,
+        };
         assert_eq!(matches!(step(&world, Some(&known), "old"), Step::Delete(_)), spare, "{least}");
     }
 }

@@ -88,7 +88,21 @@ fn pod_spec(cluster: &Resolved) -> PodSpec {
         ),
         node_selector: some(options.node_selector.clone()),
         tolerations: Some(options.tolerations.clone()).filter(|all| !all.is_empty()),
-        image_pull_secrets: Some(options.image_pull_secrets.clone()).filter(|all| !all.is_empty()),
+        image_pull_secrets: Some(
+            options
+                .image_pull_secrets
+                .iter()
+                .cloned()
+                .chain(
+                    cluster
+                        .defaults
+                        .pull_secrets
+                        .iter()
+                        .map(|name| k8s_openapi::api::core::v1::LocalObjectReference { name: name.clone() }),
+                )
+                .collect::<Vec<_>>(),
+        )
+        .filter(|all| !all.is_empty()),
         priority_class_name: options.priority_class_name.clone(),
         ..PodSpec::default()
     }

@@ -9,16 +9,17 @@ use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, ListParams, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
-use milena_controller::roll::{self, Next, Pods, Stage};
+use milena_controller::roll::Next;
 use milena_crds::{KafkaCluster, names};
 use serde_json::json;
 use tokio::time::timeout;
 
 use crate::api::{MANAGER, within};
-use crate::cluster::is_paused;
+use crate::cluster::{Sets, is_paused, list_pods, pod_options};
 use crate::context::Context;
 use crate::error::Error;
 use crate::world::Handle;
@@ -63,15 +64,14 @@ async fn check_shared_nodes(handle: &Handle, context: &Context) -> Result<Option
         return Ok(None);
     }
     let (namespace, name) = &handle.name;
-    let api: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
-    let labels = format!("{}={name},{}=broker", names::CLUSTER, names::COMPONENT);
-    let pods = within(api.list(&ListParams::default().labels(&labels))).await?.items;
+    let pods = list_pods(context, namespace, name).await?;
     let shared = shared(name, &pods);
     let Some(set) = stateful_set(handle) else { return Ok(None) };
     let mut tried = tried(set.annotations().get(TRIED));
     let before = tried.len();
     tried.retain(|broker, _| {
-        shared.values().any(|brokers| brokers.contains(broker)) || !is_there(name, *broker, &pods)
+        shared.values().any(|brokers| brokers.contains(broker))
+            || !is_there(&cluster.spec.pod_name(name, *broker), &pods)
     });
     if tried.len() < before {
         note(handle, context, &set, &tried).await?;
@@ -84,8 +84,8 @@ async fn check_shared_nodes(handle: &Handle, context: &Context) -> Result<Option
         .map(|(node, brokers)| format!("brokers {} run on node {node}", list(brokers)))
         .collect();
     let text = format!("{}: if it is lost, so are they together", text.join(", "));
-    let options = &cluster.spec.pod;
-    if options.affinity.is_some() || options.topology_spread_constraints.is_some() {
+    let mut options = cluster.spec.pools.iter().map(|pool| &pool.pod).chain([&cluster.spec.pod]);
+    if options.any(|options| options.affinity.is_some() || options.topology_spread_constraints.is_some()) {
         return Ok(Some(format!("{text}. spec.pod says where they run, and the operator leaves it at that")));
     }
     let why = separate_brokers(handle, context, &cluster, &pods, &shared, (set, tried)).await?;
@@ -128,17 +128,18 @@ async fn separate_brokers(
     };
     let taken: BTreeSet<&str> =
         pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.as_deref()).collect();
-    let free: Vec<&Node> = nodes
-        .iter()
-        .filter(|node| !taken.contains(node.name_any().as_str()) && nodes::takes(node, &cluster.spec.pod))
-        .collect();
-    if free.is_empty() {
-        return Ok("there is no node for them that has none: add one".to_owned());
-    }
     let mut kept = Vec::new();
     for broker in
         shared.values().flat_map(|brokers| brokers.iter().rev().take(brokers.len().saturating_sub(1)))
     {
+        let pool = cluster.spec.pools.iter().find(|pool| pool.ids().contains(broker));
+        let options = pod_options(&cluster.spec, pool);
+        let is_free =
+            |node: &&Node| !taken.contains(node.name_any().as_str()) && nodes::takes(node, &options);
+        let free: Vec<&Node> = nodes.iter().filter(is_free).collect();
+        if free.is_empty() {
+            continue;
+        }
         let volumes = volumes(context, cluster, *broker, pods).await?;
         let fits = free.iter().filter(|node| volumes.iter().all(|volume| nodes::reaches(node, volume)));
         let fits: BTreeSet<String> = fits.map(|node| node.name_any()).collect();
@@ -155,7 +156,11 @@ async fn separate_brokers(
         }
         return restart(handle, context, cluster, &set, *broker, pods, (tried, fits)).await;
     }
-    Ok(kept.join(", "))
+    Ok(if kept.is_empty() {
+        "there is no node for them that has none: add one".to_owned()
+    } else {
+        kept.join(", ")
+    })
 }
 
 /// Restarts one broker as soon as partitions can spare it: the scheduler takes another node for it then.
@@ -168,27 +173,14 @@ async fn restart(
     pods: &[Pod],
     (mut tried, free): (Tried, BTreeSet<String>),
 ) -> Result<String, Error> {
-    let status = set.status.clone().unwrap_or_default();
-    if status.updated_replicas.unwrap_or_default() < status.replicas
-        || cluster.status.as_ref().is_some_and(|status| status.replacing.is_some())
-    {
+    let sets = Sets::among(&handle.state().owned);
+    if sets.have_old_pods() || cluster.status.as_ref().is_some_and(|status| status.replacing.is_some()) {
         return Ok("they come apart once other brokers have restarted".to_owned());
     }
-    let stage = |pod: &Pod| {
-        let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        let is_ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
-        match pod.metadata.deletion_timestamp.is_some() {
-            true => Stage::Ending,
-            false if is_ready => Stage::Ready,
-            false => Stage::Unready,
-        }
-    };
-    let by_broker = pods.iter().filter_map(|pod| {
-        let id = names::broker_of_pod(&handle.name.1, &pod.name_any())?;
-        Some((id, roll::Pod { is_current: id != broker, stage: stage(pod) }))
-    });
-    let settled = status.available_replicas.unwrap_or_default() >= status.ready_replicas.unwrap_or_default();
-    let pods_now = Pods { wanted: status.replicas, by_broker: by_broker.collect(), settled, stuck: false };
+    let mut pods_now = sets.read_pods(pods, Timestamp::now());
+    for (id, pod) in &mut pods_now.by_broker {
+        pod.is_current = *id != broker;
+    }
     match handle.state().controller.next_restart(&pods_now) {
         Next::Restart(_) => {}
         Next::Wait(why) => return Ok(format!("broker {broker} is to leave for another: {why}")),
@@ -198,7 +190,7 @@ async fn restart(
     // Before it goes: it is not tried without end.
     tried.entry(broker).or_default().extend(free.clone());
     note(handle, context, set, &tried).await?;
-    let name = names::pod(&handle.name.1, broker);
+    let name = cluster.spec.pod_name(&handle.name.1, broker);
     let uid = pods.iter().find(|pod| pod.name_any() == name).and_then(|pod| pod.uid());
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &handle.name.0);
     let same = kube::api::Preconditions { uid, resource_version: None };
@@ -219,8 +211,7 @@ fn stateful_set(handle: &Handle) -> Option<StatefulSet> {
 }
 
 /// Whether a broker has a pod that runs somewhere.
-fn is_there(cluster: &str, broker: i32, pods: &[Pod]) -> bool {
-    let name = names::pod(cluster, broker);
+fn is_there(name: &str, pods: &[Pod]) -> bool {
     pods.iter().any(|pod| {
         pod.name_any() == name
             && pod.metadata.deletion_timestamp.is_none()
@@ -256,7 +247,7 @@ async fn volumes(
     broker: i32,
     pods: &[Pod],
 ) -> Result<Vec<PersistentVolume>, Error> {
-    let name = names::pod(&cluster.name_any(), broker);
+    let name = cluster.spec.pod_name(&cluster.name_any(), broker);
     let spec = pods.iter().find(|pod| pod.name_any() == name).and_then(|pod| pod.spec.as_ref());
     let claims = spec.into_iter().flat_map(|spec| spec.volumes.iter().flatten());
     let claims: BTreeSet<&str> = claims

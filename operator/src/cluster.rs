@@ -3,12 +3,19 @@
 mod apply;
 mod build;
 mod diff;
+mod editions;
 mod emptying;
 mod listeners;
+mod lost;
+mod obstacles;
+mod pools;
 mod quantity;
+mod record;
 mod replace;
 mod roll;
+mod sets;
 mod status;
+mod upgrade;
 mod validate;
 mod volumes;
 
@@ -25,17 +32,24 @@ use kube::core::DynamicObject;
 use milena_crds::{KafkaCluster, names};
 use tokio::time::timeout;
 
+use crate::api::within;
 use crate::context::Context;
 use crate::error::Error;
 use crate::partitions::summarize;
 use crate::world::{Handle, OwnedName};
 
+use apply::Problem;
+use record::Record;
 use replace::Replacement;
-use roll::Roll;
+use status::Findings;
+use validate::Resolved;
 
-pub use build::{kinds, outside_kinds};
+pub use build::{CONTAINER, kinds, outside_kinds};
 pub use listeners::sweep;
+pub use pools::pod_options;
+pub use sets::{Sets, list_pods};
 pub use status::Summary;
+pub use upgrade::Turns;
 pub use validate::Defaults;
 
 /// Shortest time between two rounds: what changes meanwhile is one round.
@@ -48,10 +62,16 @@ const FAILED_RECONCILE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
 /// Wait before a cluster is looked at again that something unwatched stands in the way of.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
+/// Pods that are missing or not ready for so long are asked why.
+const POD_START_TIMEOUT: Duration = Duration::from_secs(5);
+/// The API group by which OpenShift is known, which gives each namespace its own range of user ids.
+const OPENSHIFT: &str = "security.openshift.io";
+
 /// What a round sees: step one.
 struct Observed {
     cluster: Arc<KafkaCluster>,
     owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
+    sets: Sets,
     summary: Summary,
     /// Names of its Secrets.
     secrets: BTreeSet<String>,
@@ -64,6 +84,12 @@ struct Memory {
     roll: roll::Waiting,
     told: Option<String>,
     listeners: listeners::Memory,
+    upgrade: upgrade::Memory,
+    volumes: volumes::Memory,
+    /// Whether the platform gives each pod its user.
+    assigns_users: Option<bool>,
+    /// Since when some pod is missing or not ready.
+    unready_since: Option<Instant>,
     /// When to look again if nothing happens.
     next_look: Option<Duration>,
 }
@@ -92,8 +118,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
                     waits = FAILED_RECONCILE_WAITS.build();
                     if !settled {
                         // What stands in the way is nothing that is watched: a volume's class, an object of others.
-                        let _ = timeout(LOOK_AGAIN, handle.wake_objects.notified()).await;
-                        continue;
+                        memory.next_look = Some(LOOK_AGAIN);
                     }
                 }
                 Err(error) => {
@@ -133,11 +158,17 @@ fn log(handle: &Handle, error: &Error) {
 fn observe(handle: &Handle) -> Option<Observed> {
     let state = handle.state();
     let cluster = state.cluster.clone()?;
-    if !state.planned || cluster.metadata.deletion_timestamp.is_some() || is_paused(&cluster) {
+    if !state.planned || cluster.metadata.deletion_timestamp.is_some() {
         return None;
     }
     let secrets = state.secrets.keys().cloned().collect();
-    Some(Observed { cluster, owned: state.owned.clone(), summary: summarize(&state), secrets })
+    Some(Observed {
+        cluster,
+        owned: state.owned.clone(),
+        sets: Sets::among(&state.owned),
+        summary: summarize(&state),
+        secrets,
+    })
 }
 
 /// Whether the cluster is to be left alone.
@@ -152,62 +183,135 @@ async fn round(
     observed: &Observed,
     memory: &mut Memory,
 ) -> Result<bool, Error> {
-    let in_use = validate::InUse {
-        brokers: observed.summary.brokers_in_use.last().map_or(0, |id| id.saturating_add(1)),
-        volumes: observed.owned.values().map(|object| volumes::count(object)).max().unwrap_or(0),
-    };
-    let resolved = validate::validate(&observed.cluster, &context.defaults, in_use);
-    let mut served = None;
-    let outcome = match &resolved {
-        Ok(resolved) => {
-            served = listeners::prepare(context, observed, resolved, &mut memory.listeners).await?;
-            memory.next_look = served.as_ref().map(|served| served.next_look(resolved));
-            // Before the pods that ask for it.
-            let published =
-                listeners::publish(context, observed, resolved, served.as_ref(), &mut memory.listeners).await;
-            let desired = build::build(resolved, roll::evictable(observed), served.as_ref())?;
-            let is_blind = served.as_ref().is_some_and(|served| served.without_rights);
-            let applied =
-                apply::apply(handle, context, observed, resolved, desired, is_blind, &mut memory.applied)
-                    .await;
-            applied.and(published.map_err(apply::Problem::Error))
+    memory.next_look = None;
+    let mut findings = Findings::default();
+    let outcome = match is_paused(&observed.cluster) {
+        true => {
+            memory.upgrade = upgrade::Memory::default();
+            findings.replacement = Replacement::before(&observed.cluster, "the cluster is paused");
+            Ok(true)
         }
-        Err(invalid) => Err(apply::Problem::Spec(invalid.clone())),
+        false => reconcile(handle, context, observed, memory, &mut findings).await,
     };
-    let settled = resolved.is_err() || !matches!(outcome, Err(apply::Problem::Spec(_)));
-    let (problem, mut error) = match outcome {
-        Ok(()) => (served.as_ref().and_then(listeners::Prepared::problem), None),
-        Err(apply::Problem::Spec(invalid)) => (Some(invalid), None),
-        Err(apply::Problem::Error(error)) => (apply::refusal(&error), Some(error)),
-    };
-    let mut roll = Roll::default();
-    if let (Ok(resolved), None) = (&resolved, &error) {
-        match roll::step(handle, context, observed, resolved, &mut memory.roll).await {
-            Ok(step) => roll = step,
-            Err(failure) => error = Some(failure),
+    status::report(handle, context, &observed.cluster, &findings, &mut memory.told).await?;
+    outcome
+}
+
+/// The steps two to four, then the next step with brokers that restart or begin anew.
+async fn reconcile(
+    handle: &Handle,
+    context: &Context,
+    observed: &Observed,
+    memory: &mut Memory,
+    findings: &mut Findings,
+) -> Result<bool, Error> {
+    let why = "the cluster is not as it should be: see the condition Ready";
+    findings.replacement = Replacement::before(&observed.cluster, why);
+    let in_use = &observed.summary.brokers_in_use;
+    let mut cluster = match validate::validate(&observed.cluster, &context.defaults, &observed.sets, in_use) {
+        Ok(cluster) => cluster,
+        Err(invalid) => {
+            memory.upgrade = upgrade::Memory::default();
+            findings.problem = Some(invalid);
+            return Ok(true);
         }
+    };
+    let (rests, volumes) = match apply_all(handle, context, observed, &mut cluster, memory, findings).await {
+        Ok(applied) => applied,
+        Err(problem) => {
+            findings.notes.clear();
+            findings.listeners = None;
+            return match problem {
+                Problem::Spec(invalid) => {
+                    findings.problem = Some(invalid);
+                    Ok(false)
+                }
+                Problem::Error(error) => {
+                    findings.problem = apply::refusal(&error);
+                    Err(error)
+                }
+            };
+        }
+    };
+    findings.built = Some(cluster.clone());
+    if !rests {
+        findings.roll =
+            roll::step(handle, context, observed, &cluster, &volumes.to_restart, &mut memory.roll).await?;
     }
-    let replacement = match &resolved {
-        Ok(_) if roll.takes_broker => Replacement::before(&observed.cluster, "another broker restarts"),
-        Ok(resolved) if error.is_none() => {
-            replace::step(handle, context, resolved).await.unwrap_or_else(|failure| {
-                let replacement = Replacement::before(&observed.cluster, &failure.to_string());
-                error = Some(failure);
-                replacement
-            })
-        }
-        _ => Replacement::before(
-            &observed.cluster,
-            "the cluster is not as it should be: see the condition Ready",
-        ),
+    let lost = explain_unready_pods(context, observed, &cluster, memory, findings).await?;
+    findings.replacement = match findings.roll.takes_broker {
+        true => Replacement::before(&observed.cluster, "another broker restarts"),
+        false => replace::step(handle, context, &cluster, &lost).await.inspect_err(|failure| {
+            findings.replacement = Replacement::before(&observed.cluster, &failure.to_string());
+        })?,
     };
-    let blocked = resolved.ok().filter(validate::Resolved::scale_down_blocked);
-    let steps = status::Steps { roll: &roll, replacement: &replacement, listeners: served.as_ref() };
-    status::report(handle, context, &observed.cluster, blocked.as_ref(), problem, &steps, &mut memory.told)
-        .await?;
-    match error {
-        Some(error) => Err(error),
-        // Neither claims nor all that is decided on partitions is watched here.
-        None => Ok(settled && !replacement.goes_on() && roll.told.is_none()),
+    // Neither claims, nodes and Events nor all that is decided on partitions is watched here.
+    let waits = findings.replacement.goes_on() || findings.roll.told.is_some() || volumes.goes_on;
+    Ok(!waits && memory.unready_since.is_none())
+}
+
+/// Gives the cluster the image and the templates that its pods are to have now. Answers whether an upgrade rests halfway.
+async fn decide_on_pods(
+    context: &Context,
+    observed: &Observed,
+    cluster: &mut Resolved,
+    memory: &mut Memory,
+    findings: &mut Findings,
+) -> Result<bool, Error> {
+    if memory.assigns_users.is_none() {
+        let groups = within(context.client.list_api_groups()).await?.groups;
+        memory.assigns_users = Some(groups.iter().any(|group| group.name == OPENSHIFT));
     }
+    cluster.assigns_users = memory.assigns_users == Some(true);
+    let config_map = observed.owned.get(&("configmaps".to_owned(), names::config_map(&cluster.name)));
+    let before = Record::read(cluster, config_map.map(Arc::as_ref), &observed.sets)?;
+    let upgrade = upgrade::step(context, observed, cluster, &before.images, &mut memory.upgrade).await?;
+    editions::choose(cluster, &before, &observed.sets)?;
+    memory.next_look = upgrade.next_look;
+    findings.notes.extend(upgrade.note);
+    Ok(upgrade.rests)
+}
+
+/// Resizes volumes, then builds and applies every object. Answers whether an upgrade rests halfway, and how volumes stand.
+async fn apply_all(
+    handle: &Handle,
+    context: &Context,
+    observed: &Observed,
+    cluster: &mut Resolved,
+    memory: &mut Memory,
+    findings: &mut Findings,
+) -> Result<(bool, volumes::Outcome), Problem> {
+    let rests = decide_on_pods(context, observed, cluster, memory, findings).await?;
+    let mut volumes = volumes::step(context, observed, cluster, &mut memory.volumes).await?;
+    findings.notes.append(&mut volumes.notes);
+    findings.listeners = listeners::prepare(context, observed, cluster, &mut memory.listeners).await?;
+    let served = findings.listeners.as_ref();
+    memory.next_look =
+        served.map(|served| served.next_look(cluster)).into_iter().chain(memory.next_look).min();
+    // Before the pods that ask for it.
+    let published = listeners::publish(context, observed, cluster, served, &mut memory.listeners).await;
+    let desired = build::build(cluster, roll::evictable(observed, rests), served)?;
+    let is_blind = served.is_some_and(|served| served.without_rights);
+    apply::apply(handle, context, observed, cluster, desired, is_blind, &mut memory.applied).await?;
+    published?;
+    findings.problem = volumes.refused.take().or_else(|| served.and_then(listeners::Prepared::problem));
+    Ok((rests, volumes))
+}
+
+/// Finds out why pods are missing or not ready, once that has lasted. Answers with the brokers whose nodes are gone.
+async fn explain_unready_pods(
+    context: &Context,
+    observed: &Observed,
+    cluster: &Resolved,
+    memory: &mut Memory,
+    findings: &mut Findings,
+) -> Result<Vec<(i32, String)>, Error> {
+    memory.unready_since =
+        (!observed.sets.are_ready()).then(|| memory.unready_since.unwrap_or_else(Instant::now));
+    if memory.unready_since.is_none_or(|since| since.elapsed() < POD_START_TIMEOUT) {
+        return Ok(Vec::new());
+    }
+    let pods = list_pods(context, &cluster.namespace, &cluster.name).await?;
+    findings.obstacle = obstacles::find(context, cluster, &pods).await?;
+    lost::find(context, cluster, &pods).await
 }

@@ -6,7 +6,7 @@ use kube::runtime::events::{Event, EventType, Recorder};
 use tokio::sync::watch;
 
 use crate::api::Scope;
-use crate::cluster::Defaults;
+use crate::cluster::{Defaults, Turns};
 use crate::error::Error;
 use crate::liveness::Identity;
 use crate::metrics::Metrics;
@@ -20,6 +20,8 @@ pub struct Context {
     pub scope: Scope,
     /// What brokers are made of where a KafkaCluster leaves it open.
     pub defaults: Defaults,
+    /// Which clusters take a new image just now.
+    pub upgrade_turns: Turns,
     /// What is counted.
     pub metrics: Metrics,
     /// Whether this replica holds the Lease.

@@ -38,7 +38,9 @@ impl From<kube::Error> for Error {
             () if terminating(status) => Self::Terminating,
             () if status.is_conflict() || status.is_already_exists() => Self::Conflict,
             () if status.is_not_found() => Self::NotFound,
-            () if status.is_invalid() || status.is_forbidden() => Self::Refused(status.message.clone()),
+            () if status.is_invalid() || status.is_forbidden() || has_wrong_form(status) => {
+                Self::Refused(status.message.clone())
+            }
             () => Self::Api(error),
         }
     }
@@ -50,6 +52,11 @@ impl Error {
     pub fn is_harmless(&self) -> bool {
         matches!(self, Self::NotLeader | Self::Terminating | Self::Conflict | Self::NotFound)
     }
+}
+
+/// An apply with a field that the kind does not have, or of another type, is answered with 500.
+fn has_wrong_form(status: &Status) -> bool {
+    status.message.starts_with("failed to create typed patch object")
 }
 
 /// Nothing can be created in a namespace that is being deleted: 403 with a cause of its own.

@@ -106,6 +106,7 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
             log: args.broker_log.clone(),
             log_format: args.broker_log_format.name(),
         },
+        upgrade_turns: cluster::Turns::default(),
         metrics: metrics.clone(),
         leader: leader_seen,
         synced: synced_seen,

@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 from harness import operators, replicas
 from harness.client import ask, write_and_read
+from harness.clusters import condition
 from harness.kube import cluster, topic
 from harness.wait import until
 
@@ -28,12 +29,6 @@ def is_even(space, name, brokers):
     counts = load(space, name)
     slack = max(2, sum(counts.values()) // brokers // 5)
     return len(counts) == brokers and max(counts.values()) - min(counts.values()) <= slack
-
-
-def condition(space, name, kind):
-    """A condition of a KafkaCluster; empty while it has none of that type."""
-    every = space.get("kafkacluster", name).get("status", {}).get("conditions", [])
-    return next((one for one in every if one["type"] == kind), {"status": None, "reason": None, "message": ""})
 
 
 def is_still(space, name):

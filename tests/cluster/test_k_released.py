@@ -3,7 +3,7 @@ import os
 from pathlib import Path
 
 import pytest
-from harness import machine, operators, replicas
+from harness import clusters, machine, operators, replicas
 from harness.checker import Checker
 from harness.kube import cluster, topic
 from harness.wait import until
@@ -42,11 +42,18 @@ def await_all(space, tag):
 
 
 def test_an_upgrade_and_the_way_back_roll_brokers_and_lose_nothing(release, space):
-    space.apply(cluster("old", 3), topic("kept", "old", partitions=6, replicas=3, config={"min.insync.replicas": 2}))
+    # A later release gave this setting an effect, and needs a restart for a change of it.
+    config = {"transaction.state.log.num.partitions": 5}
+    space.apply(cluster("old", 3, config=config), topic("kept", "old", partitions=6, replicas=3, config={"min.insync.replicas": 2}))
     space.wait_ready("kafkatopic", "kept")
     assert images(space) == {"released"}
     with Checker("kept", f"old-bootstrap.{space.name}:9092") as checker:
         checker.more()
+        before = clusters.uids(space, "old")
+        operators.upgrade("--set", "operator.image.tag=dev,broker.image.tag=released")
+        operators.await_decisions(space, "old")
+        space.wait_ready("kafkacluster", "old")
+        assert clusters.uids(space, "old") == before, "a new operator alone restarts no broker"
         operators.upgrade(*operators.VALUES)
         until("brokers of both releases run", lambda: images(space) == {"released", "dev"})
         checker.more()

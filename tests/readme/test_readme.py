@@ -22,7 +22,7 @@ ELSEWHERE = {
     "kubectl run python-1": "the walk's Python programs, run where pods are; this takes an image from the internet",
     "cargo run --release -- --data-dir /var/lib/kafka/data": "tests/clients/test_kafka_directories.py",
     "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_b_objects.py",
-    "kubectl delete pod demo-1 --force": "tests/cluster: a volume that is lost, with its pod",
+    "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_i_lost_node.py",
     "kubectl annotate --overwrite kc demo milena.dev/restored=": "tests/cluster/test_l_restore.py",
     "kafka-configs.sh --bootstrap-server localhost:9092 --entity-type broker-loggers": "tests/clients/test_tools.py",
     "kubectl -n milena-system annotate lease milena milena.dev/log-levels=": "tests/cluster/test_d_monitoring.py",

@@ -35,14 +35,37 @@ pub struct Pod {
 /// The brokers' pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pods {
-    /// How many there are to be.
-    pub wanted: i32,
+    /// The names of those that there are to be, by broker id.
+    pub wanted: BTreeMap<i32, String>,
     /// Those that there are.
     pub by_broker: BTreeMap<i32, Pod>,
     /// All that are ready have been so for long enough that clients find them.
     pub settled: bool,
     /// The same has been waited for so long that it does not come by itself.
     pub stuck: bool,
+}
+
+impl Pods {
+    fn name_of(&self, broker: i32) -> &str {
+        self.wanted.get(&broker).map_or("", String::as_str)
+    }
+
+    /// Why no other broker may restart before this one is back, by its pod.
+    fn why_waited_for(&self, broker: i32) -> Option<String> {
+        let name = self.name_of(broker);
+        match self.by_broker.get(&broker) {
+            None => {
+                let (set, _) = name.rsplit_once('-').unwrap_or_default();
+                Some(format!("{name} is about to be made: kubectl describe statefulset {set}"))
+            }
+            Some(Pod { stage: Stage::Ending, .. }) => Some(format!("{name} restarts")),
+            Some(Pod { stage: Stage::Unready, is_current: true }) => Some(format!(
+                "{name} has restarted, and does not serve or is not in sync yet: kubectl describe pod {name}, kubectl logs \
+                 {name}"
+            )),
+            Some(_) => None,
+        }
+    }
 }
 
 /// What is to be done next.
@@ -77,13 +100,13 @@ impl Controller {
                 "partitions wait for their newest state, since etcd was restored: see the condition Restored";
             return Next::Wait(why.to_owned());
         }
-        if let Some(why) = (0..pods.wanted).find_map(|id| self.why_waited_for(id, pods.by_broker.get(&id))) {
+        if let Some(why) = pods.wanted.keys().find_map(|id| pods.why_waited_for(*id)) {
             return Next::Wait(why);
         }
         // One that does not serve goes before those that do.
         let next = if unready.is_empty() { ready } else { unready };
         if next.is_empty() {
-            let lost: Vec<String> = old(Stage::Lost).iter().map(|id| names::pod(&self.name, *id)).collect();
+            let lost: Vec<&str> = old(Stage::Lost).iter().map(|id| pods.name_of(*id)).collect();
             return Next::Wait(format!(
                 "the node of {} does not answer: start it, or delete it if it is gone for good (kubectl delete node)",
                 lost.join(", ")
@@ -97,7 +120,7 @@ impl Controller {
         let mended = |id: &&i32| pods.stuck && needs.get(id).is_some_and(|need| self.is_hopeless(need));
         match (spare.or_else(|| next.iter().find(mended)), needs.last_key_value()) {
             (Some(id), _) => Next::Restart(*id),
-            (None, Some((id, need))) => Next::Wait(self.explain(*id, need)),
+            (None, Some((id, need))) => Next::Wait(self.explain(*id, pods.name_of(*id), need)),
             (None, None) => Next::Nothing,
         }
     }
@@ -111,20 +134,6 @@ impl Controller {
     /// Whether a broker is down for certain.
     fn is_down(&self, broker: i32) -> bool {
         self.brokers.get(&broker).is_none_or(|known| known.liveness == Liveness::Dead)
-    }
-
-    /// Why no other broker may restart before this one is back, by its pod.
-    fn why_waited_for(&self, broker: i32, pod: Option<&Pod>) -> Option<String> {
-        let name = names::pod(&self.name, broker);
-        match pod {
-            None => Some(format!("{name} is about to be made: kubectl describe statefulset {}", self.name)),
-            Some(Pod { stage: Stage::Ending, .. }) => Some(format!("{name} restarts")),
-            Some(Pod { stage: Stage::Unready, is_current: true }) => Some(format!(
-                "{name} has restarted, and does not serve or is not in sync yet: kubectl describe pod {name}, kubectl logs \
-                 {name}"
-            )),
-            Some(_) => None,
-        }
     }
 
     /// For each of these brokers that partitions cannot spare, one of those partitions, not a hopeless one if there are others.
@@ -144,8 +153,7 @@ impl Controller {
     }
 
     /// Why a broker cannot restart now, and what a person can do.
-    fn explain(&self, broker: i32, need: &Need) -> String {
-        let pod = names::pod(&self.name, broker);
+    fn explain(&self, broker: i32, pod: &str, need: &Need) -> String {
         let (topic, partition) = (self.owner_of(need.key), need.key.partition);
         let (down, behind): (Vec<i32>, Vec<i32>) = need.missing.iter().partition(|id| self.is_down(**id));
         let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");

@@ -9,8 +9,9 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::names;
 
-use super::build::{Desired, keep_spread};
+use super::build::Desired;
 use super::diff::{self, Applied, Reason};
+use super::sets::STATEFUL_SETS;
 use super::validate::{Invalid, Resolved};
 use super::{Observed, roll, volumes};
 use crate::api::{MANAGER, within};
@@ -52,15 +53,13 @@ pub async fn apply(
     is_blind: bool,
     memory: &mut HashMap<OwnedName, Applied>,
 ) -> Result<(), Problem> {
-    let mut wanted = BTreeSet::new();
-    let mut problem = None;
-    for mut desired in desired {
+    let retiring = cluster.pools.retiring.iter().map(|set| (STATEFUL_SETS.to_owned(), set.clone()));
+    let mut wanted: BTreeSet<OwnedName> = retiring.collect();
+    for desired in desired {
         let name: OwnedName = (desired.resource.plural.clone(), desired.object.name_any());
         let live = observed.owned.get(&name).map(Arc::as_ref);
-        if name.0 == "statefulsets" {
-            // The rest of the StatefulSet is kept right even where its volumes cannot be.
-            problem = volumes::grow(context, cluster, &mut desired.object, live).await?;
-            live.into_iter().for_each(|live| keep_spread(&mut desired.object, live));
+        if let Some(live) = live.filter(|_| name.0 == STATEFUL_SETS) {
+            volumes::make_way(context, cluster, &desired.object, live).await?;
         }
         let sent = diff::hash(&desired.object);
         if let Some(reason) = diff::decide(&desired.object, sent, live, memory.get(&name).copied()) {
@@ -80,7 +79,7 @@ pub async fn apply(
     if !is_blind {
         prune(handle, context, observed, &wanted).await?;
     }
-    problem.map_or(Ok(()), |invalid| Err(Problem::Spec(invalid)))
+    Ok(())
 }
 
 /// Applies one object.

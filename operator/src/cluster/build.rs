@@ -1,6 +1,7 @@
 //! Step three: the objects that a KafkaCluster is made of. Pure.
 
 mod access;
+mod additions;
 mod config;
 mod network;
 mod outside;
@@ -11,18 +12,22 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kube::api::ListParams;
 use kube::core::{ApiResource, DynamicObject};
 use milena_controller::Evictable;
 use milena_crds::names;
 use serde::Serialize;
 
 use super::listeners::Prepared;
+use super::pools::Pool;
 use super::validate::Resolved;
 use crate::api::{MANAGER, owner};
 
 pub use access::account_name;
-pub use outside::{BOOTSTRAP_PORT, broker_port};
-pub use pod::keep_spread;
+pub use additions::check_additions;
+pub use config::{FILE, properties, restart_settings};
+pub use outside::{BOOTSTRAP_PORT, broker_port, has_service_for_each_broker, service_of_broker};
+pub use pod::{CONTAINER, IMAGE, NODE, is_log_volume, template};
 
 /// Kinds of objects that a KafkaCluster owns, in the order in which they are applied: what others need comes first.
 pub fn kinds() -> [ApiResource; 7] {
@@ -71,12 +76,13 @@ pub fn build(
         erase(access::service_account(cluster)),
         role,
         erase(access::role_binding(cluster)),
-        erase(config::config_map(cluster)),
+        config::config_map(cluster).and_then(erase),
         erase(network::headless_service(cluster)),
         erase(network::bootstrap_service(cluster)),
         erase(network::disruption_budget(cluster, evictable)),
     ];
-    let brokers = (0..cluster.brokers).map(|broker| erase(network::broker_service(cluster, broker)));
+    let brokers =
+        cluster.pools.pods.iter().map(|(broker, pod)| erase(network::broker_service(cluster, *broker, pod)));
     let zookeeper =
         cluster.spec.zookeeper.as_ref().map(|asked| erase(network::zookeeper_service(cluster, asked)));
     let for_listeners = served.map(|served| for_listeners(cluster, served)).transpose()?.unwrap_or_default();
@@ -85,8 +91,16 @@ pub fn build(
         .chain(brokers)
         .chain(zookeeper)
         .chain(for_listeners.into_iter().map(Ok))
-        .chain([erase(stateful_set::stateful_set(cluster))])
+        .chain(cluster.pools.wanted.iter().map(|pool| with_template(cluster, pool)))
         .collect()
+}
+
+fn with_template(cluster: &Resolved, pool: &Pool) -> Result<Desired, serde_json::Error> {
+    let mut set = erase(stateful_set::stateful_set(cluster, pool))?;
+    if let Some(place) = set.object.data.pointer_mut("/spec/template") {
+        *place = template(cluster, pool, &pool.basis)?;
+    }
+    Ok(set)
 }
 
 fn erase<K>(object: K) -> Result<Desired, serde_json::Error>
@@ -105,7 +119,9 @@ fn for_listeners(cluster: &Resolved, served: &Prepared) -> Result<Vec<Desired>, 
         all.push(erase(config::authority(cluster, certificates))?);
     }
     for listener in cluster.outside_listeners() {
-        all.push(erase(outside::service(cluster, listener))?);
+        for service in outside::services(cluster, listener) {
+            all.push(erase(service)?);
+        }
         for slice in outside::endpoint_slices(cluster, listener, &served.places) {
             all.push(erase(slice)?);
         }
@@ -113,14 +129,23 @@ fn for_listeners(cluster: &Resolved, served: &Prepared) -> Result<Vec<Desired>, 
     Ok(all)
 }
 
-/// Names of a broker's PersistentVolumeClaims.
-pub fn claims(cluster: &Resolved, broker: i32) -> Vec<String> {
-    let pod = names::pod(&cluster.name, broker);
-    pod::volumes(cluster).map(|volume| format!("{}-{pod}", volume.name)).collect()
+/// The label of a pool's StatefulSet, pods and claims.
+fn pool_label(pool: &Pool) -> Option<(String, String)> {
+    pool.name.clone().map(|name| (names::POOL.to_owned(), name))
+}
+
+/// Asks for the brokers' pods, or their claims.
+pub fn selected(cluster: &str) -> ListParams {
+    ListParams::default().labels(&selector_text(cluster))
+}
+
+/// The [`selector`] as kubectl takes it.
+pub fn selector_text(cluster: &str) -> String {
+    selector(cluster).iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
 /// Labels by which the brokers' pods are found. They cannot change in the life of a StatefulSet.
-pub fn selector(cluster: &str) -> BTreeMap<String, String> {
+fn selector(cluster: &str) -> BTreeMap<String, String> {
     [(names::CLUSTER, cluster), (names::COMPONENT, "broker")]
         .into_iter()
         .map(|(key, value)| (key.to_owned(), value.to_owned()))

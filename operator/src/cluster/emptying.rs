@@ -11,6 +11,7 @@ use milena_crds::{KafkaCluster, names};
 use super::listeners::LISTENERS;
 use super::replace::REPLACED;
 use super::status::{self, Summary};
+use super::upgrade::UPGRADED;
 
 /// Whether the brokers that the annotation names have no partitions; there only while it names some.
 const EMPTY: &str = "BrokersEmpty";
@@ -22,20 +23,22 @@ pub fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition>
     Some(status::condition(cluster, EMPTY, value, reason, message))
 }
 
-/// The conditions on what annotations ask of brokers, and on listeners, where their reasons are new ones that people are to be told of.
+/// The conditions on what annotations ask of brokers, on listeners and on upgrades, where their reasons are new ones that people are to be told of.
 pub fn news<'a>(
     cluster: &KafkaCluster,
     status: &'a KafkaClusterStatus,
 ) -> impl Iterator<Item = (EventType, &'a Condition)> {
-    let ours =
-        status.conditions.iter().filter(|now| [EMPTY, REPLACED, LISTENERS].contains(&now.type_.as_str()));
+    let ours = status
+        .conditions
+        .iter()
+        .filter(|now| [EMPTY, REPLACED, LISTENERS, UPGRADED].contains(&now.type_.as_str()));
     ours.filter(|now| {
         status::condition_before(cluster, &now.type_).is_none_or(|before| before.reason != now.reason)
     })
     .filter_map(|now| match now.reason.as_str() {
-        "BrokersEmpty" => Some((EventType::Normal, now)),
+        "BrokersEmpty" | "FirstBroker" => Some((EventType::Normal, now)),
         "EmptyingBlocked" | "ReplaceBlocked" | "UnknownBrokers" | "CertificateRefused"
-        | "CertificateEnds" => Some((EventType::Warning, now)),
+        | "CertificateEnds" | "RolledBack" | "NodeLost" => Some((EventType::Warning, now)),
         _ => None,
     })
 }
@@ -72,12 +75,13 @@ fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static s
 
 /// What an annotation says that is no broker of the cluster.
 pub fn unknown(cluster: &KafkaCluster, annotation: &str, text: &str) -> Option<String> {
-    let is_broker = |id: &str| plain(id).parse().is_ok_and(|id: i32| (0..cluster.spec.brokers).contains(&id));
+    let ids = cluster.spec.broker_ids();
+    let is_broker = |id: &str| plain(id).parse().is_ok_and(|id: i32| ids.contains(&id));
     let wrong: Vec<&str> = text.split(',').map(str::trim).filter(|id| !is_broker(id)).collect();
     (!wrong.is_empty()).then(|| {
         format!(
-            "the annotation {annotation} names {:?}, which is no broker of this cluster: it takes ids below \
-             spec.brokers, with commas between them",
+            "the annotation {annotation} names {:?}, which is no broker of this cluster: it takes their \
+             ids, with commas between them",
             wrong.join(",")
         )
     })

@@ -23,7 +23,7 @@ use milena_crds::listeners::{LISTENERS_KEY, ListenerType, ServedListeners};
 use milena_crds::names;
 
 use super::validate::{Invalid, Resolved};
-use super::{Observed, status};
+use super::{Observed, build, status};
 use crate::authority;
 use crate::clock::unix_time;
 use crate::context::Context;
@@ -134,14 +134,17 @@ pub async fn prepare(
     };
     let mut outside = BTreeMap::new();
     for listener in cluster.outside_listeners() {
-        let service = names::external_service(&cluster.name, &listener.name);
-        let service = observed.owned.get(&("services".to_owned(), service)).and_then(|live| parse(live));
+        let named = |name| observed.owned.get(&("services".to_owned(), name)).and_then(|live| parse(live));
+        let service = named(names::external_service(&cluster.name, &listener.name));
         let found = match listener.kind {
             ListenerType::NodePort => {
                 let hosts = memory.nodes.hosts(context, &places).await;
                 addresses::of_node_ports(cluster, service.as_ref(), &hosts)
             }
-            _ => addresses::of_load_balancer(cluster, service.as_ref()),
+            _ => addresses::of_load_balancer(cluster, service.as_ref(), |broker| {
+                let is_own = build::has_service_for_each_broker(listener);
+                is_own.then(|| named(build::service_of_broker(cluster, listener, broker))).flatten()
+            }),
         };
         outside.insert(listener.name.clone(), found);
     }

@@ -2,32 +2,27 @@
 //! goes is decided by what partitions can spare (`milena_controller::roll`).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::api::{Api, ListParams, Patch, PatchParams};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Api, Patch, PatchParams};
 use kube::core::DynamicObject;
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_controller::Evictable;
-use milena_controller::roll::{self, Next, Pods, Stage};
-use milena_crds::names;
+use milena_controller::roll::{Next, Stage};
 use serde_json::{Value, json};
 
+use super::Observed;
 use super::replace::{gone, only};
+use super::sets::{self, Sets};
 use super::validate::Resolved;
-use super::{Observed, build};
 use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::world::Handle;
 
-/// Label of a pod: the revision of the StatefulSet by which it was made.
-const REVISION: &str = "controller-revision-hash";
-/// So long after a pod was to have ended its node is taken for gone. A wrong clock restarts no broker that partitions need.
-const LOST: SignedDuration = SignedDuration::from_secs(60);
 /// What is waited for so long without any change does not come by itself.
 const STALLED_ROLL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
@@ -43,48 +38,41 @@ pub struct Roll {
 /// What a roll waits for, and since when.
 pub type Waiting = Option<(String, Instant)>;
 
-/// Whether some pods were made by an earlier revision of the StatefulSet.
-pub fn is_due(set: &DynamicObject) -> bool {
-    count(set, "updatedReplicas") < count(set, "replicas")
-}
-
-fn count(set: &DynamicObject, field: &str) -> i64 {
-    set.data.get("status").and_then(|status| status.get(field)).and_then(Value::as_i64).unwrap_or(0)
-}
-
-/// Which brokers may be evicted: none that serves while a roll is under way, which takes them itself.
-pub fn evictable(observed: &Observed) -> Evictable {
+/// Which brokers may be evicted: none that serves while a roll is under way, which takes them itself, unless it `rests`.
+pub fn evictable(observed: &Observed, rests: bool) -> Evictable {
     let by_partitions = observed.summary.evictable;
-    if stateful_set(observed).is_some_and(is_due) {
+    if observed.sets.have_old_pods() && !rests {
         by_partitions.max(Evictable::Unready)
     } else {
         by_partitions
     }
 }
 
-fn stateful_set(observed: &Observed) -> Option<&DynamicObject> {
-    let name = ("statefulsets".to_owned(), observed.cluster.name_any());
-    observed.owned.get(&name).map(Arc::as_ref)
-}
-
-/// Takes the next step of a roll.
+/// Takes the next step of a roll. Brokers `to_restart` do so, too, where their pods are older than the time beside them.
 pub async fn step(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
     resolved: &Resolved,
+    to_restart: &BTreeMap<i32, Timestamp>,
     waiting: &mut Waiting,
 ) -> Result<Roll, Error> {
-    let Some(set) = stateful_set(observed).filter(|set| is_due(set)) else {
+    // As they were just applied: a pod that goes before Kubernetes has seen a new template would come back with the former.
+    let sets = Sets::among(&handle.state().owned);
+    if !sets.are_observed() || !sets.have_old_pods() && to_restart.is_empty() {
         *waiting = None;
         return Ok(Roll::default());
-    };
-    // Past every cache: one that is about to go is not to be missed.
+    }
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &resolved.namespace);
-    let labels = build::selector(&resolved.name);
-    let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let found = within(api.list(&ListParams::default().labels(&labels.join(",")))).await?.items;
-    let mut pods = read(set, resolved, &found, Timestamp::now());
+    let found = sets::list_pods(context, &resolved.namespace, &resolved.name).await?;
+    let mut pods = sets.read_pods(&found, Timestamp::now());
+    let pod_of = |name: &String| found.iter().find(|pod| pod.name_any() == *name);
+    for (id, since) in to_restart {
+        let made = pods.wanted.get(id).and_then(pod_of).and_then(|pod| pod.creation_timestamp());
+        if let Some(pod) = pods.by_broker.get_mut(id) {
+            pod.is_current &= made.is_none_or(|made| made.0 >= *since);
+        }
+    }
     pods.stuck = waiting.as_ref().is_some_and(|(_, since)| since.elapsed() >= STALLED_ROLL_TIMEOUT);
     let mut next = handle.state().controller.next_restart(&pods);
     if matches!(next, Next::Restart(_)) && is_evicting(handle, resolved) {
@@ -92,7 +80,7 @@ pub async fn step(
     }
     let current = pods.by_broker.values().filter(|pod| pod.is_current).count();
     let told = |what: &str| {
-        Some(format!("{current} of {} brokers run with the current settings; {what}", resolved.brokers))
+        Some(format!("{current} of {} brokers run with the current settings; {what}", pods.wanted.len()))
     };
     match next {
         Next::Nothing => {
@@ -108,8 +96,8 @@ pub async fn step(
         }
         Next::Restart(broker) => {
             *waiting = None;
-            let name = names::pod(&resolved.name, broker);
-            let uid = found.iter().find(|pod| pod.name_any() == name).and_then(|pod| pod.uid());
+            let name = pods.wanted.get(&broker).cloned().unwrap_or_default();
+            let uid = pod_of(&name).and_then(|pod| pod.uid());
             context.may_write()?;
             tracing::info!(
                 namespace = resolved.namespace,
@@ -122,32 +110,6 @@ pub async fn step(
             context.tell(&about, EventType::Normal, "BrokerRestarts", "RestartBroker", note).await;
             Ok(Roll { told: told(&format!("{name} restarts")), takes_broker: true })
         }
-    }
-}
-
-/// What the decision has to know of pods.
-pub fn read(set: &DynamicObject, resolved: &Resolved, found: &[Pod], now: Timestamp) -> Pods {
-    let revision = set.data.pointer("/status/updateRevision").and_then(Value::as_str);
-    let pod = |pod: &Pod| {
-        let id = names::broker_of_pod(&resolved.name, &pod.name_any()).filter(|id| *id < resolved.brokers)?;
-        let is_current = pod.labels().get(REVISION).map(String::as_str) == revision;
-        Some((id, roll::Pod { is_current, stage: stage(pod, now) }))
-    };
-    let by_broker: BTreeMap<i32, roll::Pod> = found.iter().filter_map(pod).collect();
-    let ready = by_broker.values().filter(|pod| pod.stage == Stage::Ready).count();
-    // Those that have been ready for `minReadySeconds`.
-    let settled = usize::try_from(count(set, "availableReplicas")).is_ok_and(|available| available >= ready);
-    Pods { wanted: resolved.brokers, by_broker, settled, stuck: false }
-}
-
-fn stage(pod: &Pod, now: Timestamp) -> Stage {
-    if let Some(end) = &pod.metadata.deletion_timestamp {
-        return if now.duration_since(end.0) > LOST { Stage::Lost } else { Stage::Ending };
-    }
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    match conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True") {
-        true => Stage::Ready,
-        false => Stage::Unready,
     }
 }
 

@@ -1,6 +1,5 @@
 //! Step five: what people see of a KafkaCluster.
 
-use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, Patch, PatchParams};
@@ -16,11 +15,15 @@ use std::iter;
 use std::sync::Arc;
 use uuid::Uuid;
 
-use super::listeners::{self, Prepared};
+use super::listeners::{self, LISTENERS, Prepared};
+use super::obstacles::Obstacle;
 use super::replace::Replacement;
 use super::roll::Roll;
+use super::sets::Sets;
+use super::upgrade::UPGRADED;
 use super::validate::{Invalid, Resolved};
-use super::{build, emptying, volumes};
+use super::volumes::{SPEC_APPLIED, VOLUMES_RESIZED};
+use super::{build, emptying, is_paused};
 use crate::api::{MANAGER, status_patch, within};
 use crate::context::Context;
 use crate::error::Error;
@@ -33,8 +36,8 @@ const READY: &str = "Ready";
 const LOG_DIRECTORIES: &str = "LogDirectories";
 /// Whether every partition has its newest state, after etcd was restored.
 const RESTORED: &str = "Restored";
-/// Whether the cluster is as the object says, or will be; there only while it is not.
-const SPEC_APPLIED: &str = "SpecApplied";
+/// Whether the operator leaves the cluster's objects alone; there only while it does.
+const PAUSED: &str = "Paused";
 /// Whether each broker has a node of its own; there only while some share one.
 const APART: &str = "BrokersApart";
 
@@ -89,14 +92,34 @@ pub struct Summary {
     pub has_all_members: bool,
 }
 
-/// What the operator does with brokers one by one.
-pub struct Steps<'a> {
-    /// They restart with other settings.
-    pub roll: &'a Roll,
+/// A condition that is there only while it is false.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note {
+    /// Its type.
+    pub type_: &'static str,
+    /// Its reason.
+    pub reason: &'static str,
+    /// Its message.
+    pub message: String,
+}
+
+/// What a round has found.
+#[derive(Default)]
+pub struct Findings {
+    /// The cluster as it was built; none where the round did not get so far, and what the status says of that stays.
+    pub built: Option<Resolved>,
+    /// What keeps the cluster from being as its spec says.
+    pub problem: Option<Invalid>,
+    /// Conditions on upgrades and volumes.
+    pub notes: Vec<Note>,
+    /// Brokers restart with other settings.
+    pub roll: Roll,
     /// They begin anew on empty disks.
-    pub replacement: &'a Replacement,
+    pub replacement: Replacement,
     /// How clients are served, where the cluster has listeners of its own.
-    pub listeners: Option<&'a Prepared>,
+    pub listeners: Option<Prepared>,
+    /// What keeps a broker from running.
+    pub obstacle: Option<Obstacle>,
 }
 
 /// The verdict of one round.
@@ -114,27 +137,31 @@ pub async fn report(
     handle: &Handle,
     context: &Context,
     acted_on: &KafkaCluster,
-    blocked: Option<&Resolved>,
-    problem: Option<Invalid>,
-    steps: &Steps<'_>,
+    findings: &Findings,
     told: &mut Option<String>,
 ) -> Result<(), Error> {
-    let (cluster, summary, set, shared) = {
+    let (cluster, summary, sets, shared) = {
         let state = handle.state();
         let is_same = |now: &Arc<KafkaCluster>| now.metadata.generation == acted_on.metadata.generation;
         let Some(cluster) = state.cluster.clone().filter(is_same) else { return Ok(()) };
-        let set = state.owned.get(&("statefulsets".to_owned(), handle.name.1.clone())).cloned();
-        (cluster, summarize(&state), set, state.shared_nodes.clone())
+        (cluster, summarize(&state), Sets::among(&state.owned), state.shared_nodes.clone())
     };
-    let stays = set.as_ref().and_then(|set| volumes::not_followed(&cluster.spec.storage, set));
-    let set: Option<StatefulSet> = set.and_then(|set| set.as_ref().clone().try_parse().ok());
-    let progress = set.as_ref().and_then(|set| set.status.clone()).unwrap_or_default();
-    let verdict = judge(&cluster, &summary, set.as_ref(), blocked, problem, steps.roll);
-    let no = |type_, reason, message: Option<String>| {
-        message.map(|message| condition(&cluster, type_, "False", reason, message))
-    };
-    let more = no(SPEC_APPLIED, "VolumesStay", stays).into_iter().chain(no(APART, "SharedNode", shared));
-    let wanted = status(&cluster, summary, &progress, &verdict, steps, more);
+    let mut verdict = judge(&cluster, &summary, &sets, findings);
+    if let Some(obstacle) =
+        findings.obstacle.as_ref().filter(|_| !verdict.ready && findings.problem.is_none())
+    {
+        verdict.message = format!("{}. {}", verdict.message, obstacle.message);
+        if obstacle.is_refusal {
+            (verdict.reason, verdict.calm) = ("PodsRefused", false);
+        }
+    }
+    let apart = shared.map(|message| Note { type_: APART, reason: "SharedNode", message });
+    let notes = findings.notes.iter().cloned().chain(apart);
+    let more = notes.map(|note| condition(&cluster, note.type_, "False", note.reason, note.message));
+    let mut wanted = status(&cluster, summary, &sets, &verdict, findings, more);
+    if findings.built.is_none() {
+        keep_what_was_built(&cluster, &mut wanted);
+    }
     if cluster.status.as_ref() == Some(&wanted) {
         return Ok(());
     }
@@ -157,6 +184,23 @@ pub async fn report(
     Ok(())
 }
 
+/// The objects stay as they were, and so does what is said of them.
+fn keep_what_was_built(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) {
+    let before = cluster.status.clone().unwrap_or_default();
+    let stays =
+        |one: &Condition| [UPGRADED, SPEC_APPLIED, VOLUMES_RESIZED, LISTENERS].contains(&one.type_.as_str());
+    wanted.conditions.extend(before.conditions.into_iter().filter(stays));
+    (wanted.listeners, wanted.image) = (before.listeners, before.image);
+    if is_paused(cluster) {
+        let message = format!(
+            "the annotation {} has the operator leave the cluster's objects alone: changes of the spec wait. Elections go on",
+            names::PAUSED
+        );
+        wanted.conditions.push(condition(cluster, PAUSED, "True", PAUSED, message));
+        wanted.observed_generation = before.observed_generation;
+    }
+}
+
 /// What this process wrote is known before the watch brings it.
 fn remember(handle: &Handle, got: KafkaCluster) {
     let mut state = handle.state();
@@ -169,40 +213,35 @@ fn remember(handle: &Handle, got: KafkaCluster) {
 }
 
 /// The condition of type Ready: the first thing that stands in the way.
-fn judge(
-    cluster: &KafkaCluster,
-    summary: &Summary,
-    set: Option<&StatefulSet>,
-    blocked: Option<&Resolved>,
-    problem: Option<Invalid>,
-    roll: &Roll,
-) -> Verdict {
+fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Findings) -> Verdict {
     let no = |reason, message| Verdict { ready: false, calm: false, reason, message };
     let soon = |reason, message| Verdict { calm: true, ..no(reason, message) };
-    if let Some(problem) = problem {
-        return no(problem.reason, problem.message);
+    if let Some(problem) = &findings.problem {
+        return no(problem.reason, problem.message.clone());
     }
-    if let Some(blocked) = blocked {
+    if let Some(blocked) = findings.built.as_ref().filter(|built| built.scale_down_blocked()) {
         return match emptying::in_the_way(summary) {
             None => soon("ScalingDown", scaling_down(blocked, summary)),
             Some(why) => no("ScaleDownBlocked", scale_down_blocked(blocked, &why)),
         };
     }
-    let wanted = cluster.spec.brokers;
-    let progress = set.and_then(|set| set.status.clone()).unwrap_or_default();
-    let ready = progress.ready_replicas.unwrap_or(0);
-    let seen = set.and_then(|set| set.metadata.generation);
-    if seen.is_none() || progress.observed_generation < seen || progress.replicas != wanted {
-        return soon("Scaling", format!("{} of {wanted} brokers have a pod", progress.replicas));
+    // What the spec of a paused cluster asks for is not to be yet.
+    let wanted = match is_paused(cluster) && sets.are_observed() {
+        true => i32::try_from(sets.pod_names().len()).unwrap_or(i32::MAX),
+        false => cluster.spec.broker_count(),
+    };
+    let (pods, ready) = (sets.total("replicas"), sets.total("readyReplicas"));
+    if !sets.are_observed() || pods != wanted {
+        return soon("Scaling", format!("{pods} of {wanted} brokers have a pod"));
     }
-    if let Some(told) = &roll.told {
+    if let Some(told) = &findings.roll.told {
         return soon("RollingUpdate", told.clone());
     }
     if ready < wanted {
         let pods = format!("kubectl get pods -l {}={}", names::CLUSTER, cluster.name_any());
         let message = format!("{ready} of {wanted} brokers serve; see the pods: {pods}");
         return match reason_before(cluster) {
-            None | Some("Scaling" | "Starting") => soon("Starting", message),
+            None | Some("Scaling" | "Starting" | "PodsRefused") => soon("Starting", message),
             Some("RollingUpdate") => soon("RollingUpdate", message),
             Some(_) => no("BrokersNotReady", message),
         };
@@ -234,7 +273,7 @@ pub(super) fn condition_before<'a>(cluster: &'a KafkaCluster, type_: &str) -> Op
 }
 
 fn scaling_down(cluster: &Resolved, summary: &Summary) -> String {
-    let (wanted, runs) = (cluster.spec.brokers, cluster.brokers);
+    let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
     format!(
         "{runs} brokers go on running until {wanted} have all partitions: {}",
         emptying::progress(summary)
@@ -242,23 +281,23 @@ fn scaling_down(cluster: &Resolved, summary: &Summary) -> String {
 }
 
 fn scale_down_blocked(cluster: &Resolved, why: &str) -> String {
-    let (wanted, runs) = (cluster.spec.brokers, cluster.brokers);
+    let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
+    if cluster.pools.wanted.len() + cluster.pools.retiring.len() > 1 {
+        return format!(
+            "the spec asks for {wanted} brokers, but {runs} go on running: {why}; or set brokers and pools back"
+        );
+    }
     format!(
         "spec.brokers is {wanted}, but {runs} brokers go on running: {why}; or set spec.brokers back to {runs}"
     )
 }
 
-fn selector(cluster: &KafkaCluster) -> String {
-    let labels = build::selector(&cluster.name_any());
-    labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
-}
-
 fn status(
     cluster: &KafkaCluster,
     summary: Summary,
-    progress: &StatefulSetStatus,
+    sets: &Sets,
     verdict: &Verdict,
-    steps: &Steps<'_>,
+    findings: &Findings,
     more: impl Iterator<Item = Condition>,
 ) -> KafkaClusterStatus {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
@@ -275,19 +314,25 @@ fn status(
             .chain(trouble(cluster, &summary.troubled))
             .chain(restored(cluster, &summary))
             .chain(emptying::condition(cluster, &summary))
-            .chain(steps.replacement.condition(cluster))
-            .chain(steps.listeners.and_then(|listeners| listeners::condition(cluster, listeners)))
+            .chain(findings.replacement.condition(cluster))
+            .chain(findings.listeners.as_ref().and_then(|listeners| listeners::condition(cluster, listeners)))
             .chain(known_members(cluster, &summary))
             .chain(more)
             .collect(),
         observed_generation: cluster.metadata.generation,
-        brokers: progress.replicas,
-        ready_brokers: progress.ready_replicas.unwrap_or(0),
-        selector: Some(selector(cluster)),
+        brokers: sets.total("replicas"),
+        ready_brokers: sets.total("readyReplicas"),
+        selector: Some(build::selector_text(&name)),
         version: summary.version,
-        image: None,
+        image: findings
+            .built
+            .as_ref()
+            .map(|built| built.record.images.good.as_deref().unwrap_or(built.image()).to_owned()),
         cluster_id: id.map(names::kafka_uuid),
-        listeners: steps.listeners.map_or_else(|| vec![plain], |listeners| listeners.plan.statuses.clone()),
+        listeners: findings
+            .listeners
+            .as_ref()
+            .map_or_else(|| vec![plain], |listeners| listeners.plan.statuses.clone()),
         topics: summary.topics,
         partitions: summary.partitions,
         offline_partitions: summary.offline,
@@ -297,7 +342,7 @@ fn status(
         bytes_to_move: summary.bytes,
         partitions_moved: summary.moved,
         settled_brokers: Some(summary.settled.into_iter().collect()),
-        replacing: steps.replacement.replacing.clone(),
+        replacing: findings.replacement.replacing.clone(),
         missing_topics: summary.missing,
         carried_out: cluster.carried_out().cloned().unwrap_or_default(),
     }
@@ -315,10 +360,10 @@ fn trouble(cluster: &KafkaCluster, troubled: &BTreeMap<i32, Option<usize>>) -> O
         Some(count) => format!("broker {id} cannot serve {count} of its partitions"),
         None => format!("broker {id} cannot serve its partitions"),
     });
-    let name = cluster.name_any();
+    let pod = cluster.spec.pod_name(&cluster.name_any(), *first);
     let message = format!(
         "{}: a log directory failed, or logs in it cannot be opened; others lead them where they can. The log of the \
-         broker says which and why (kubectl logs {name}-{first}); mend the disk, then delete the pod",
+         broker says which and why (kubectl logs {pod}); mend the disk, then delete the pod",
         told.collect::<Vec<_>>().join("; ")
     );
     Some(condition(cluster, LOG_DIRECTORIES, "False", "PartitionsNotServed", message))

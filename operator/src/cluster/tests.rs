@@ -1,18 +1,23 @@
 //! The pure steps: validate, build, and the decision to apply.
 
-use k8s_openapi::api::core::v1::Pod;
+mod editions;
+mod pods;
+mod pools;
+mod services;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use kube::ResourceExt as _;
 use kube::core::DynamicObject;
 use milena_controller::Evictable;
-use milena_controller::roll::{Pod as Known, Stage};
 use milena_crds::{KafkaCluster, names};
 use serde_json::{Value, json};
 
-use super::build::{Desired, build, keep_spread};
+use super::build::{Desired, build};
 use super::diff::{self, Applied, Reason, decide};
-use super::listeners::{Place, Prepared};
-use super::roll;
-use super::validate::{Defaults, InUse, Resolved, validate};
+use super::sets::{STATEFUL_SETS, Sets};
+use super::validate::{Defaults, Invalid, Resolved, validate};
 use crate::args::PullPolicy;
 
 fn cluster(spec: Value) -> KafkaCluster {
@@ -34,8 +39,18 @@ fn defaults() -> Defaults {
     }
 }
 
+fn validate_new(cluster: &KafkaCluster) -> Result<Resolved, Invalid> {
+    validate(cluster, &defaults(), &Sets::default(), &BTreeSet::new())
+}
+
 pub fn resolved(spec: Value) -> Resolved {
-    validate(&cluster(spec), &defaults(), InUse::default()).unwrap()
+    validate_new(&cluster(spec)).unwrap()
+}
+
+/// These StatefulSets, as if they were there.
+fn live(all: impl IntoIterator<Item = DynamicObject>) -> Sets {
+    let named = |set: DynamicObject| ((STATEFUL_SETS.to_owned(), set.name_any()), Arc::new(set));
+    Sets::among(&all.into_iter().map(named).collect())
 }
 
 fn objects(spec: Value) -> Vec<Desired> {
@@ -84,18 +99,6 @@ fn names_that_others_rely_on() {
 }
 
 #[test]
-fn pods_fit_the_restricted_level() {
-    let set = stateful_set(small());
-    let pod = &set.data["spec"]["template"]["spec"];
-    assert_eq!(pod["securityContext"]["runAsNonRoot"], json!(true));
-    assert_eq!(pod["securityContext"]["seccompProfile"]["type"], json!("RuntimeDefault"));
-    let container = &pod["containers"][0]["securityContext"];
-    assert_eq!(container["allowPrivilegeEscalation"], json!(false));
-    assert_eq!(container["readOnlyRootFilesystem"], json!(true));
-    assert_eq!(container["capabilities"]["drop"], json!(["ALL"]));
-}
-
-#[test]
 fn brokers_write_no_lease_but_their_own_and_no_other_cluster() {
     let role = find(&objects(small()), "Role", "demo-broker");
     let rules = role.data["rules"].as_array().unwrap();
@@ -139,45 +142,6 @@ fn listeners_change_services_and_rights_and_no_pod() {
         rules(&before),
         "an operator with the roles of before grants what it did"
     );
-}
-
-#[test]
-fn clients_from_outside_are_led_to_each_broker_by_a_port_of_its_own() {
-    let spec = json!({ "brokers": 2, "storage": { "size": "1Gi" }, "listeners": [{
-        "name": "external", "port": 9094, "type": "loadbalancer",
-        "configuration": { "bootstrap": { "annotations": { "cloud": "internal" } }, "loadBalancerSourceRanges": ["10.0.0.0/8"] },
-    }] });
-    let place = |broker: i32, is_ready| Place {
-        broker,
-        address: format!("10.1.0.{broker}").parse().unwrap(),
-        node: "node".to_owned(),
-        is_ready,
-    };
-    let served = Prepared { places: vec![place(0, true), place(1, false)], ..Prepared::default() };
-    let all = build(&resolved(spec), Evictable::Any, Some(&served)).unwrap();
-    let service = find(&all, "Service", "demo-external");
-    assert_eq!(
-        (&service.data["spec"]["type"], service.data["spec"].get("selector")),
-        (&json!("LoadBalancer"), None)
-    );
-    assert_eq!(service.annotations()["cloud"], "internal");
-    let ports = service.data["spec"]["ports"].as_array().unwrap();
-    let ports: Vec<Value> =
-        ports.iter().map(|port| json!([port["name"], port["port"], port["targetPort"]])).collect();
-    let broker = |id: i32| json!([format!("tcp-broker-{id}"), 9095 + id, 9094]);
-    assert_eq!(ports, [json!(["tcp-bootstrap", 9094, 9094]), broker(0), broker(1)]);
-    for (name, port, address) in [
-        ("demo-external-bootstrap", "tcp-bootstrap", "10.1.0.0"),
-        ("demo-external-0", "tcp-broker-0", "10.1.0.0"),
-        ("demo-external-1", "tcp-broker-1", "10.1.0.1"),
-    ] {
-        let slice = find(&all, "EndpointSlice", name);
-        assert_eq!(slice.labels()["kubernetes.io/service-name"], "demo-external");
-        assert_eq!(slice.data["ports"][0]["name"], json!(port));
-        assert_eq!(slice.data["endpoints"].as_array().unwrap().len(), 1, "{name}");
-        assert_eq!(slice.data["endpoints"][0]["addresses"], json!([address]));
-    }
-    assert_eq!(all.last().unwrap().resource.kind, "StatefulSet");
 }
 
 #[test]
@@ -228,7 +192,7 @@ fn zookeeper_is_there_for_those_who_ask_for_it() {
     let both = cluster(
         json!({ "storage": { "size": "1Gi" }, "zookeeper": {}, "authorization": { "type": "simple" } }),
     );
-    let refused = validate(&both, &defaults(), InUse::default()).unwrap_err();
+    let refused = validate_new(&both).unwrap_err();
     assert!(refused.message.contains("--bootstrap-server"), "{refused}");
 }
 
@@ -238,7 +202,7 @@ fn settings_of_one_broker_are_checked_and_restart_nobody() {
     let good = spec(json!({ "log.retention.ms": 1000 }));
     assert_eq!(stateful_set(small()).data["spec"]["template"], stateful_set(good).data["spec"]["template"]);
     let wrong = cluster(spec(json!({ "log.retention.ms": "-2" })));
-    let refused = validate(&wrong, &defaults(), InUse::default()).unwrap_err();
+    let refused = validate_new(&wrong).unwrap_err();
     assert!(refused.message.starts_with("spec.configByBroker[1]: "), "{refused}");
 }
 
@@ -248,54 +212,9 @@ fn settings_of_one_group_are_checked_and_restart_nobody() {
     let good = spec(json!({ "consumer.session.timeout.ms": 50000 }));
     assert_eq!(stateful_set(small()).data["spec"]["template"], stateful_set(good).data["spec"]["template"]);
     let wrong = cluster(spec(json!({ "consumer.session.timeout.ms": "70000" })));
-    let refused = validate(&wrong, &defaults(), InUse::default()).unwrap_err();
+    let refused = validate_new(&wrong).unwrap_err();
     let says = "spec.configByGroup[a b]: consumer.session.timeout.ms must be less than or equal to ";
     assert!(refused.message.starts_with(says), "{refused}");
-}
-
-#[test]
-fn brokers_spread_over_nodes_and_restart_for_that_alone_never() {
-    let keys = |set: &DynamicObject| -> Vec<String> {
-        let all = set.data["spec"]["template"]["spec"]["topologySpreadConstraints"].as_array().unwrap();
-        assert!(
-            all.iter().all(|one| one["whenUnsatisfiable"] == json!("ScheduleAnyway")),
-            "no pod stays pending"
-        );
-        all.iter().map(|one| one["topologyKey"].as_str().unwrap().to_owned()).collect()
-    };
-    let (zone, node) = ("topology.kubernetes.io/zone", "kubernetes.io/hostname");
-    let new = stateful_set(small());
-    assert_eq!(keys(&new), [zone, node]);
-    // As the operator before made it, and the API server filled it in.
-    let mut old = new.clone();
-    let spec = &mut old.data["spec"]["template"]["spec"];
-    spec["topologySpreadConstraints"].as_array_mut().unwrap().pop();
-    let sent = old.clone();
-    old.data["spec"]["template"]["spec"]["schedulerName"] = json!("default-scheduler");
-    let mut desired = new.clone();
-    keep_spread(&mut desired, &old);
-    assert_eq!((desired.data, keys(&sent)), (sent.data, vec![zone.to_owned()]));
-    let image = json!({ "brokers": 3, "storage": { "size": "1Gi" }, "image": "broker:2" });
-    let mut desired = stateful_set(image);
-    keep_spread(&mut desired, &old);
-    assert_eq!(keys(&desired), [zone, node], "they restart anyway");
-    let mut desired = new.clone();
-    keep_spread(&mut desired, &new);
-    assert_eq!(keys(&desired), [zone, node]);
-}
-
-#[test]
-fn users_add_to_pods_and_replace_nothing() {
-    let set = stateful_set(json!({
-        "brokers": 1, "storage": { "size": "1Gi", "deleteWithCluster": true },
-        "pod": { "labels": { "team": "a", (names::CLUSTER): "other" }, "nodeSelector": { "disk": "fast" } },
-    }));
-    let template = &set.data["spec"]["template"];
-    assert_eq!(template["metadata"]["labels"]["team"], json!("a"));
-    assert_eq!(template["metadata"]["labels"][names::CLUSTER], json!("demo"));
-    assert_eq!(template["spec"]["nodeSelector"], json!({ "disk": "fast" }));
-    let retention = &set.data["spec"]["persistentVolumeClaimRetentionPolicy"];
-    assert_eq!(retention, &json!({ "whenDeleted": "Delete", "whenScaled": "Retain" }));
 }
 
 /// Names and sizes of the claim templates, names and paths of the broker's mounts, and its log directories.
@@ -339,30 +258,8 @@ fn a_broker_has_a_log_directory_on_each_volume() {
 }
 
 #[test]
-fn volumes_that_are_there_stay() {
-    let two = cluster(json!({ "storage": { "size": "1Gi", "volumes": 2 } }));
-    let with = |volumes| validate(&two, &defaults(), InUse { brokers: 0, volumes }).unwrap();
-    for (has, stays) in [(0, 2), (1, 2), (2, 2), (3, 3)] {
-        let resolved = with(has);
-        assert_eq!(resolved.volumes, stays, "{has}");
-    }
-}
-
-#[test]
-fn brokers_that_hold_partitions_stay() {
-    let one = cluster(json!({ "brokers": 1, "storage": { "size": "1Gi" } }));
-    let with = |brokers| validate(&one, &defaults(), InUse { brokers, volumes: 1 }).unwrap();
-    let resolved = with(3);
-    assert_eq!((resolved.brokers, resolved.scale_down_blocked()), (3, true));
-    let resolved = with(1);
-    assert_eq!((resolved.brokers, resolved.scale_down_blocked()), (1, false));
-}
-
-#[test]
 fn what_cannot_be_built_is_said() {
-    let reason = |cluster: KafkaCluster| {
-        validate(&cluster, &defaults(), InUse::default()).map(|_| ()).unwrap_err().reason
-    };
+    let reason = |cluster: KafkaCluster| validate_new(&cluster).map(|_| ()).unwrap_err().reason;
     for name in ["1demo", "de.mo", "demo-", &"d".repeat(53)] {
         let mut named = cluster(small());
         named.metadata.name = Some(name.to_owned());
@@ -475,50 +372,4 @@ fn evictions_are_allowed_as_far_as_partitions_can_spare_brokers() {
             (&json!(at_once), &json!(unready))
         );
     }
-}
-
-/// A StatefulSet whose pods run with revision `new`, as far as `updated` says.
-fn rolling(updated: i32, available: i32) -> DynamicObject {
-    let mut set = stateful_set(small());
-    set.data["status"] = json!({
-        "replicas": 3, "updatedReplicas": updated, "availableReplicas": available, "updateRevision": "new",
-        "currentRevision": "old",
-    });
-    set
-}
-
-#[test]
-fn pods_are_seen_as_they_are() {
-    let now = "2026-01-01T00:10:00Z";
-    let pod = |broker: i32, revision: &str, ready: &str, deleted: Option<&str>| -> Pod {
-        let metadata = json!({
-            "name": format!("demo-{broker}"), "labels": { "controller-revision-hash": revision },
-            "deletionTimestamp": deleted,
-        });
-        let status = json!({ "conditions": [{ "type": "Ready", "status": ready }] });
-        serde_json::from_value(json!({ "metadata": metadata, "status": status })).unwrap()
-    };
-    let found = [
-        pod(0, "old", "True", None),
-        pod(1, "new", "False", None),
-        pod(2, "old", "True", Some("2026-01-01T00:11:30Z")),
-        // About to go, for the cluster has become smaller.
-        pod(3, "old", "True", None),
-    ];
-    let pods = roll::read(&rolling(1, 1), &resolved(small()), &found, now.parse().unwrap());
-    let known = |is_current, stage| Known { is_current, stage };
-    let wanted = [known(false, Stage::Ready), known(true, Stage::Unready), known(false, Stage::Ending)];
-    assert_eq!(pods.by_broker, (0..).zip(wanted).collect());
-    assert!(pods.settled && pods.wanted == 3);
-    let lost = [pod(2, "old", "False", Some("2026-01-01T00:08:30Z")), pod(0, "new", "True", None)];
-    let pods = roll::read(&rolling(1, 0), &resolved(small()), &lost, now.parse().unwrap());
-    assert_eq!(pods.by_broker[&2].stage, Stage::Lost);
-    assert!(!pods.settled, "broker 0 has not been ready for long");
-}
-
-#[test]
-fn a_roll_is_due_while_pods_are_of_an_earlier_revision() {
-    assert!(roll::is_due(&rolling(0, 3)) && roll::is_due(&rolling(2, 3)));
-    // The StatefulSet's own current revision stays behind where it replaces no pods.
-    assert!(!roll::is_due(&rolling(3, 3)) && !roll::is_due(&stateful_set(small())));
 }

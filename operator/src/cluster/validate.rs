@@ -1,19 +1,24 @@
 //! Step two: from what the user wrote to what can be built. Pure; everything is resolved here.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use milena_crds::cluster::{KafkaCluster, KafkaClusterSpec, MAX_BROKERS, MAX_VOLUMES, ZooKeeper};
+use milena_crds::cluster::{KafkaCluster, KafkaClusterSpec, Upgrade, ZooKeeper};
 use milena_crds::listeners::{Listener, ListenerType};
 use milena_crds::names;
 use milena_crds::settings::{
     check_broker_config, check_group_config, check_group_id, check_own_config, shown,
 };
 
+use super::build;
+use super::pools::{self, Pools};
+use super::record::Record;
+use super::sets::Sets;
+use super::upgrade::{Images, Windows};
 use crate::api::owner;
 use crate::args::PullPolicy;
 use crate::secrets::Owner;
 
-/// Longest name of a KafkaCluster: the StatefulSet controller puts it, with a hash of ten characters, into a
+/// Longest name of a KafkaCluster, and of a StatefulSet: the StatefulSet controller puts it, with a hash of ten characters, into a
 /// label of the pods, and labels end at 63.
 pub const MAX_NAME: usize = 52;
 
@@ -43,12 +48,18 @@ pub struct Resolved {
     pub uid: String,
     /// The specification, as it was written, without what cannot be.
     pub spec: KafkaClusterSpec,
-    /// Brokers to run: as many as the spec says, or more while one that is to go still holds partitions.
-    pub brokers: i32,
-    /// Volumes of each: as many as the spec says, or more where there are more, for none is taken away.
-    pub volumes: i32,
-    /// Image of the brokers.
-    pub image: String,
+    /// Its StatefulSets, and their brokers.
+    pub pools: Pools,
+    /// The image that brokers are to have in the end.
+    pub wanted_image: String,
+    /// When they take a new one.
+    pub upgrade: Upgrade,
+    /// The hours of that.
+    pub windows: Windows,
+    /// How its pods are made now.
+    pub record: Record,
+    /// The platform gives each pod its user and groups, and refuses others.
+    pub assigns_users: bool,
     /// What the operator was installed with.
     pub defaults: Defaults,
     /// Why `spec.zookeeper` is left out, where it is.
@@ -69,6 +80,11 @@ impl Invalid {
     fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message }
     }
+
+    /// A field of the spec is wrong.
+    pub fn spec(message: String) -> Self {
+        Self::new("InvalidSpec", message)
+    }
 }
 
 impl Resolved {
@@ -81,9 +97,19 @@ impl Resolved {
         }
     }
 
-    /// Settings of the brokers under Kafka's names.
-    pub fn settings(&self) -> BTreeMap<&str, &str> {
-        self.spec.config.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+    /// The ids of the brokers that run.
+    pub fn brokers(&self) -> impl Iterator<Item = i32> {
+        self.pools.pods.keys().copied()
+    }
+
+    /// The image of new pods.
+    pub fn image(&self) -> &str {
+        &self.record.images.current
+    }
+
+    /// Listeners by which clients come from inside the Kubernetes cluster.
+    pub fn internal_listeners(&self) -> impl Iterator<Item = &Listener> {
+        self.spec.listeners.iter().flatten().filter(|listener| listener.kind == ListenerType::Internal)
     }
 
     /// Listeners by which clients come from outside the Kubernetes cluster.
@@ -94,24 +120,21 @@ impl Resolved {
 
     /// Whether a broker that the spec takes away has to stay.
     pub fn scale_down_blocked(&self) -> bool {
-        self.brokers > self.spec.brokers
+        let wanted = self.spec.broker_ids();
+        self.brokers().any(|id| !wanted.contains(&id))
     }
 }
 
-/// What a cluster has already and keeps.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct InUse {
-    /// One more than the highest broker id that still holds a replica.
-    pub brokers: i32,
-    /// Volumes of each broker.
-    pub volumes: i32,
-}
-
-/// Checks a KafkaCluster and fills in what it leaves open.
+/// Checks a KafkaCluster and fills in what it leaves open. It has the `live` StatefulSets, and partitions on the brokers `in_use`.
 ///
 /// # Errors
 /// The first thing that is wrong with it.
-pub fn validate(cluster: &KafkaCluster, defaults: &Defaults, in_use: InUse) -> Result<Resolved, Invalid> {
+pub fn validate(
+    cluster: &KafkaCluster,
+    defaults: &Defaults,
+    live: &Sets,
+    in_use: &BTreeSet<i32>,
+) -> Result<Resolved, Invalid> {
     let metadata = &cluster.metadata;
     let (Some(name), Some(namespace), Some(uid)) = (&metadata.name, &metadata.namespace, &metadata.uid)
     else {
@@ -119,29 +142,27 @@ pub fn validate(cluster: &KafkaCluster, defaults: &Defaults, in_use: InUse) -> R
     };
     check_name(name)?;
     let spec = &cluster.spec;
-    if !(0..=MAX_BROKERS).contains(&spec.brokers) {
-        let message = format!("spec.brokers is {}; it must be from 0 to {MAX_BROKERS}", spec.brokers);
-        return Err(Invalid::new("InvalidSpec", message));
-    }
-    if !(1..=MAX_VOLUMES).contains(&spec.storage.volumes) {
-        let message =
-            format!("spec.storage.volumes is {}; it must be from 1 to {MAX_VOLUMES}", spec.storage.volumes);
-        return Err(Invalid::new("InvalidSpec", message));
-    }
+    let pools = pools::resolve(name, spec, live, in_use)?;
+    let upgrade = spec.upgrade.clone().unwrap_or_else(Upgrade::at_once);
+    let windows = Windows::of(&upgrade).map_err(|error| Invalid::spec(format!("spec.upgrade.{error}")))?;
     if spec.zookeeper.is_some() && spec.authorization.is_some() {
         let message = "spec.zookeeper and spec.authorization exclude each other: tools that ask ZooKeeper do not say who \
                        they are; leave spec.zookeeper out, and use tools with --bootstrap-server";
-        return Err(Invalid::new("InvalidSpec", message.to_owned()));
+        return Err(Invalid::spec(message.to_owned()));
     }
     for listener in spec.listeners.iter().flatten().filter(|one| one.kind != ListenerType::Internal) {
         // The first port is for all brokers, and each has one after it.
-        if i32::from(listener.port) + spec.brokers > i32::from(u16::MAX) {
-            let (name, port, brokers) = (&listener.name, listener.port, spec.brokers);
-            let message = format!(
-                "spec.listeners[{name}]: {brokers} brokers need as many ports above {port}, and there are none above {}",
+        let (name, port, ports) =
+            (&listener.name, listener.port, spec.broker_ids().last().map_or(0, |id| id + 1));
+        if i32::from(port) + ports > i32::from(u16::MAX) {
+            return Err(Invalid::spec(format!(
+                "spec.listeners[{name}]: the brokers need {ports} ports above {port}, and there are none above {}",
                 u16::MAX
-            );
-            return Err(Invalid::new("InvalidSpec", message));
+            )));
+        }
+        if name == "broker" && build::has_service_for_each_broker(listener) {
+            let message = "spec.listeners[broker]: its Services would have the names of the brokers' own; use another name";
+            return Err(Invalid::spec(message.to_owned()));
         }
     }
     check_broker_config(&spec.config)
@@ -161,15 +182,19 @@ pub fn validate(cluster: &KafkaCluster, defaults: &Defaults, in_use: InUse) -> R
     if without_zookeeper.is_some() {
         resolved.zookeeper = None;
     }
+    let wanted_image = spec.image.clone().unwrap_or_else(|| defaults.image.clone());
     Ok(Resolved {
         name: name.clone(),
         namespace: namespace.clone(),
         uid: uid.clone(),
         spec: resolved,
         without_zookeeper,
-        brokers: spec.brokers.max(in_use.brokers.min(MAX_BROKERS)),
-        volumes: spec.storage.volumes.max(in_use.volumes.min(MAX_VOLUMES)),
-        image: spec.image.clone().unwrap_or_else(|| defaults.image.clone()),
+        pools,
+        record: Record { images: Images::running(&wanted_image, false), ..Record::default() },
+        wanted_image,
+        upgrade,
+        windows,
+        assigns_users: false,
         defaults: defaults.clone(),
     })
 }

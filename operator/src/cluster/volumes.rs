@@ -1,222 +1,254 @@
-//! Volumes that grow, and become more. A StatefulSet's claim templates cannot change: the claims are grown one by one,
-//! and the StatefulSet is made anew around its running pods, which it then restarts one by one where they get a volume
-//! more.
+//! Volumes follow the KafkaCluster as far as they can. Claims are grown one by one. A StatefulSet's claim templates cannot change:
+//! it is made anew around its running pods.
+
+mod claims;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, Preconditions, PropagationPolicy};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions, PropagationPolicy};
 use kube::core::{ApiResource, DynamicObject};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
-use milena_crds::cluster::Storage;
 use serde_json::{Value, json};
 
-use super::apply::Problem;
+use super::pools::Pool;
+use super::replace::gone;
+use super::status::Note;
 use super::validate::{Invalid, Resolved};
-use super::{build, quantity};
+use super::{Observed, build, quantity, sets};
 use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 
-/// Where the size stands in a StatefulSet and in a claim.
-const TEMPLATES: &str = "/spec/volumeClaimTemplates";
-const SIZE: &str = "/spec/resources/requests/storage";
-const CLASS: &str = "/spec/storageClassName";
+use claims::{Like, Survey};
 
-/// Brings the volumes to the size and number that the cluster asks for. `desired` keeps what volumes cannot follow as the live
-/// StatefulSet has it; where they could and are not allowed to, the answer says why.
-pub async fn grow(
-    context: &Context,
-    cluster: &Resolved,
-    desired: &mut DynamicObject,
-    live: Option<&DynamicObject>,
-) -> Result<Option<Invalid>, Problem> {
-    let Some(live) = live else { return Ok(None) };
-    let (Some(wanted), Some(has)) = (size_of_template(desired), size_of_template(live)) else {
-        return Ok(None);
-    };
-    let refused = if wanted > has { grow_claims(context, cluster, wanted).await? } else { None };
-    let grows = wanted > has && refused.is_none();
-    keep(desired, live, CLASS);
-    if !grows {
-        keep(desired, live, SIZE);
-    }
-    if !grows && count(live) == count(desired) {
-        return Ok(refused.map(|message| Invalid { reason: "StorageNotResized", message }));
-    }
-    make_anew(context, cluster, live).await?;
-    // The StatefulSet's deletion begins the next round.
-    Err(Problem::Error(Error::Conflict))
+/// Whether the cluster is as the object says, or will be; there only while it is not.
+pub const SPEC_APPLIED: &str = "SpecApplied";
+/// Whether volumes have the size that their claims ask for; there only while they do not.
+pub const VOLUMES_RESIZED: &str = "VolumesResized";
+/// Claims that were as they should be are read again after so long at the latest.
+const CLAIMS_MAX_AGE: Duration = Duration::from_secs(600);
+const TEMPLATES: &str = "/spec/volumeClaimTemplates";
+
+/// Claims as they were last read, while nothing was under way with them. They are not watched.
+#[derive(Default)]
+pub struct Memory(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>);
+
+/// How the volumes stand.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// Why they do not grow.
+    pub refused: Option<Invalid>,
+    /// Conditions.
+    pub notes: Vec<Note>,
+    /// Brokers whose file systems grow only at a restart, and since when they wait for it.
+    pub to_restart: BTreeMap<i32, Timestamp>,
+    /// Something is under way that no watch tells of.
+    pub goes_on: bool,
 }
 
-/// Grows every claim that is smaller; says why not, where the storage class does not allow it.
-async fn grow_claims(context: &Context, cluster: &Resolved, wanted: u128) -> Result<Option<String>, Problem> {
+/// Resizes claims, and leaves in each pool what its claim templates are to say.
+pub async fn step(
+    context: &Context,
+    observed: &Observed,
+    cluster: &mut Resolved,
+    memory: &mut Memory,
+) -> Result<Outcome, Error> {
+    let (generation, is_calm) = (observed.cluster.metadata.generation, observed.sets.are_ready());
+    let known = memory
+        .0
+        .take()
+        .filter(|(then, read, _)| is_calm && *then == generation && read.elapsed() < CLAIMS_MAX_AGE);
+    let (read, found) = match known {
+        Some((_, read, found)) => (read, found),
+        None => (Instant::now(), list(context, cluster).await?),
+    };
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let size = &cluster.spec.storage.size.0;
-    let selector: Vec<String> =
-        build::selector(&cluster.name).iter().map(|(key, value)| format!("{key}={value}")).collect();
-    for claim in within(api.list(&ListParams::default().labels(&selector.join(",")))).await? {
-        let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
-        let has = requests.and_then(|requests| quantity::bytes(&requests.get("storage")?.0));
-        if has.is_some_and(|has| has >= wanted) {
-            continue;
-        }
-        context.may_write()?;
-        let patch = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
-        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        match within(api.patch(&claim.name_any(), &parameters, &Patch::Merge(patch))).await {
-            Ok(_) => {}
-            Err(Error::Refused(message)) => {
-                return Ok(Some(format!(
-                    "the volumes stay as they are, set spec.storage.size back or use a storage class that allows \
-                     expansion: {message}"
-                )));
+    let (mut outcome, mut stay, mut grow) = (Outcome::default(), Vec::new(), Vec::new());
+    for pool in &mut cluster.pools.wanted {
+        let live = observed.sets.get(&pool.set);
+        let template = live.and_then(first_template);
+        let survey = Survey::of(pool, template.as_ref(), &found, Timestamp::now());
+        let refused = resize(context, &api, pool, &survey).await?;
+        if let Some((live, template)) = live.zip(template) {
+            // A size that no volume has reached may be taken back.
+            let is_reached = survey.have_template_size || !sets::is_observed(live);
+            let is_smaller = quantity::bytes(&pool.storage.size.0) < template.bytes();
+            if is_smaller && is_reached {
+                let (field, size) = (&pool.storage_field, &pool.storage.size.0);
+                stay.push(format!("{field}.size is {size}, and volumes of {} do not shrink", template.size));
             }
-            Err(error) => return Err(error.into()),
+            if refused.is_some() || is_smaller && is_reached {
+                pool.storage.size = Quantity(template.size);
+            }
+        }
+        stay.extend(more_than_asked(&cluster.spec, pool).into_iter().chain(survey.of_other_class));
+        grow.extend(survey.growing);
+        outcome.to_restart.extend(survey.to_restart);
+        outcome.goes_on |= !survey.resize.is_empty();
+        outcome.refused = outcome.refused.take().or(refused);
+    }
+    stay.dedup();
+    outcome.goes_on |= !grow.is_empty();
+    let note = |type_, reason, all: Vec<String>| {
+        (!all.is_empty()).then(|| Note { type_, reason, message: all.join("; ") })
+    };
+    outcome.notes.extend(note(SPEC_APPLIED, "VolumesStay", stay));
+    outcome.notes.extend(note(VOLUMES_RESIZED, "VolumesGrow", grow));
+    memory.0 = (is_calm && !outcome.goes_on).then_some((generation, read, found));
+    Ok(outcome)
+}
+
+/// All claims of the cluster's brokers.
+pub async fn list(context: &Context, cluster: &Resolved) -> Result<Vec<PersistentVolumeClaim>, Error> {
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    Ok(within(api.list(&build::selected(&cluster.name))).await?.items)
+}
+
+/// Has claims ask for another size; says why not, where they may not grow.
+async fn resize(
+    context: &Context,
+    api: &Api<PersistentVolumeClaim>,
+    pool: &Pool,
+    survey: &Survey,
+) -> Result<Option<Invalid>, Error> {
+    for resize in &survey.resize {
+        context.may_write()?;
+        let patch =
+            Patch::Merge(json!({ "spec": { "resources": { "requests": { "storage": resize.size } } } }));
+        match within(api.patch(&resize.claim, &by_operator(), &patch)).await {
+            Ok(_) | Err(Error::NotFound) => {}
+            // Before Kubernetes 1.32 a claim cannot ask for less; the volume is as large as it is to be.
+            Err(Error::Refused(_)) if !resize.is_growth => {}
+            Err(Error::Refused(why)) => {
+                let message = format!(
+                    "the volumes stay as they are, set {}.size back or use a storage class that allows expansion: {why}",
+                    pool.storage_field
+                );
+                return Ok(Some(Invalid { reason: "StorageNotResized", message }));
+            }
+            Err(error) => return Err(error),
         }
     }
     Ok(None)
 }
 
-/// Deletes the StatefulSet alone; its pods run on, and the new one takes them in.
-async fn make_anew(context: &Context, cluster: &Resolved, live: &DynamicObject) -> Result<(), Problem> {
-    context.may_write()?;
-    let api: Api<StatefulSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let parameters = DeleteParams {
-        propagation_policy: Some(PropagationPolicy::Orphan),
-        preconditions: Some(Preconditions { uid: live.uid(), resource_version: None }),
-        ..DeleteParams::default()
-    };
-    tracing::info!(
-        namespace = cluster.namespace,
-        name = cluster.name,
-        "making a StatefulSet anew for larger or more volumes"
-    );
-    within(api.delete(&live.name_any(), &parameters)).await?;
-    let note = format!(
-        "{} of {} for each broker; the StatefulSet is made anew around the running pods",
-        if cluster.volumes == 1 { "A volume".to_owned() } else { format!("{} volumes", cluster.volumes) },
-        cluster.spec.storage.size.0
-    );
-    context
-        .tell(
-            &live.object_ref(&ApiResource::erase::<StatefulSet>(&())),
-            EventType::Normal,
-            "VolumesGrow",
-            "Resize",
-            note,
+fn more_than_asked(spec: &milena_crds::KafkaClusterSpec, pool: &Pool) -> Option<String> {
+    let own = spec
+        .pools
+        .iter()
+        .find(|one| Some(&one.name) == pool.name.as_ref())
+        .and_then(|one| one.storage.as_ref());
+    let (wanted, has) = (own.unwrap_or(&spec.storage).volumes, pool.storage.volumes);
+    (has > wanted).then(|| {
+        format!(
+            "{}.volumes is {wanted}, and none of the {has} is taken away, for records lie on each",
+            pool.storage_field
         )
-        .await;
+    })
+}
+
+/// Makes way for a StatefulSet with other claim templates than the `live` one has: that is deleted alone, its pods run on, and the
+/// new one takes them in.
+///
+/// # Errors
+/// [`Error::Conflict`] while that is under way.
+pub async fn make_way(
+    context: &Context,
+    cluster: &Resolved,
+    desired: &DynamicObject,
+    live: &DynamicObject,
+) -> Result<(), Error> {
+    let Some((wanted, has)) = first_template(desired).zip(first_template(live)) else { return Ok(()) };
+    if (wanted.bytes(), &wanted.class, count(desired)) == (has.bytes(), &has.class, count(live)) {
+        return Ok(());
+    }
+    context.may_write()?;
+    let (api, name): (Api<StatefulSet>, _) =
+        (Api::namespaced(context.client.clone(), &cluster.namespace), live.name_any());
+    let policy = live.data.pointer("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted");
+    if policy.and_then(Value::as_str) == Some("Delete") {
+        // Kubernetes must not make it the owner of a claim again in the moment in which it goes: the claim would go with it.
+        let retain =
+            json!({ "spec": { "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain" } } });
+        within(api.patch(&name, &by_operator(), &Patch::Merge(retain))).await?;
+    } else if live.metadata.deletion_timestamp.is_none() && sets::is_observed(live) {
+        tracing::info!(namespace = cluster.namespace, name, "making a StatefulSet anew for other volumes");
+        let orphan = DeleteParams { propagation_policy: Some(PropagationPolicy::Orphan), ..as_read(live) };
+        within(api.delete(&name, &orphan)).await?;
+        let note = format!(
+            "{} of {} for each broker; the StatefulSet is made anew around the running pods",
+            if count(desired) == 1 { "A volume".to_owned() } else { format!("{} volumes", count(desired)) },
+            wanted.size
+        );
+        let about = live.object_ref(&ApiResource::erase::<StatefulSet>(&()));
+        context.tell(&about, EventType::Normal, "VolumesGrow", "Resize", note).await;
+        if (wanted.bytes(), &wanted.class) != (has.bytes(), &has.class) {
+            delete_unbound_claims(context, cluster, live, &has).await?;
+        }
+    }
+    Err(Error::Conflict)
+}
+
+/// A claim that the former template made and that never got a volume cannot change, and holds nothing: it goes with its pod.
+async fn delete_unbound_claims(
+    context: &Context,
+    cluster: &Resolved,
+    set: &DynamicObject,
+    template: &Like,
+) -> Result<(), Error> {
+    let found = list(context, cluster).await?;
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    for pod in sets::ids(set).map(|id| milena_crds::names::pod(&set.name_any(), id)) {
+        let unbound: Vec<_> =
+            of_pod(&found, &pod).filter(|claim| claims::is_unbound_copy(claim, template)).collect();
+        for claim in &unbound {
+            gone(within(api.delete(&claim.name_any(), &as_read(*claim))).await)?;
+        }
+        if !unbound.is_empty() {
+            gone(within(pods.delete(&pod, &DeleteParams::default())).await)?;
+        }
+    }
     Ok(())
 }
 
-/// What a KafkaCluster says of its volumes that those which are there cannot follow; none where they are as it says.
-pub fn not_followed(storage: &Storage, live: &DynamicObject) -> Option<String> {
-    let mut all = Vec::new();
-    let (has, wanted) = (size_of_template(live), quantity::bytes(&storage.size.0));
-    if let (Some(has), Some(wanted)) = (has, wanted)
-        && wanted < has
-    {
-        let has = of_first(live, SIZE).and_then(Value::as_str).unwrap_or_default();
-        all.push(format!("spec.storage.size is {}, and volumes of {has} do not shrink", storage.size.0));
-    }
-    let (has, wanted) = (count(live), storage.volumes);
-    if has > wanted {
-        all.push(format!(
-            "spec.storage.volumes is {wanted}, and none of the {has} is taken away, for records lie on each"
-        ));
-    }
-    let class = |name: Option<&str>| {
-        name.map_or_else(|| "the default class".to_owned(), |name| format!("class {name}"))
-    };
-    let (has, wanted) =
-        (of_first(live, CLASS).and_then(Value::as_str), storage.storage_class_name.as_deref());
-    if has != wanted {
-        all.push(format!(
-            "spec.storage.storageClassName asks for {}, and volumes of {} do not move to another",
-            class(wanted),
-            class(has)
-        ));
-    }
-    (!all.is_empty()).then(|| all.join("; "))
+/// The claims with the logs of the broker in that pod.
+pub fn of_pod<'a>(
+    all: &'a [PersistentVolumeClaim],
+    pod: &str,
+) -> impl Iterator<Item = &'a PersistentVolumeClaim> {
+    all.iter().filter(move |claim| {
+        let volume =
+            claim.metadata.name.as_deref().and_then(|name| name.strip_suffix(pod)?.strip_suffix('-'));
+        volume.is_some_and(build::is_log_volume)
+    })
 }
 
-/// How many volumes each pod of a StatefulSet has; 0 for other objects.
+/// Deletes an object only as it was when it was read.
+fn as_read(object: &impl kube::Resource) -> DeleteParams {
+    DeleteParams::default()
+        .preconditions(Preconditions { uid: object.uid(), resource_version: object.resource_version() })
+}
+
+fn by_operator() -> PatchParams {
+    PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
+}
+
+/// How many volumes each pod of a StatefulSet has.
 pub fn count(set: &DynamicObject) -> i32 {
     let templates = set.data.pointer(TEMPLATES).and_then(Value::as_array);
     templates.and_then(|all| i32::try_from(all.len()).ok()).unwrap_or(0)
 }
 
-fn size_of_template(set: &DynamicObject) -> Option<u128> {
-    quantity::bytes(of_first(set, SIZE)?.as_str()?)
-}
-
-/// What the template of the first volume says there.
-fn of_first<'a>(set: &'a DynamicObject, field: &str) -> Option<&'a Value> {
-    set.data.pointer(TEMPLATES)?.as_array()?.first()?.pointer(field)
-}
-
-/// Puts what the live StatefulSet has into every template of `desired`: an apply with anything else would be refused.
-fn keep(desired: &mut DynamicObject, live: &DynamicObject, field: &str) {
-    let has = of_first(live, field).cloned();
-    let (parent, name) = field.rsplit_once('/').unwrap_or_default();
-    let templates = desired.data.pointer_mut(TEMPLATES).and_then(Value::as_array_mut);
-    for template in templates.into_iter().flatten() {
-        let Some(fields) = template.pointer_mut(parent).and_then(Value::as_object_mut) else { continue };
-        match &has {
-            Some(has) => fields.insert(name.to_owned(), has.clone()),
-            None => fields.remove(name),
-        };
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn set(volumes: usize, size: &str, class: Option<&str>) -> DynamicObject {
-        let mut template = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
-        if let Some(class) = class {
-            template["spec"]["storageClassName"] = json!(class);
-        }
-        let kind = ApiResource::erase::<StatefulSet>(&());
-        DynamicObject::new("demo", &kind)
-            .data(json!({ "spec": { "volumeClaimTemplates": vec![template; volumes] } }))
-    }
-
-    #[test]
-    fn what_volumes_cannot_follow_is_told_and_stays() {
-        let live = set(2, "2Gi", Some("fast"));
-        let told = |storage: Value| not_followed(&serde_json::from_value(storage).unwrap(), &live);
-        assert_eq!(told(json!({ "size": "2048Mi", "volumes": 2, "storageClassName": "fast" })), None);
-        assert_eq!(
-            told(json!({ "size": "3Gi", "volumes": 3, "storageClassName": "fast" })),
-            None,
-            "they grow"
-        );
-        for (storage, says) in [
-            (
-                json!({ "size": "1Gi", "volumes": 2, "storageClassName": "fast" }),
-                "volumes of 2Gi do not shrink",
-            ),
-            (
-                json!({ "size": "2Gi", "volumes": 1, "storageClassName": "fast" }),
-                "none of the 2 is taken away",
-            ),
-            (
-                json!({ "size": "2Gi", "volumes": 2, "storageClassName": "slow" }),
-                "asks for class slow, and volumes of class fast",
-            ),
-            (json!({ "size": "2Gi", "volumes": 2 }), "asks for the default class"),
-        ] {
-            let told = told(storage).unwrap();
-            assert!(told.contains(says), "{told}");
-        }
-        let mut desired = set(3, "1Gi", None);
-        keep(&mut desired, &live, SIZE);
-        keep(&mut desired, &live, CLASS);
-        assert_eq!(desired.data, set(3, "2Gi", Some("fast")).data);
-        keep(&mut desired, &set(1, "2Gi", None), CLASS);
-        assert_eq!(desired.data, set(3, "2Gi", None).data);
-    }
+/// What the template of the first volume says; all say the same.
+fn first_template(set: &DynamicObject) -> Option<Like> {
+    let spec = set.data.pointer(TEMPLATES)?.as_array()?.first()?.get("spec")?;
+    let text = |pointer| spec.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
+    Some(Like { size: text("/resources/requests/storage")?, class: text("/storageClassName") })
 }

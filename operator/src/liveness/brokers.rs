@@ -21,6 +21,7 @@ use super::services::Mislabelled;
 use super::untold::Untold;
 use super::zones::Unzoned;
 use crate::api::account_name;
+use crate::cluster::CONTAINER;
 
 /// A Lease lasts for so long at least, whatever it says: another hand may have written that.
 const SHORTEST: Duration = Duration::from_secs(3);
@@ -396,7 +397,8 @@ fn address_of(cluster: &str, pod: &Pod) -> Option<IpAddr> {
 /// are all that the kubelet keeps: a process that ended within the second of its beginning is left to its Lease.
 fn has_ended_since(pod: &Pod, acquired: Option<Timestamp>) -> bool {
     let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let mut ended = statuses.filter_map(|status| {
+    // A sidecar may end while the broker runs.
+    let mut ended = statuses.filter(|status| status.name == CONTAINER).filter_map(|status| {
         let (now, last) = (status.state.as_ref(), status.last_state.as_ref());
         now.and_then(|state| state.terminated.as_ref()).or_else(|| last?.terminated.as_ref())
     });

@@ -14,7 +14,7 @@ fn claims(uid: &str) -> Vec<Claim> {
 }
 
 fn step(world: &World, known: Option<&Replacing>, uid: &str) -> Step {
-    world.controller.replace(1, known, claims(uid))
+    world.controller.replace(1, known, claims(uid), None)
 }
 
 fn why_not(world: &World) -> String {
@@ -66,7 +66,7 @@ fn a_broker_that_holds_nothing_may_go_at_once() {
     let Step::Remember(known) = step(&world, None, "old") else { panic!() };
     start_anew(&mut world);
     assert_eq!(step(&world, Some(&known), "new"), Step::Done);
-    assert!(matches!(world.controller.replace(1, None, Vec::new()), Step::Blocked(_)));
+    assert!(matches!(world.controller.replace(1, None, Vec::new(), None), Step::Blocked(_)));
 }
 
 #[test]
@@ -98,6 +98,22 @@ fn enough_others_have_to_be_in_sync_and_up() {
         };
         assert_eq!(matches!(step(&world, Some(&known), "old"), Step::Delete(_)), spare, "{least}");
     }
+}
+
+#[test]
+fn disks_of_a_lost_node_go_while_another_broker_leads() {
+    let mut world = World::new(2);
+    let config = [("min.insync.replicas".to_owned(), "2".into())].into();
+    world.create_with("a", KafkaTopicSpec { replicas: Some(2), config, ..World::spec(2) }, None);
+    settle(&mut world);
+    let lost = |world: &World| world.controller.replace(1, None, claims("old"), Some("node"));
+    world.kill(1);
+    settle(&mut world);
+    assert!(matches!(step(&world, None, "old"), Step::Blocked(_)), "the broker may come back");
+    assert!(matches!(lost(&world), Step::Remember(Replacing { lost_node: Some(_), .. })));
+    world.kill(0);
+    settle(&mut world);
+    assert!(matches!(lost(&world), Step::Blocked(_)), "the disks may be found again, with the only copy");
 }
 
 #[test]

@@ -15,7 +15,12 @@ const NEW: Pod = Pod { is_current: true, stage: Stage::Ready };
 
 fn pods(all: &[Pod]) -> Pods {
     let by_broker = (0..).zip(all.iter().copied()).collect();
-    Pods { wanted: i32::try_from(all.len()).unwrap(), by_broker, settled: true, stuck: false }
+    Pods {
+        wanted: (0..).zip(all).map(|(id, _)| (id, format!("demo-{id}"))).collect(),
+        by_broker,
+        settled: true,
+        stuck: false,
+    }
 }
 
 fn old(stage: Stage) -> Pod {
@@ -66,7 +71,7 @@ fn the_next_one_goes_when_the_last_one_is_in_sync_again() {
     assert!(why_not(next(&world, &[OLD, OLD, old(Stage::Ending)])).contains("demo-2 restarts"));
     world.kill(2);
     settle(&mut world);
-    let gone = Pods { wanted: 3, ..pods(&[OLD; 2]) };
+    let gone = Pods { wanted: pods(&[OLD; 3]).wanted, ..pods(&[OLD; 2]) };
     assert!(why_not(world.controller.next_restart(&gone)).contains("demo-2 is about to be made"));
     let unready = Pod { stage: Stage::Unready, ..NEW };
     assert!(why_not(next(&world, &[OLD, OLD, unready])).contains("kubectl logs demo-2"));

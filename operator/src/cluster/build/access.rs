@@ -38,7 +38,7 @@ pub fn role(cluster: &Resolved) -> Role {
 
 /// What brokers may do of a cluster whose clients are anonymous. An operator that holds no more can grant no more.
 pub fn role_without_users(cluster: &Resolved) -> Role {
-    let own_leases = (0..cluster.brokers).map(|broker| names::pod(&cluster.name, broker)).collect();
+    let own_leases = cluster.brokers().map(|broker| names::lease(&cluster.name, broker)).collect();
     let leases = "coordination.k8s.io";
     let its_cluster = |verbs: &[&str]| PolicyRule {
         resource_names: Some(vec![cluster.name.clone()]),

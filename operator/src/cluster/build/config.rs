@@ -5,22 +5,27 @@ use std::fmt::Write as _;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use milena_crds::names;
-use milena_crds::settings::{Effect, Update, broker_setting};
+use milena_crds::settings::{Config, Effect, Update, broker_setting};
 
 use super::metadata;
+use crate::cluster::record::RECORD;
 use crate::cluster::validate::Resolved;
 
 /// The key of the ConfigMap and the name of the file in the pod.
 pub const FILE: &str = "broker.properties";
 
 /// The settings as brokers read them at a start; those that they take while running they watch in the KafkaCluster.
-pub fn config_map(cluster: &Resolved) -> ConfigMap {
-    let data = BTreeMap::from([(FILE.to_owned(), properties(&cluster.settings()))]);
-    ConfigMap {
-        metadata: metadata(cluster, names::config_map(&cluster.name)),
-        data: Some(data),
-        ..ConfigMap::default()
-    }
+///
+/// # Errors
+/// When the cluster's record cannot be written as JSON.
+pub fn config_map(cluster: &Resolved) -> Result<ConfigMap, serde_json::Error> {
+    let mut metadata = metadata(cluster, names::config_map(&cluster.name));
+    metadata
+        .annotations
+        .get_or_insert_default()
+        .insert(RECORD.to_owned(), serde_json::to_string(&cluster.record)?);
+    let data = BTreeMap::from([(FILE.to_owned(), properties(&cluster.spec.config))]);
+    Ok(ConfigMap { metadata, data: Some(data), ..ConfigMap::default() })
 }
 
 /// The certificates by which clients trust the brokers, where the cluster's own authority signs theirs.
@@ -32,11 +37,10 @@ pub fn authority(cluster: &Resolved, certificates: &str) -> ConfigMap {
     }
 }
 
-/// The settings that need a restart, in the pod template's annotation: a change of one of them, and of no other,
-/// rolls the brokers. As text and not as a hash, so that no version of the operator sees a difference where none is.
-pub fn restart_settings(all: &BTreeMap<&str, &str>) -> String {
-    let needed = all.iter().filter(|(name, _)| needs_restart(name));
-    properties(&needed.map(|(name, value)| (*name, *value)).collect())
+/// The lines of these [`properties`] that need a restart: a change of one of them, and of no other, rolls the brokers.
+pub fn restart_settings(properties: &str) -> String {
+    let lines = properties.split_inclusive('\n');
+    lines.filter(|line| line.split_once('=').is_some_and(|(name, _)| needs_restart(name))).collect()
 }
 
 /// Whether brokers take up a change only at a start. What has no effect is no reason for one.
@@ -46,11 +50,11 @@ fn needs_restart(name: &str) -> bool {
 }
 
 /// The text of a Java properties file.
-fn properties(all: &BTreeMap<&str, &str>) -> String {
+pub fn properties(all: &Config) -> String {
     let mut text = String::new();
     for (name, value) in all {
         // Writing to a String cannot fail.
-        let _ = writeln!(text, "{}={}", escape(name, true), escape(value, false));
+        let _ = writeln!(text, "{}={}", escape(name, true), escape(value.as_str(), false));
     }
     text
 }
@@ -81,9 +85,8 @@ mod tests {
 
     #[test]
     fn only_some_settings_need_a_restart() {
-        let before = BTreeMap::from([("log.retention.ms", "1000"), ("offsets.topic.num.partitions", "50")]);
-        let dynamic = BTreeMap::from([("log.retention.ms", "2000"), ("offsets.topic.num.partitions", "50")]);
-        assert_eq!(restart_settings(&before), restart_settings(&dynamic));
+        let all = "log.retention.ms=1000\noffsets.topic.num.partitions=50\n";
+        assert_eq!(restart_settings(all), "offsets.topic.num.partitions=50\n");
         assert!(needs_restart("no.such.setting"));
         let restart =
             milena_crds::settings::BROKER_SETTINGS.iter().filter(|setting| needs_restart(setting.name));
@@ -92,8 +95,8 @@ mod tests {
 
     #[test]
     fn properties_are_read_back_as_they_were() {
-        let all =
-            BTreeMap::from([("a", "C:\\x\n y"), ("log.retention.ms", "604800000"), ("b c", " leading")]);
+        let all = [("a", "C:\\x\n y"), ("log.retention.ms", "604800000"), ("b c", " leading")];
+        let all = all.map(|(name, value)| (name.to_owned(), value.into())).into();
         assert_eq!(properties(&all), "a=C:\\\\x\\n y\nb\\ c=\\ leading\nlog.retention.ms=604800000\n");
     }
 }

@@ -7,6 +7,7 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use milena_controller::Evictable;
 use milena_crds::cluster::ZooKeeper;
+use milena_crds::listeners::Listener;
 use milena_crds::names;
 
 use super::{label_selector, metadata, selector};
@@ -25,7 +26,7 @@ pub fn headless_service(cluster: &Resolved) -> Service {
             ports: Some(client_ports(cluster).chain([port("http", names::HTTP_PORT)]).collect()),
             selector: Some(selector(&cluster.name)),
             type_: Some("ClusterIP".to_owned()),
-            ..ServiceSpec::default()
+            ..with_families(cluster.internal_listeners())
         }),
         status: None,
     }
@@ -39,7 +40,7 @@ pub fn bootstrap_service(cluster: &Resolved) -> Service {
             ports: Some(client_ports(cluster).chain([port("http", names::HTTP_PORT)]).collect()),
             selector: Some(reachable(&cluster.name)),
             type_: Some("ClusterIP".to_owned()),
-            ..ServiceSpec::default()
+            ..with_families(cluster.internal_listeners())
         }),
         status: None,
     }
@@ -48,17 +49,15 @@ pub fn bootstrap_service(cluster: &Resolved) -> Service {
 /// Where clients find one broker, whatever address its pod has: one that is made anew has another, and a client that
 /// still asks for the old one waits for minutes. Also while it is not ready: it is refused there at once while it does
 /// not listen, and served as soon as it does.
-pub fn broker_service(cluster: &Resolved, broker: i32) -> Service {
-    let mut pod = reachable(&cluster.name);
-    pod.insert(POD_NAME.to_owned(), names::pod(&cluster.name, broker));
+pub fn broker_service(cluster: &Resolved, broker: i32, pod: &str) -> Service {
     Service {
         metadata: metadata(cluster, names::broker_service(&cluster.name, broker)),
         spec: Some(ServiceSpec {
             publish_not_ready_addresses: Some(true),
             ports: Some(client_ports(cluster).collect()),
-            selector: Some(pod),
+            selector: Some(one_pod(cluster, pod)),
             type_: Some("ClusterIP".to_owned()),
-            ..ServiceSpec::default()
+            ..with_families(cluster.internal_listeners())
         }),
         status: None,
     }
@@ -67,8 +66,7 @@ pub fn broker_service(cluster: &Resolved, broker: i32) -> Service {
 /// Where old tools find the ZooKeeper that they ask for. What its clients keep is in the memory of one broker, so that it
 /// leads to the first one alone.
 pub fn zookeeper_service(cluster: &Resolved, asked: &ZooKeeper) -> Service {
-    let mut pod = reachable(&cluster.name);
-    pod.insert(POD_NAME.to_owned(), names::pod(&cluster.name, 0));
+    let first = cluster.pools.pods.values().next().cloned().unwrap_or_else(|| names::pod(&cluster.name, 0));
     Service {
         metadata: metadata(cluster, names::zookeeper_service(&cluster.name)),
         spec: Some(ServiceSpec {
@@ -76,9 +74,9 @@ pub fn zookeeper_service(cluster: &Resolved, asked: &ZooKeeper) -> Service {
                 port: i32::from(asked.port),
                 ..port("zookeeper", names::ZOOKEEPER_PORT)
             }]),
-            selector: Some(pod),
+            selector: Some(one_pod(cluster, &first)),
             type_: Some("ClusterIP".to_owned()),
-            ..ServiceSpec::default()
+            ..with_families(cluster.internal_listeners())
         }),
         status: None,
     }
@@ -110,6 +108,24 @@ fn reachable(cluster: &str) -> BTreeMap<String, String> {
     let mut pods = selector(cluster);
     pods.insert(names::REACHABLE.to_owned(), true.to_string());
     pods
+}
+
+/// That pod, while it stays.
+pub fn one_pod(cluster: &Resolved, name: &str) -> BTreeMap<String, String> {
+    let mut pod = reachable(&cluster.name);
+    pod.insert(POD_NAME.to_owned(), name.to_owned());
+    pod
+}
+
+/// A Service with the address families of the first of its listeners that says; else with the cluster's first family.
+pub fn with_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> ServiceSpec {
+    let mut all = listeners.filter_map(|listener| listener.configuration.as_ref());
+    let options = all.find(|options| options.ip_family_policy.is_some() || !options.ip_families.is_empty());
+    ServiceSpec {
+        ip_family_policy: options.and_then(|options| options.ip_family_policy.clone()),
+        ip_families: options.map(|options| options.ip_families.clone()).filter(|all| !all.is_empty()),
+        ..ServiceSpec::default()
+    }
 }
 
 /// The ports of Kafka clients: one, or one a listener. Those have numbers for targets, for the pods know nothing of them.

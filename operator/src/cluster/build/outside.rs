@@ -2,8 +2,9 @@
 //! broker, and one for each. A selector would lead all ports to all brokers, so the operator itself says what is behind them.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::api::core::v1::{ObjectReference, Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use milena_crds::listeners::{Listener, ListenerType};
 use milena_crds::names;
@@ -25,78 +26,140 @@ pub fn broker_port(broker: i32) -> String {
     format!("tcp-broker-{broker}")
 }
 
-/// One Service for all brokers, and with it one load balancer: first the listener's port, then one for each broker.
-pub fn service(cluster: &Resolved, listener: &Listener) -> Service {
+/// A load balancer checks for each Service which nodes have a pod of it. Where nodes pass nothing on, one Service for all would
+/// send clients of one broker to the node of another.
+pub fn has_service_for_each_broker(listener: &Listener) -> bool {
+    let policy =
+        listener.configuration.as_ref().and_then(|options| options.external_traffic_policy.as_deref());
+    listener.kind == ListenerType::LoadBalancer && policy == Some("Local")
+}
+
+/// Name of the Service with the port of that broker.
+pub fn service_of_broker(cluster: &Resolved, listener: &Listener, broker: i32) -> String {
+    let shared = names::external_service(&cluster.name, &listener.name);
+    if has_service_for_each_broker(listener) { format!("{shared}-{broker}") } else { shared }
+}
+
+/// One Service for all brokers where that can be, and with it one load balancer: first the listener's port, then one for each
+/// broker.
+pub fn services(cluster: &Resolved, listener: &Listener) -> Vec<Service> {
     let options = listener.configuration.clone().unwrap_or_default();
-    let bootstrap = options.bootstrap.unwrap_or_default();
+    let bootstrap = options.bootstrap.clone().unwrap_or_default();
     let port = |name: &str, after: i32, node_port: Option<u16>| ServicePort {
         port: i32::from(listener.port).saturating_add(after),
         node_port: node_port.map(i32::from),
         ..network::listener_port(name, listener.port, listener.port)
     };
     let own = |broker: i32| options.brokers.iter().find(|own| own.broker == broker)?.node_port;
-    let brokers = (0..cluster.brokers)
-        .map(|broker| port(&format!("broker-{broker}"), broker.saturating_add(1), own(broker)));
+    let of_broker = |broker: i32| port(&format!("broker-{broker}"), broker.saturating_add(1), own(broker));
     let is_balanced = listener.kind == ListenerType::LoadBalancer;
-    let ranges = Some(options.load_balancer_source_ranges).filter(|ranges| is_balanced && !ranges.is_empty());
-    let mut metadata = metadata(cluster, names::external_service(&cluster.name, &listener.name));
-    metadata.annotations = Some(bootstrap.annotations).filter(|annotations| !annotations.is_empty());
-    Service {
-        metadata,
-        spec: Some(ServiceSpec {
-            ports: Some([port("bootstrap", 0, bootstrap.node_port)].into_iter().chain(brokers).collect()),
+    let service = |name: String, ports: Vec<ServicePort>, selector: Option<BTreeMap<String, String>>| {
+        let mut metadata = metadata(cluster, name);
+        if !bootstrap.annotations.is_empty() {
+            metadata.annotations.get_or_insert_default().extend(bootstrap.annotations.clone());
+        }
+        let spec = ServiceSpec {
+            ports: Some(ports),
+            publish_not_ready_addresses: selector.as_ref().map(|_| true),
+            selector,
             type_: Some(if is_balanced { "LoadBalancer" } else { "NodePort" }.to_owned()),
-            load_balancer_source_ranges: ranges,
-            ..ServiceSpec::default()
-        }),
-        status: None,
+            load_balancer_source_ranges: Some(options.load_balancer_source_ranges.clone())
+                .filter(|ranges| is_balanced && !ranges.is_empty()),
+            load_balancer_class: options.load_balancer_class.clone().filter(|_| is_balanced),
+            external_traffic_policy: options.external_traffic_policy.clone(),
+            ..network::with_families([listener].into_iter())
+        };
+        Service { metadata, spec: Some(spec), status: None }
+    };
+    let (name, first) =
+        (names::external_service(&cluster.name, &listener.name), port("bootstrap", 0, bootstrap.node_port));
+    if !has_service_for_each_broker(listener) {
+        return vec![service(
+            name,
+            [first].into_iter().chain(cluster.brokers().map(of_broker)).collect(),
+            None,
+        )];
     }
+    let each = cluster.pools.pods.iter().map(|(broker, pod)| {
+        let name = service_of_broker(cluster, listener, *broker);
+        service(name, vec![of_broker(*broker)], Some(network::one_pod(cluster, pod)))
+    });
+    [service(name, vec![first], None)].into_iter().chain(each).collect()
 }
 
-/// What is behind each port of that Service: behind the first, brokers that serve; behind a broker's own, that broker from the
-/// moment on at which it has an address.
+/// What is behind each port of the Service that has no selector: behind the first, brokers that serve; behind a broker's own, that
+/// broker from the moment on at which it has an address.
 pub fn endpoint_slices(cluster: &Resolved, listener: &Listener, places: &[Place]) -> Vec<EndpointSlice> {
     let ready: Vec<&Place> = places.iter().filter(|place| place.is_ready).collect();
-    let mut slices: Vec<_> =
-        slice(cluster, listener, "bootstrap", BOOTSTRAP_PORT, &ready).into_iter().collect();
-    for broker in 0..cluster.brokers {
+    let mut all = slices(cluster, listener, "bootstrap", BOOTSTRAP_PORT, &ready);
+    for broker in cluster.brokers().filter(|_| !has_service_for_each_broker(listener)) {
         let own: Vec<&Place> = places.iter().filter(|place| place.broker == broker).collect();
-        slices.extend(slice(cluster, listener, &broker.to_string(), &broker_port(broker), &own));
+        all.extend(slices(cluster, listener, &broker.to_string(), &broker_port(broker), &own));
     }
-    slices
+    all
 }
 
-/// None where there is nothing behind the port.
-fn slice(
+/// One for each address family that the Service and the pods have; none where there is nothing behind the port.
+fn slices(
     cluster: &Resolved,
     listener: &Listener,
     name: &str,
     port: &str,
     places: &[&Place],
-) -> Option<EndpointSlice> {
-    let is_v6 = places.first()?.address.is_ipv6();
+) -> Vec<EndpointSlice> {
     let service = names::external_service(&cluster.name, &listener.name);
-    let mut metadata = metadata(cluster, format!("{service}-{name}"));
-    metadata.labels.get_or_insert_default().extend(BTreeMap::from([
-        (SERVICE.to_owned(), service),
-        (SLICE_MANAGED_BY.to_owned(), MANAGER.to_owned()),
-    ]));
-    let endpoint = |place: &&Place| Endpoint {
-        addresses: vec![place.address.to_string()],
-        conditions: Some(EndpointConditions { ready: Some(true), ..EndpointConditions::default() }),
-        node_name: Some(place.node.clone()),
-        ..Endpoint::default()
+    let asked = network::with_families([listener].into_iter());
+    let is_dual = asked.ip_family_policy.is_some_and(|policy| policy != "SingleStack");
+    // A pod's first address is of the cluster's first family.
+    let families =
+        places.first().into_iter().flat_map(|place| place.addresses.iter().map(family_of)).enumerate();
+    let is_served = |(index, family): &(usize, &str)| {
+        is_dual || asked.ip_families.as_ref().map_or(*index == 0, |all| all.iter().any(|one| one == family))
     };
-    Some(EndpointSlice {
-        metadata,
-        address_type: if is_v6 { "IPv6" } else { "IPv4" }.to_owned(),
-        // One slice has addresses of one family: a pod's first address is of the cluster's.
-        endpoints: places.iter().filter(|place| place.address.is_ipv6() == is_v6).map(endpoint).collect(),
-        ports: Some(vec![EndpointPort {
-            name: Some(port.to_owned()),
-            port: Some(i32::from(listener.port)),
-            protocol: Some("TCP".to_owned()),
-            ..EndpointPort::default()
-        }]),
+    let slice = |(index, family): (usize, &str)| {
+        let suffix = if index == 0 { String::new() } else { format!("-{}", family.to_lowercase()) };
+        let mut metadata = metadata(cluster, format!("{service}-{name}{suffix}"));
+        metadata.labels.get_or_insert_default().extend(BTreeMap::from([
+            (SERVICE.to_owned(), service.clone()),
+            (SLICE_MANAGED_BY.to_owned(), MANAGER.to_owned()),
+        ]));
+        EndpointSlice {
+            metadata,
+            address_type: family.to_owned(),
+            endpoints: places.iter().filter_map(|place| endpoint(cluster, place, family)).collect(),
+            ports: Some(vec![EndpointPort {
+                name: Some(port.to_owned()),
+                port: Some(i32::from(listener.port)),
+                protocol: Some("TCP".to_owned()),
+                ..EndpointPort::default()
+            }]),
+        }
+    };
+    families.filter(is_served).map(slice).collect()
+}
+
+fn family_of(address: &IpAddr) -> &'static str {
+    if address.is_ipv6() { "IPv6" } else { "IPv4" }
+}
+
+fn endpoint(cluster: &Resolved, place: &Place, family: &str) -> Option<Endpoint> {
+    let address = place.addresses.iter().find(|address| family_of(address) == family)?;
+    Some(Endpoint {
+        addresses: vec![address.to_string()],
+        conditions: Some(EndpointConditions {
+            ready: Some(true),
+            serving: Some(true),
+            terminating: Some(false),
+        }),
+        node_name: Some(place.node.clone()),
+        // Load balancers that lead to pods themselves, such as AWS's with ip targets, pass over an endpoint without it.
+        target_ref: Some(ObjectReference {
+            kind: Some("Pod".to_owned()),
+            namespace: Some(cluster.namespace.clone()),
+            name: Some(place.pod.clone()),
+            uid: place.uid.clone(),
+            ..ObjectReference::default()
+        }),
+        ..Endpoint::default()
     })
 }

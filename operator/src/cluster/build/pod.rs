@@ -4,26 +4,31 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
-    HTTPGetAction, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
-    PodTemplateSpec, Probe, SeccompProfile, SecurityContext, TopologySpreadConstraint, Volume, VolumeMount,
-    WeightedPodAffinityTerm,
+    HTTPGetAction, LocalObjectReference, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
+    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile,
+    SecurityContext, TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
 };
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::core::DynamicObject;
 use milena_crds::names;
 use serde_json::Value;
 
-use super::{access, config, label_selector, labels};
-use crate::cluster::diff::contains;
+use super::{access, additions, config, label_selector, labels, pool_label};
+use crate::cluster::editions::{Basis, OVER_NODES, WITH_REQUESTS};
+use crate::cluster::pools::Pool;
 use crate::cluster::validate::Resolved;
 
 /// Name of the container with the broker.
 pub const CONTAINER: &str = "broker";
+/// Annotation of a pod: the image that it was made with.
+pub const IMAGE: &str = "milena.dev/image";
+/// What a broker requests where its KafkaCluster does not say. Without requests the kubelet evicts it first.
+const REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "128Mi")];
 /// Name of the first volume with logs, and of the claims made for it: `data-demo-0`. The others are `data-1`, …
 const DATA: &str = "data";
 const DATA_DIR: &str = "/var/lib/milena";
-const CONFIG: &str = "config";
+pub const CONFIG: &str = "config";
 const CONFIG_DIR: &str = "/etc/milena";
 /// A user that exists nowhere else.
 const USER: i64 = 65532;
@@ -39,41 +44,66 @@ pub struct LogVolume {
 }
 
 /// The volumes with logs. The first one is named as in clusters that have only that one.
-pub fn volumes(cluster: &Resolved) -> impl Iterator<Item = LogVolume> {
-    (0..cluster.volumes).map(|number| match number {
+pub fn volumes(pool: &Pool) -> impl Iterator<Item = LogVolume> {
+    (0..pool.storage.volumes).map(|number| match number {
         0 => LogVolume { name: DATA.to_owned(), path: DATA_DIR.to_owned() },
         _ => LogVolume { name: format!("{DATA}-{number}"), path: format!("{DATA_DIR}-{number}") },
     })
 }
 
-/// The pod template; what the user adds never replaces what the operator relies on.
-pub fn template(cluster: &Resolved) -> PodTemplateSpec {
-    let options = &cluster.spec.pod;
-    let mut pod_labels = options.labels.clone();
-    pod_labels.extend(labels(&cluster.name));
+/// Whether a volume of that name has logs.
+pub fn is_log_volume(name: &str) -> bool {
+    let is_number = |text: &str| text.parse::<u8>().is_ok();
+    name.strip_prefix(DATA)
+        .is_some_and(|rest| rest.is_empty() || rest.strip_prefix('-').is_some_and(is_number))
+}
+
+/// The pod template of a pool; what the user adds never replaces what the operator relies on.
+///
+/// # Errors
+/// When it cannot be written as JSON.
+pub fn template(cluster: &Resolved, pool: &Pool, basis: &Basis) -> Result<Value, serde_json::Error> {
+    let mut pod_labels = pool.pod.labels.clone();
+    pod_labels.extend(labels(&cluster.name).into_iter().chain(pool_label(pool)));
     pod_labels.insert(names::REACHABLE.to_owned(), true.to_string());
-    let mut annotations = options.annotations.clone();
-    annotations.insert(names::RESTART_SETTINGS.to_owned(), config::restart_settings(&cluster.settings()));
-    PodTemplateSpec {
+    let mut annotations = pool.pod.annotations.clone();
+    annotations.insert(names::RESTART_SETTINGS.to_owned(), basis.restart_settings.clone());
+    if basis.edition >= WITH_REQUESTS {
+        annotations.insert(IMAGE.to_owned(), cluster.image().to_owned());
+    }
+    let mut template = serde_json::to_value(PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(pod_labels),
             annotations: Some(annotations),
             ..ObjectMeta::default()
         }),
-        spec: Some(pod_spec(cluster)),
-    }
+        spec: Some(pod_spec(cluster, pool, basis.edition)),
+    })?;
+    additions::add(&mut template, &pool.pod);
+    Ok(template)
 }
 
-fn pod_spec(cluster: &Resolved) -> PodSpec {
-    let options = &cluster.spec.pod;
-    let spread = options.topology_spread_constraints.clone();
+fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
+    let options = &pool.pod;
+    let places: &[&str] = if edition >= OVER_NODES { &[ZONE, NODE] } else { &[ZONE] };
+    let spread = || places.iter().map(|places| over(places, &cluster.name)).collect();
+    let mut pull_secrets = options.image_pull_secrets.clone();
+    for name in
+        cluster.defaults.pull_secrets.iter().map(|name| name.trim()).filter(|_| edition >= WITH_REQUESTS)
+    {
+        if !name.is_empty() && pull_secrets.iter().all(|own| own.name != name) {
+            pull_secrets.push(LocalObjectReference { name: name.to_owned() });
+        }
+    }
+    let is_user_open =
+        additions::leaves_user_open(options) || cluster.assigns_users && edition >= WITH_REQUESTS;
     PodSpec {
         service_account_name: Some(access::account_name(&cluster.name)),
         // Environment variables for every Service of the namespace would only slow down the start.
         enable_service_links: Some(false),
         termination_grace_period_seconds: Some(GRACE),
-        security_context: Some(pod_security()),
-        containers: vec![container(cluster)],
+        security_context: Some(pod_security((!is_user_open).then_some(USER))),
+        containers: vec![container(cluster, pool, edition)],
         volumes: Some(vec![Volume {
             name: CONFIG.to_owned(),
             config_map: Some(ConfigMapVolumeSource {
@@ -83,32 +113,16 @@ fn pod_spec(cluster: &Resolved) -> PodSpec {
             ..Volume::default()
         }]),
         affinity: Some(options.affinity.clone().unwrap_or_else(|| apart(&cluster.name))),
-        topology_spread_constraints: Some(
-            spread.unwrap_or_else(|| [ZONE, NODE].map(|places| over(places, &cluster.name)).into()),
-        ),
+        topology_spread_constraints: Some(options.topology_spread_constraints.clone().unwrap_or_else(spread)),
         node_selector: some(options.node_selector.clone()),
         tolerations: Some(options.tolerations.clone()).filter(|all| !all.is_empty()),
-        image_pull_secrets: Some(
-            options
-                .image_pull_secrets
-                .iter()
-                .cloned()
-                .chain(
-                    cluster
-                        .defaults
-                        .pull_secrets
-                        .iter()
-                        .map(|name| k8s_openapi::api::core::v1::LocalObjectReference { name: name.clone() }),
-                )
-                .collect::<Vec<_>>(),
-        )
-        .filter(|all| !all.is_empty()),
+        image_pull_secrets: Some(pull_secrets).filter(|all| !all.is_empty()),
         priority_class_name: options.priority_class_name.clone(),
         ..PodSpec::default()
     }
 }
 
-fn container(cluster: &Resolved) -> Container {
+fn container(cluster: &Resolved, pool: &Pool, edition: u8) -> Container {
     let mount = |name: &str, path: &str, read_only: bool| VolumeMount {
         name: name.to_owned(),
         mount_path: path.to_owned(),
@@ -116,19 +130,19 @@ fn container(cluster: &Resolved) -> Container {
         ..VolumeMount::default()
     };
     let mut volume_mounts: Vec<VolumeMount> =
-        volumes(cluster).map(|volume| mount(&volume.name, &volume.path, false)).collect();
+        volumes(pool).map(|volume| mount(&volume.name, &volume.path, false)).collect();
     volume_mounts.push(mount(CONFIG, CONFIG_DIR, true));
     Container {
         name: CONTAINER.to_owned(),
-        image: Some(cluster.image.clone()),
+        image: Some(cluster.image().to_owned()),
         image_pull_policy: Some(cluster.defaults.pull_policy.name().to_owned()),
-        env: Some(environment(cluster)),
+        env: Some(environment(cluster, pool)),
         ports: Some(ports(cluster)),
         // Recovery of a large log may take minutes; the process answers /livez meanwhile.
         startup_probe: Some(probe("/livez", 1, 120)),
         liveness_probe: Some(probe("/livez", 10, 6)),
         readiness_probe: Some(probe("/readyz", 1, 3)),
-        resources: cluster.spec.resources.clone(),
+        resources: pool.resources.clone().or_else(|| (edition >= WITH_REQUESTS).then(default_resources)),
         security_context: Some(SecurityContext {
             allow_privilege_escalation: Some(false),
             read_only_root_filesystem: Some(true),
@@ -140,8 +154,13 @@ fn container(cluster: &Resolved) -> Container {
     }
 }
 
+fn default_resources() -> ResourceRequirements {
+    let requests = REQUESTS.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned())));
+    ResourceRequirements { requests: Some(requests.into()), ..ResourceRequirements::default() }
+}
+
 /// How the broker learns its name and place.
-fn environment(cluster: &Resolved) -> Vec<EnvVar> {
+fn environment(cluster: &Resolved, pool: &Pool) -> Vec<EnvVar> {
     let fixed =
         |name: &str, value: String| EnvVar { name: name.to_owned(), value: Some(value), value_from: None };
     let field = |name: &str, path: &str| EnvVar {
@@ -164,7 +183,7 @@ fn environment(cluster: &Resolved) -> Vec<EnvVar> {
         // Kubernetes copies the node's zone to the pod's labels from 1.35 on; before, the value is empty, and the operator
         // writes the zone into the Lease.
         field("MILENA_RACK", "metadata.labels['topology.kubernetes.io/zone']"),
-        fixed("MILENA_DATA_DIR", volumes(cluster).map(|volume| volume.path).collect::<Vec<_>>().join(",")),
+        fixed("MILENA_DATA_DIR", volumes(pool).map(|volume| volume.path).collect::<Vec<_>>().join(",")),
         fixed("MILENA_LISTEN", format!("0.0.0.0:{}", names::KAFKA_PORT)),
         fixed("MILENA_HTTP_LISTEN", format!("0.0.0.0:{}", names::HTTP_PORT)),
         fixed("MILENA_CONFIG_FILE", format!("{CONFIG_DIR}/{}", config::FILE)),
@@ -206,12 +225,12 @@ fn probe(path: &str, period: i32, failures: i32) -> Probe {
 }
 
 /// What the `restricted` Pod Security level asks of a pod. The group makes the volume writable.
-fn pod_security() -> PodSecurityContext {
+fn pod_security(user: Option<i64>) -> PodSecurityContext {
     PodSecurityContext {
         run_as_non_root: Some(true),
-        run_as_user: Some(USER),
-        run_as_group: Some(USER),
-        fs_group: Some(USER),
+        run_as_user: user,
+        run_as_group: user,
+        fs_group: user,
         fs_group_change_policy: Some("OnRootMismatch".to_owned()),
         seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".to_owned(), localhost_profile: None }),
         ..PodSecurityContext::default()
@@ -239,25 +258,7 @@ fn apart(cluster: &str) -> Affinity {
 
 /// Labels of nodes: where they are, and which they are.
 const ZONE: &str = "topology.kubernetes.io/zone";
-const NODE: &str = "kubernetes.io/hostname";
-
-/// Where a StatefulSet says how pods spread.
-const SPREAD: &str = "/spec/template/spec/topologySpreadConstraints";
-
-/// No broker restarts for how it is to spread alone: where nothing else of the pods differs from the live StatefulSet, which an
-/// earlier version of the operator made, that stays. Pods that have to restart anyway take it up.
-pub fn keep_spread(desired: &mut DynamicObject, live: &DynamicObject) {
-    let spread = live.data.pointer(SPREAD);
-    let knows_nodes = spread.is_some_and(|all| all.to_string().contains(NODE));
-    let mut kept = desired.clone();
-    let Some(place) = kept.data.pointer_mut(SPREAD).filter(|_| !knows_nodes) else { return };
-    let Some(all) = place.as_array_mut() else { return };
-    all.retain(|one| one.get("topologyKey").and_then(Value::as_str) != Some(NODE));
-    let template = |set: &DynamicObject| set.data.pointer("/spec/template").cloned().unwrap_or_default();
-    if contains(&template(live), &template(&kept)) {
-        *desired = kept;
-    }
-}
+pub const NODE: &str = "kubernetes.io/hostname";
 
 /// Brokers spread over zones or nodes where there are enough.
 fn over(places: &str, cluster: &str) -> TopologySpreadConstraint {

@@ -28,15 +28,24 @@ pub struct Outside {
     pub brokers: BTreeMap<i32, Found>,
 }
 
-/// One load balancer for all, with a port each.
-pub fn of_load_balancer(cluster: &Resolved, service: Option<&Service>) -> Outside {
-    let status = service
-        .and_then(|service| service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref()?.first());
-    let host = status.and_then(|ingress| ingress.ip.clone().or_else(|| ingress.hostname.clone()));
-    let found = |port: &str| Found { host: host.clone(), port: port_of(service, port, false) };
+/// A port of a load balancer for each broker. Clients begin at the Service `bootstrap`, which has the brokers' ports, too,
+/// but where `of_broker` names another.
+pub fn of_load_balancer(
+    cluster: &Resolved,
+    bootstrap: Option<&Service>,
+    of_broker: impl Fn(i32) -> Option<Service>,
+) -> Outside {
+    let found = |service: Option<&Service>, port: &str| {
+        let ingress = service
+            .and_then(|service| service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref()?.first());
+        let host = ingress.and_then(|ingress| ingress.ip.clone().or_else(|| ingress.hostname.clone()));
+        Found { host, port: port_of(service, port, false) }
+    };
+    let broker =
+        |broker: i32| (broker, found(of_broker(broker).as_ref().or(bootstrap), &broker_port(broker)));
     Outside {
-        bootstrap: vec![found(BOOTSTRAP_PORT)],
-        brokers: (0..cluster.brokers).map(|broker| (broker, found(&broker_port(broker)))).collect(),
+        bootstrap: vec![found(bootstrap, BOOTSTRAP_PORT)],
+        brokers: cluster.brokers().map(broker).collect(),
     }
 }
 
@@ -53,7 +62,8 @@ pub fn of_node_ports(
     all.dedup();
     Outside {
         bootstrap: all.into_iter().map(|host| found(Some(host), BOOTSTRAP_PORT)).collect(),
-        brokers: (0..cluster.brokers)
+        brokers: cluster
+            .brokers()
             .map(|broker| (broker, found(hosts.get(&broker), &broker_port(broker))))
             .collect(),
     }

@@ -5,13 +5,12 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use milena_crds::names;
 
 use super::addresses;
 use crate::api::within;
-use crate::cluster::build;
+use crate::cluster::sets;
 use crate::cluster::validate::Resolved;
 use crate::context::Context;
 use crate::error::Error;
@@ -24,8 +23,12 @@ const FRESH: Duration = Duration::from_secs(600);
 pub struct Place {
     /// Broker id.
     pub broker: i32,
-    /// The pod's address.
-    pub address: IpAddr,
+    /// The pod's name.
+    pub pod: String,
+    /// Its uid.
+    pub uid: Option<String>,
+    /// Its addresses, one of each family.
+    pub addresses: Vec<IpAddr>,
     /// Name of its node.
     pub node: String,
     /// Whether the broker serves.
@@ -34,10 +37,7 @@ pub struct Place {
 
 /// Where the brokers are now: past every cache, for clients are led there.
 pub async fn find(context: &Context, cluster: &Resolved) -> Result<Vec<Place>, Error> {
-    let api: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let labels = build::selector(&cluster.name);
-    let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let pods = within(api.list(&ListParams::default().labels(&labels.join(",")))).await?;
+    let pods = sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
     let mut places: Vec<Place> = pods.iter().filter_map(|pod| read(&cluster.name, pod)).collect();
     places.sort_by_key(|place| place.broker);
     Ok(places)
@@ -51,12 +51,15 @@ fn read(cluster: &str, pod: &Pod) -> Option<Place> {
     {
         return None;
     }
-    let mut conditions = status.conditions.iter().flatten();
+    let mut addresses = vec![status.pod_ip.as_ref()?.parse().ok()?];
+    addresses.extend(status.pod_ips.iter().flatten().skip(1).filter_map(|one| one.ip.parse::<IpAddr>().ok()));
     Some(Place {
         broker: names::broker_of_pod(cluster, &pod.name_any())?,
-        address: status.pod_ip.as_ref()?.parse().ok()?,
+        pod: pod.name_any(),
+        uid: pod.uid(),
+        addresses,
         node: spec.node_name.clone()?,
-        is_ready: conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True"),
+        is_ready: sets::is_ready(pod),
     })
 }
 

@@ -16,7 +16,7 @@ use crate::cluster::validate::Resolved;
 use crate::secrets::text;
 
 /// Brokers that a certificate names one by one; of more it names the whole namespace, for clients take no endless certificate.
-const NAMED: i32 = 200;
+const NAMED: usize = 200;
 /// So long before the end of a certificate that it does not renew itself the operator says that somebody has to.
 const WARNING: i64 = 10 * 24 * 3600;
 
@@ -200,10 +200,10 @@ fn host_names(cluster: &Resolved, material: &Material<'_>) -> BTreeSet<String> {
         format!("*.{headless}.{namespace}.svc"),
         format!("*.{headless}.{namespace}.svc.cluster.local"),
     ]);
-    if cluster.brokers > NAMED {
+    if cluster.pools.pods.len() > NAMED {
         all.insert(format!("*.{namespace}.svc"));
     } else {
-        all.extend((0..cluster.brokers).map(|broker| names::broker_host(name, namespace, broker)));
+        all.extend(cluster.brokers().map(|broker| names::broker_host(name, namespace, broker)));
     }
     for listener in cluster.spec.listeners.iter().flatten().filter(|one| one.tls && own_secret(one).is_none())
     {
@@ -339,9 +339,9 @@ fn addresses(
         let port = given.and_then(|given| given.advertised_port).or(found.port)?;
         Some((broker, HostPort { host, port }))
     };
-    let all: BTreeMap<i32, HostPort> = (0..cluster.brokers).filter_map(address).collect();
-    if let Some(unknown) = (0..cluster.brokers).find(|broker| !all.contains_key(broker)) {
-        let service = names::external_service(&cluster.name, &listener.name);
+    let all: BTreeMap<i32, HostPort> = cluster.brokers().filter_map(address).collect();
+    if let Some(unknown) = cluster.brokers().find(|broker| !all.contains_key(broker)) {
+        let service = crate::cluster::build::service_of_broker(cluster, listener, unknown);
         let why = match listener.kind {
             ListenerType::LoadBalancer => {
                 format!("no load balancer has given the Service {service} an address yet")

@@ -136,11 +136,11 @@ fn another_broker_or_name_makes_another_certificate_and_fewer_do_not() {
     let listeners = |names: Value| json!([{ "name": "a", "port": 9093, "tls": true, "configuration": { "bootstrap": { "alternativeNames": names } } }]);
     let mut world = World::new(listeners(json!([])));
     let first = world.plan();
-    world.cluster.brokers = 4;
+    world.cluster.pools.pods = (0..4).map(|id| (id, format!("demo-{id}"))).collect();
     let second = world.plan();
     assert!(names(&world.shown("a")).contains(&"demo-broker-3.ns.svc".to_owned()));
     assert_ne!(second.served.listeners[0].tls, first.served.listeners[0].tls);
-    world.cluster.brokers = 3;
+    world.cluster.pools.pods = (0..3).map(|id| (id, format!("demo-{id}"))).collect();
     assert_eq!(world.plan().served.listeners[0].tls, second.served.listeners[0].tls);
     world.cluster = cluster(listeners(json!(["kafka.example", "203.0.113.9"])));
     world.plan();
@@ -151,7 +151,7 @@ fn another_broker_or_name_makes_another_certificate_and_fewer_do_not() {
     let refused = world.plan();
     assert_eq!((reasons(&refused), world.shown("a")), (vec!["CertificateRefused"], before));
     assert!(!refused.troubles[0].is_unserved && refused.troubles[0].message.contains("no name"));
-    world.cluster.brokers = 1000;
+    world.cluster.pools.pods = (0..1000).map(|id| (id, format!("demo-{id}"))).collect();
     world.cluster.spec = cluster(listeners(json!([]))).spec;
     world.plan();
     assert!(names(&world.shown("a")).len() < 20, "clients take no endless certificate");
@@ -252,7 +252,7 @@ fn one_load_balancer_has_a_port_for_each_broker() {
     let mut world = World::new(json!([{
         "name": "external", "port": 9094, "type": "loadbalancer", "tls": true, "configuration": { "brokers": given },
     }]));
-    let waits = addresses::of_load_balancer(&world.cluster, Some(&service(json!({}))));
+    let waits = addresses::of_load_balancer(&world.cluster, Some(&service(json!({}))), |_| None);
     world.outside.insert("external".to_owned(), waits);
     let waiting = world.plan();
     assert_eq!(reasons(&waiting), ["AddressUnknown"]);
@@ -260,7 +260,7 @@ fn one_load_balancer_has_a_port_for_each_broker() {
         !waiting.troubles[0].is_unserved && waiting.troubles[0].message.contains("Service demo-external")
     );
     let ingress = json!({ "loadBalancer": { "ingress": [{ "ip": "203.0.113.7" }] } });
-    let found = addresses::of_load_balancer(&world.cluster, Some(&service(ingress)));
+    let found = addresses::of_load_balancer(&world.cluster, Some(&service(ingress)), |_| None);
     world.outside.insert("external".to_owned(), found);
     let plan = world.plan();
     let at = |host: &str, port| HostPort { host: host.to_owned(), port };

@@ -1,0 +1,119 @@
+//! Brokers whose volumes lay on a node that Kubernetes says is gone. Their pods would wait for it for ever.
+
+use k8s_openapi::api::core::v1::{
+    Node, NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim, Pod,
+};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use kube::api::{Api, ListParams};
+
+use super::validate::Resolved;
+use super::volumes;
+use crate::api::within;
+use crate::context::Context;
+use crate::error::Error;
+
+/// The taint by which a person or a program says that a node is off.
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// A node that was deleted and registers again, with its disks, has so long for it.
+const NODE_RETURN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
+/// How labels end that name one node: kubernetes.io/hostname, and those of drivers for local disks such as topology.topolvm.io/node
+/// and openebs.io/nodename. A zone without nodes has not lost its volumes.
+const NODE_LABELS: [&str; 4] = ["/hostname", "/node", "/nodename", "/nodeid"];
+
+/// Brokers among these `pods` that wait for a node which is gone, each with the node.
+pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result<Vec<(i32, String)>, Error> {
+    let now = Timestamp::now();
+    let waits =
+        |name: &String| pods.iter().any(|pod| pod.name_any() == *name && has_waited_for_node(pod, now));
+    let waiting: Vec<(&i32, &String)> = cluster.pools.pods.iter().filter(|(_, name)| waits(name)).collect();
+    let mut lost = Vec::new();
+    if waiting.is_empty() {
+        return Ok(lost);
+    }
+    let claims = volumes::list(context, cluster).await?;
+    for (broker, pod) in waiting {
+        for claim in volumes::of_pod(&claims, pod) {
+            match lost_node(context, claim).await {
+                Ok(Some(node)) => {
+                    lost.push((*broker, node));
+                    break;
+                }
+                // Without the right to read nodes nothing is known to be gone.
+                Ok(None) | Err(Error::Refused(_) | Error::NotFound) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(lost)
+}
+
+/// The node of a claim's volume, if it is gone.
+async fn lost_node(context: &Context, claim: &PersistentVolumeClaim) -> Result<Option<String>, Error> {
+    let name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
+    let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(None) };
+    let volume = within(Api::<PersistentVolume>::all(context.client.clone()).get(name)).await?;
+    let Some((node, selected)) = only_node(&volume) else { return Ok(None) };
+    let nodes = within(Api::<Node>::all(context.client.clone()).list(&selected)).await?;
+    Ok(nodes.iter().all(is_out_of_service).then_some(node))
+}
+
+fn has_waited_for_node(pod: &Pod, now: Timestamp) -> bool {
+    let made = pod.metadata.creation_timestamp.as_ref();
+    pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_none())
+        && made.is_some_and(|made| now.duration_since(made.0) >= NODE_RETURN_TIMEOUT)
+}
+
+fn is_out_of_service(node: &Node) -> bool {
+    node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(|taint| taint.key == OUT_OF_SERVICE)
+}
+
+/// The one node on which a volume can be used, and how it is asked for; none where several reach it.
+fn only_node(volume: &PersistentVolume) -> Option<(String, ListParams)> {
+    let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
+    let [term] = required.node_selector_terms.as_slice() else { return None };
+    let only_value = |one: &NodeSelectorRequirement| match (one.operator.as_str(), one.values.as_deref()) {
+        ("In", Some([node])) => Some((node.clone(), format!("{}={node}", one.key))),
+        _ => None,
+    };
+    let labels = term.match_expressions.iter().flatten();
+    let by_label =
+        labels.filter(|one| NODE_LABELS.iter().any(|end| one.key.ends_with(end))).find_map(only_value);
+    let by_name =
+        term.match_fields.iter().flatten().filter(|one| one.key == "metadata.name").find_map(only_value);
+    by_label
+        .map(|(node, label)| (node, ListParams::default().labels(&label)))
+        .or_else(|| by_name.map(|(node, field)| (node, ListParams::default().fields(&field))))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_a_volume_of_one_node_is_lost_with_it() {
+        let selected = |terms: Value| {
+            let spec = json!({ "nodeAffinity": { "required": { "nodeSelectorTerms": terms } } });
+            let (node, selected) =
+                only_node(&serde_json::from_value(json!({ "metadata": {}, "spec": spec })).unwrap())?;
+            assert_eq!(node, "a");
+            selected.label_selector.or(selected.field_selector)
+        };
+        let term = |how: &str, key: &str, values: &[&str]| json!({ how: [{ "key": key, "operator": "In", "values": values }] });
+        let (by_label, host) = ("matchExpressions", "kubernetes.io/hostname");
+        for (how, key) in
+            [(by_label, host), (by_label, "topology.topolvm.io/node"), ("matchFields", "metadata.name")]
+        {
+            assert_eq!(selected(json!([term(how, key, &["a"])])), Some(format!("{key}=a")));
+        }
+        for terms in [
+            json!([term(by_label, "topology.kubernetes.io/zone", &["a"])]),
+            json!([term(by_label, host, &["a", "b"])]),
+            json!([term(by_label, host, &["a"]), term(by_label, host, &["b"])]),
+        ] {
+            assert_eq!(selected(terms.clone()), None, "{terms}");
+        }
+    }
+}

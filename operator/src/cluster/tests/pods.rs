@@ -1,0 +1,152 @@
+//! The brokers' pods: how they are written, and how they are read.
+
+use k8s_openapi::api::core::v1::Pod;
+use milena_controller::roll::{Pod as Known, Stage};
+
+use super::*;
+
+fn pod_with(options: Value) -> Value {
+    stateful_set(json!({ "storage": { "size": "1Gi" }, "pod": options })).data["spec"]["template"]["spec"]
+        .clone()
+}
+
+#[test]
+fn pods_fit_the_restricted_level() {
+    let set = stateful_set(small());
+    let pod = &set.data["spec"]["template"]["spec"];
+    assert_eq!(pod["securityContext"]["runAsNonRoot"], json!(true));
+    assert_eq!(pod["securityContext"]["seccompProfile"]["type"], json!("RuntimeDefault"));
+    let container = &pod["containers"][0]["securityContext"];
+    assert_eq!(container["allowPrivilegeEscalation"], json!(false));
+    assert_eq!(container["readOnlyRootFilesystem"], json!(true));
+    assert_eq!(container["capabilities"]["drop"], json!(["ALL"]));
+}
+
+#[test]
+fn users_add_to_pods_and_replace_nothing() {
+    let set = stateful_set(json!({
+        "brokers": 1, "storage": { "size": "1Gi", "deleteWithCluster": true },
+        "pod": { "labels": { "team": "a", (names::CLUSTER): "other" }, "nodeSelector": { "disk": "fast" } },
+    }));
+    let template = &set.data["spec"]["template"];
+    assert_eq!(template["metadata"]["labels"]["team"], json!("a"));
+    assert_eq!(template["metadata"]["labels"][names::CLUSTER], json!("demo"));
+    assert_eq!(template["spec"]["nodeSelector"], json!({ "disk": "fast" }));
+    let retention = &set.data["spec"]["persistentVolumeClaimRetentionPolicy"];
+    assert_eq!(retention, &json!({ "whenDeleted": "Delete", "whenScaled": "Retain" }));
+}
+
+#[test]
+fn brokers_request_cpu_and_memory_unless_the_cluster_says_how_much() {
+    let resources = |spec: Value| {
+        stateful_set(spec).data["spec"]["template"]["spec"]["containers"][0]["resources"].clone()
+    };
+    assert_eq!(resources(small()), json!({ "requests": { "cpu": "100m", "memory": "128Mi" } }));
+    let own = json!({ "limits": { "memory": "64Mi" } });
+    assert_eq!(resources(json!({ "storage": { "size": "1Gi" }, "resources": own })), own);
+}
+
+#[test]
+fn sidecars_volumes_and_variables_are_added() {
+    let sidecar = json!({ "name": "agent", "image": "agent:1", "resources": { "requests": { "cpu": 0.5 } } });
+    let pod = pod_with(json!({
+        "sidecars": [sidecar], "initContainers": [{ "name": "wait", "image": "wait:1" }],
+        "volumes": [{ "name": "scratch", "emptyDir": {} }], "volumeMounts": [{ "name": "scratch", "mountPath": "/tmp" }],
+        "env": [{ "name": "MILENA_LOG", "value": "debug" }],
+    }));
+    let broker = &pod["containers"][0];
+    assert_eq!((&broker["name"], &pod["containers"][1]), (&json!("broker"), &sidecar));
+    assert_eq!(
+        (&pod["initContainers"][0]["name"], &pod["volumes"][1]["name"]),
+        (&json!("wait"), &json!("scratch"))
+    );
+    assert_eq!(broker["volumeMounts"][2]["mountPath"], "/tmp");
+    let levels = broker["env"].as_array().unwrap().iter().filter(|one| one["name"] == "MILENA_LOG");
+    assert_eq!(levels.map(|one| &one["value"]).collect::<Vec<_>>(), ["debug"]);
+}
+
+#[test]
+fn names_that_the_operator_needs_are_refused() {
+    for (field, name) in
+        [("env", "MILENA_DATA_DIR"), ("volumes", "data"), ("volumes", "data-1"), ("sidecars", "broker")]
+    {
+        let wrong = cluster(json!({ "storage": { "size": "1Gi" }, "pod": { field: [{ "name": name }] } }));
+        let message = validate_new(&wrong).unwrap_err().message;
+        assert!(message.starts_with(&format!("spec.pod.{field}: ")) && message.contains(name), "{message}");
+    }
+    assert_eq!(pod_with(json!({ "volumes": [{ "name": "data-old" }] }))["volumes"][1]["name"], "data-old");
+}
+
+#[test]
+fn a_security_context_is_laid_over_the_operators() {
+    let pod = pod_with(json!({
+        "securityContext": { "runAsUser": 1000 }, "containerSecurityContext": { "readOnlyRootFilesystem": false },
+    }));
+    let (of_pod, of_broker) = (&pod["securityContext"], &pod["containers"][0]["securityContext"]);
+    assert_eq!((&of_pod["runAsUser"], &of_pod["fsGroup"]), (&json!(1000), &json!(65532)));
+    assert_eq!(
+        (&of_broker["readOnlyRootFilesystem"], &of_broker["capabilities"]["drop"][0]),
+        (&json!(false), &json!("ALL"))
+    );
+    let open = pod_with(json!({ "securityContext": {} }))["securityContext"].clone();
+    assert!(!open.to_string().contains("65532") && open["runAsNonRoot"] == true, "{open}");
+}
+
+#[test]
+fn the_operators_pull_secrets_follow_the_clusters_own() {
+    let mut cluster =
+        resolved(json!({ "storage": { "size": "1Gi" }, "pod": { "imagePullSecrets": [{ "name": "own" }] } }));
+    cluster.defaults.pull_secrets = ["chart", "", "own"].map(str::to_owned).into();
+    let set = find(&build(&cluster, Evictable::Any, None).unwrap(), "StatefulSet", "demo");
+    assert_eq!(
+        set.data["spec"]["template"]["spec"]["imagePullSecrets"],
+        json!([{ "name": "own" }, { "name": "chart" }])
+    );
+}
+
+/// A StatefulSet whose pods run with revision `new`, as far as `updated` says.
+fn rolling(updated: i32, available: i32) -> DynamicObject {
+    let mut set = stateful_set(small());
+    set.data["status"] = json!({
+        "replicas": 3, "updatedReplicas": updated, "availableReplicas": available, "updateRevision": "new",
+        "currentRevision": "old",
+    });
+    set
+}
+
+#[test]
+fn pods_are_seen_as_they_are() {
+    let now = "2026-01-01T00:10:00Z";
+    let pod = |broker: i32, revision: &str, ready: &str, deleted: Option<&str>| -> Pod {
+        let metadata = json!({
+            "name": format!("demo-{broker}"), "labels": { "controller-revision-hash": revision },
+            "deletionTimestamp": deleted,
+        });
+        let status = json!({ "conditions": [{ "type": "Ready", "status": ready }] });
+        serde_json::from_value(json!({ "metadata": metadata, "status": status })).unwrap()
+    };
+    let found = [
+        pod(0, "old", "True", None),
+        pod(1, "new", "False", None),
+        pod(2, "old", "True", Some("2026-01-01T00:11:30Z")),
+        // About to go, for the cluster has become smaller.
+        pod(3, "old", "True", None),
+    ];
+    let pods = live([rolling(1, 1)]).read_pods(&found, now.parse().unwrap());
+    let known = |is_current, stage| Known { is_current, stage };
+    let wanted = [known(false, Stage::Ready), known(true, Stage::Unready), known(false, Stage::Ending)];
+    assert_eq!(pods.by_broker, (0..).zip(wanted).collect());
+    assert!(pods.settled && pods.wanted.len() == 3);
+    let lost = [pod(2, "old", "False", Some("2026-01-01T00:08:30Z")), pod(0, "new", "True", None)];
+    let pods = live([rolling(1, 0)]).read_pods(&lost, now.parse().unwrap());
+    assert_eq!(pods.by_broker[&2].stage, Stage::Lost);
+    assert!(!pods.settled, "broker 0 has not been ready for long");
+}
+
+#[test]
+fn a_roll_is_due_while_pods_are_of_an_earlier_revision() {
+    let is_due = |set| live([set]).have_old_pods();
+    assert!(is_due(rolling(0, 3)) && is_due(rolling(2, 3)));
+    // The StatefulSet's own current revision stays behind where it replaces no pods.
+    assert!(!is_due(rolling(3, 3)) && !is_due(stateful_set(small())));
+}

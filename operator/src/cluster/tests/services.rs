@@ -1,0 +1,104 @@
+//! Services for clients from outside, and their endpoints.
+
+use super::*;
+use crate::cluster::listeners::{Place, Prepared};
+
+/// The objects of a cluster whose broker 0 serves and whose broker 1 starts, with addresses of both families.
+fn served(spec: Value) -> Vec<Desired> {
+    let place = |broker: i32, is_ready| Place {
+        broker,
+        pod: format!("demo-{broker}"),
+        uid: None,
+        addresses: [format!("10.1.0.{broker}"), format!("fd00::1:{broker}")]
+            .map(|text| text.parse().unwrap())
+            .into(),
+        node: "node".to_owned(),
+        is_ready,
+    };
+    let served = Prepared { places: vec![place(0, true), place(1, false)], ..Prepared::default() };
+    build(&resolved(spec), Evictable::Any, Some(&served)).unwrap()
+}
+
+fn with_listener(kind: &str, configuration: Value) -> Vec<Desired> {
+    let listener = json!({ "name": "external", "port": 9094, "type": kind, "configuration": configuration });
+    served(json!({ "brokers": 2, "storage": { "size": "1Gi" }, "listeners": [listener] }))
+}
+
+fn slices(all: &[Desired]) -> Vec<String> {
+    let slices = all.iter().filter(|one| one.resource.kind == "EndpointSlice");
+    slices.map(|one| one.object.name_any().replace("demo-external-", "")).collect()
+}
+
+#[test]
+fn clients_from_outside_are_led_to_each_broker_by_a_port_of_its_own() {
+    let spec = json!({ "brokers": 2, "storage": { "size": "1Gi" }, "listeners": [{
+        "name": "external", "port": 9094, "type": "loadbalancer",
+        "configuration": { "bootstrap": { "annotations": { "cloud": "internal" } }, "loadBalancerSourceRanges": ["10.0.0.0/8"] },
+    }] });
+    let all = served(spec);
+    let service = find(&all, "Service", "demo-external");
+    assert_eq!(
+        (&service.data["spec"]["type"], service.data["spec"].get("selector")),
+        (&json!("LoadBalancer"), None)
+    );
+    assert_eq!(service.annotations()["cloud"], "internal");
+    let ports = service.data["spec"]["ports"].as_array().unwrap();
+    let ports: Vec<Value> =
+        ports.iter().map(|port| json!([port["name"], port["port"], port["targetPort"]])).collect();
+    let broker = |id: i32| json!([format!("tcp-broker-{id}"), 9095 + id, 9094]);
+    assert_eq!(ports, [json!(["tcp-bootstrap", 9094, 9094]), broker(0), broker(1)]);
+    for (name, port, address) in [
+        ("demo-external-bootstrap", "tcp-bootstrap", "10.1.0.0"),
+        ("demo-external-0", "tcp-broker-0", "10.1.0.0"),
+        ("demo-external-1", "tcp-broker-1", "10.1.0.1"),
+    ] {
+        let slice = find(&all, "EndpointSlice", name);
+        assert_eq!(slice.labels()["kubernetes.io/service-name"], "demo-external");
+        assert_eq!(slice.data["ports"][0]["name"], json!(port));
+        assert_eq!(slice.data["endpoints"].as_array().unwrap().len(), 1, "{name}");
+        assert_eq!(slice.data["endpoints"][0]["addresses"], json!([address]));
+        let pod = &slice.data["endpoints"][0]["targetRef"];
+        assert_eq!(
+            (&pod["kind"], &pod["namespace"], pod["name"].is_string()),
+            (&json!("Pod"), &json!("ns"), true)
+        );
+    }
+    assert_eq!(all.last().unwrap().resource.kind, "StatefulSet");
+}
+
+#[test]
+fn traffic_that_stays_on_its_node_takes_a_load_balancer_for_each_broker() {
+    let local = json!({ "externalTrafficPolicy": "Local", "loadBalancerClass": "cloud/nlb" });
+    let all = with_listener("loadbalancer", local.clone());
+    for (name, port, pod) in
+        [("demo-external", 9094, Value::Null), ("demo-external-1", 9096, json!("demo-1"))]
+    {
+        let spec = &find(&all, "Service", name).data["spec"];
+        assert_eq!(
+            (&spec["externalTrafficPolicy"], &spec["loadBalancerClass"]),
+            (&json!("Local"), &json!("cloud/nlb"))
+        );
+        assert_eq!((spec["ports"].as_array().unwrap().len(), &spec["ports"][0]["port"]), (1, &json!(port)));
+        assert_eq!(spec["selector"]["statefulset.kubernetes.io/pod-name"], pod);
+    }
+    assert_eq!(slices(&all), ["bootstrap"]);
+    // Clients of node ports are sent to the broker's own node.
+    let spec = &find(&with_listener("nodeport", local), "Service", "demo-external").data["spec"];
+    assert_eq!((spec["ports"].as_array().unwrap().len(), spec.get("loadBalancerClass")), (3, None));
+}
+
+#[test]
+fn services_have_endpoints_of_their_families() {
+    assert_eq!(slices(&with_listener("nodeport", json!({}))), ["bootstrap", "0", "1"]);
+    let only = with_listener("nodeport", json!({ "ipFamilies": ["IPv6"] }));
+    assert_eq!(slices(&only), ["bootstrap-ipv6", "0-ipv6", "1-ipv6"]);
+    let dual = json!({ "ipFamilyPolicy": "PreferDualStack" });
+    let both = with_listener("nodeport", dual.clone());
+    let second = find(&both, "EndpointSlice", "demo-external-1-ipv6").data;
+    assert_eq!((slices(&both).len(), &second["addressType"]), (6, &json!("IPv6")));
+    assert_eq!(second["endpoints"][0]["addresses"], json!(["fd00::1:1"]));
+    let inside = with_listener("internal", dual);
+    for (all, name) in [(&both, "demo-external"), (&inside, "demo-bootstrap"), (&inside, "demo-broker-0")] {
+        assert_eq!(find(all, "Service", name).data["spec"]["ipFamilyPolicy"], "PreferDualStack", "{name}");
+    }
+}

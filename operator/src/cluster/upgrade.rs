@@ -1,0 +1,166 @@
+//! Brokers take a new image: within the cluster's hours, when it is its turn, one broker first, and back again if that one does not
+//! get in sync.
+
+mod decide;
+mod turns;
+mod windows;
+
+use std::time::{Duration, Instant};
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use milena_crds::names;
+
+use super::sets::{self, Sets};
+use super::status::Note;
+use super::validate::Resolved;
+use super::{LOOK_AGAIN, Observed, build};
+use crate::context::Context;
+use crate::error::Error;
+
+use decide::{Asked, Brokers, Progress};
+use turns::Turn;
+
+pub use decide::Images;
+pub use turns::Turns;
+pub use windows::Windows;
+
+/// Whether brokers run the image that is asked for; there only while they do not.
+pub const UPGRADED: &str = "Upgraded";
+/// How often the clock is looked at outside the cluster's hours.
+const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// What is remembered from round to round. A new operator waits for the first broker anew.
+#[derive(Default)]
+pub struct Memory {
+    turn: Option<Turn>,
+    /// Since when a broker with the new image is not in sync.
+    waits_since: Option<Instant>,
+}
+
+/// How an upgrade stands.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The condition of type Upgraded.
+    pub note: Option<Note>,
+    /// It has begun and has to rest: no further broker restarts.
+    pub rests: bool,
+    /// When to look again if nothing happens.
+    pub next_look: Option<Duration>,
+}
+
+/// Decides which image the pod templates have, and puts that into the cluster's record.
+pub async fn step(
+    context: &Context,
+    observed: &Observed,
+    cluster: &mut Resolved,
+    before: &Images,
+    memory: &mut Memory,
+) -> Result<Outcome, Error> {
+    let brokers = match before.is_upgrading() {
+        true => {
+            let pods = sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
+            count_brokers(cluster, &pods, &before.current)
+        }
+        false => Brokers { wanted: cluster.pools.pods.len(), ..Brokers::default() },
+    };
+    memory.waits_since =
+        (brokers.in_sync < brokers.taken).then(|| memory.waits_since.unwrap_or_else(Instant::now));
+    let timeout = Duration::from_secs(cluster.upgrade.sync_timeout_seconds.into());
+    let asked = Asked {
+        image: &cluster.wanted_image,
+        retry: observed.cluster.annotations().get(names::RETRY_UPGRADE).map(String::as_str),
+        is_overdue: memory.waits_since.is_some_and(|since| since.elapsed() >= timeout),
+        has_served: has_served(&observed.sets),
+    };
+    let mut turn = None;
+    let (images, progress) = decide::decide(before, &asked, brokers, || {
+        let taken =
+            wait_for_window(cluster).map_or_else(|| take_turn(context, cluster, memory.turn.take()), Err);
+        taken.map(|taken| turn = Some(taken)).err()
+    });
+    memory.turn = turn;
+    if images.current != before.current {
+        memory.waits_since = None;
+    }
+    let outcome = Outcome {
+        rests: matches!(progress, Progress::Waiting(_)) && images.is_upgrading(),
+        next_look: match &progress {
+            Progress::Done | Progress::RolledBack => None,
+            Progress::Waiting((reason, _)) if *reason == FOR_WINDOW => Some(WINDOW_CHECK_INTERVAL),
+            _ => Some(LOOK_AGAIN),
+        },
+        note: describe(cluster, &images, progress, brokers),
+    };
+    cluster.record.images = images;
+    Ok(outcome)
+}
+
+/// Whether a broker serves, and all were made from the templates as they are.
+fn has_served(sets: &Sets) -> bool {
+    sets.are_observed() && !sets.have_old_pods() && sets.total("readyReplicas") > 0
+}
+
+/// By the pods' annotation: a webhook may have put another registry before a container's image.
+fn count_brokers(cluster: &Resolved, pods: &[Pod], image: &str) -> Brokers {
+    let mut brokers = Brokers::default();
+    for name in
+        cluster.pools.wanted.iter().flat_map(|pool| pool.ids.clone().map(|id| names::pod(&pool.set, id)))
+    {
+        let pod = pods.iter().find(|pod| pod.name_any() == name);
+        // One that is missing will have it, unless admission refuses the image.
+        let has_it =
+            pod.is_none_or(|pod| pod.annotations().get(build::IMAGE).is_some_and(|has| has == image));
+        brokers.wanted += 1;
+        brokers.taken += usize::from(has_it);
+        brokers.in_sync += usize::from(has_it && pod.is_some_and(sets::is_ready));
+    }
+    brokers
+}
+
+const FOR_WINDOW: &str = "WaitingForWindow";
+
+fn wait_for_window(cluster: &Resolved) -> Option<decide::Wait> {
+    let opens = cluster.windows.next_opening(Timestamp::now())?;
+    Some((FOR_WINDOW, format!("the next hours of spec.upgrade.windows begin {opens}")))
+}
+
+fn take_turn(context: &Context, cluster: &Resolved, held: Option<Turn>) -> Result<Turn, decide::Wait> {
+    let (name, most) = (format!("{}/{}", cluster.namespace, cluster.name), cluster.upgrade.max_clusters);
+    held.map_or_else(|| context.upgrade_turns.take(name, most), Ok).map_err(|others| {
+        (
+            "WaitingForOtherClusters",
+            format!("spec.upgrade.maxClusters is {most}, and {} upgrades", others.join(", ")),
+        )
+    })
+}
+
+fn describe(cluster: &Resolved, images: &Images, progress: Progress, brokers: Brokers) -> Option<Note> {
+    let (image, seconds) = (&cluster.wanted_image, cluster.upgrade.sync_timeout_seconds);
+    let former = images.good.as_deref().unwrap_or_default();
+    let (reason, message) = match progress {
+        Progress::Done => return None,
+        Progress::Waiting((reason, why)) => (reason, format!("brokers are to take {image}: {why}")),
+        Progress::FirstBroker => (
+            "FirstBroker",
+            format!(
+                "one broker takes {image} first, and goes back to {former} if it is not in sync within {seconds} s"
+            ),
+        ),
+        Progress::Rolling => (
+            "Upgrading",
+            format!("{} of {} brokers run {image} and are in sync", brokers.in_sync, brokers.wanted),
+        ),
+        Progress::RolledBack => (
+            "RolledBack",
+            format!(
+                "the first broker with {image} was not in sync within {seconds} s, and brokers stay with {former}. Name \
+                 another image, or try this one again: kubectl annotate --overwrite kafkacluster {} {}=\"$(date)\"",
+                cluster.name,
+                names::RETRY_UPGRADE
+            ),
+        ),
+    };
+    Some(Note { type_: UPGRADED, reason, message })
+}

@@ -1,0 +1,198 @@
+//! Which image the brokers' pods are made with. Pure.
+
+use serde::{Deserialize, Serialize};
+
+/// The images of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Images {
+    /// The one in the pod templates.
+    pub current: String,
+    /// The last one that all brokers had, and served with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub good: Option<String>,
+    /// The one that brokers went back from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failed: Option<Failed>,
+}
+
+/// An attempt that failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Failed {
+    image: String,
+    /// What the annotation `milena.dev/retry-upgrade` said then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retry: Option<String>,
+}
+
+impl Images {
+    /// Those of brokers that all have this one.
+    pub fn running(image: &str, has_served: bool) -> Self {
+        Self { current: image.to_owned(), good: has_served.then(|| image.to_owned()), failed: None }
+    }
+
+    /// Whether brokers have begun to take an image that not all of them serve with yet.
+    pub fn is_upgrading(&self) -> bool {
+        self.good.as_ref().is_some_and(|good| *good != self.current)
+    }
+}
+
+/// What is asked for, and how things stand.
+#[derive(Clone, Copy, Debug)]
+pub struct Asked<'a> {
+    /// The image that brokers are to have.
+    pub image: &'a str,
+    /// The annotation `milena.dev/retry-upgrade`.
+    pub retry: Option<&'a str>,
+    /// A broker with the current image has not been in sync for too long.
+    pub is_overdue: bool,
+    /// A broker serves, and all have the current image.
+    pub has_served: bool,
+}
+
+/// How many brokers there are to be, and while an upgrade is under way, how far they are.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Brokers {
+    /// All.
+    pub wanted: usize,
+    /// Those that have the current image.
+    pub taken: usize,
+    /// Those of them that serve and have caught up.
+    pub in_sync: usize,
+}
+
+/// The reason and the message of a wait.
+pub type Wait = (&'static str, String);
+
+/// How far an upgrade is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// There is none.
+    Done,
+    /// It may not begin, or go on.
+    Waiting(Wait),
+    /// No broker is in sync with the new image yet.
+    FirstBroker,
+    /// The others follow.
+    Rolling,
+    /// The first broker went back.
+    RolledBack,
+}
+
+/// The images from now on. `must_wait` is asked only where brokers are to restart for an image.
+pub fn decide(
+    before: &Images,
+    asked: &Asked<'_>,
+    brokers: Brokers,
+    must_wait: impl FnOnce() -> Option<Wait>,
+) -> (Images, Progress) {
+    let attempt = Failed { image: asked.image.to_owned(), retry: asked.retry.map(str::to_owned) };
+    // An annotation that is taken out asks for nothing.
+    let has_failed =
+        |failed: &Failed| failed.image == asked.image && (asked.retry.is_none() || *failed == attempt);
+    if before.failed.as_ref().is_some_and(has_failed) {
+        return (before.clone(), Progress::RolledBack);
+    }
+    let is_current = before.current == asked.image;
+    // Nothing is lost where no broker has ever served, or none is to run; and the way back is open at any hour.
+    let Some(good) = before.good.as_deref().filter(|_| brokers.wanted > 0) else {
+        return (Images::running(asked.image, is_current && asked.has_served), Progress::Done);
+    };
+    let is_through = brokers.taken == brokers.wanted
+        && (brokers.in_sync == brokers.wanted || asked.is_overdue && brokers.in_sync > 0);
+    if good == asked.image || is_current && is_through {
+        return (Images::running(asked.image, true), Progress::Done);
+    }
+    if is_current && asked.is_overdue && brokers.in_sync == 0 {
+        return (Images { failed: Some(attempt), ..Images::running(good, true) }, Progress::RolledBack);
+    }
+    let images =
+        |current: &str| Images { current: current.to_owned(), good: Some(good.to_owned()), failed: None };
+    match must_wait() {
+        Some(wait) => (images(&before.current), Progress::Waiting(wait)),
+        None if is_current && brokers.in_sync > 0 => (images(asked.image), Progress::Rolling),
+        None => (images(asked.image), Progress::FirstBroker),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEW: Asked<'_> = Asked { image: "new", retry: None, is_overdue: false, has_served: true };
+    const OVERDUE: Asked<'_> = Asked { is_overdue: true, ..NEW };
+
+    fn closed() -> Option<Wait> {
+        Some(("Closed", String::new()))
+    }
+
+    fn of_three(taken: usize, in_sync: usize) -> Brokers {
+        Brokers { wanted: 3, taken, in_sync }
+    }
+
+    fn begun() -> Images {
+        decide(&Images::running("old", true), &NEW, of_three(0, 0), || None).0
+    }
+
+    #[test]
+    fn one_broker_goes_first_and_the_others_follow() {
+        let begun = begun();
+        assert_eq!((begun.current.as_str(), begun.good.as_deref()), ("new", Some("old")));
+        for (brokers, progress) in [
+            (of_three(1, 0), Progress::FirstBroker),
+            (of_three(1, 1), Progress::Rolling),
+            (of_three(3, 2), Progress::Rolling),
+        ] {
+            assert_eq!(decide(&begun, &NEW, brokers, || None), (begun.clone(), progress));
+        }
+        let done = (Images::running("new", true), Progress::Done);
+        assert_eq!(decide(&begun, &NEW, of_three(3, 3), closed), done);
+        assert_eq!(decide(&begun, &OVERDUE, of_three(3, 2), closed), done, "one is down for its own reason");
+    }
+
+    #[test]
+    fn nothing_begins_or_goes_on_while_it_has_to_wait() {
+        for (images, brokers) in [(Images::running("old", true), of_three(0, 0)), (begun(), of_three(1, 1))] {
+            let (after, progress) = decide(&images, &NEW, brokers, closed);
+            assert_eq!((after, progress), (images, Progress::Waiting(closed().unwrap())));
+        }
+    }
+
+    #[test]
+    fn the_first_broker_goes_back_at_any_hour_and_stays_until_it_is_asked_anew() {
+        let (back, progress) = decide(&begun(), &OVERDUE, of_three(1, 0), closed);
+        assert_eq!(
+            (back.current.as_str(), back.is_upgrading(), progress),
+            ("old", false, Progress::RolledBack)
+        );
+        assert_eq!(decide(&back, &NEW, of_three(0, 0), || None), (back.clone(), Progress::RolledBack));
+        let again = Asked { retry: Some("1"), ..NEW };
+        assert_eq!(decide(&back, &again, of_three(0, 0), || None), (begun(), Progress::FirstBroker));
+        let (back, _) = decide(&begun(), &Asked { is_overdue: true, ..again }, of_three(1, 0), || None);
+        for asked in [again, NEW] {
+            assert_eq!(decide(&back, &asked, of_three(0, 0), || None).1, Progress::RolledBack);
+        }
+        assert_eq!(
+            decide(&back, &Asked { image: "newer", ..again }, of_three(0, 0), || None).0.current,
+            "newer"
+        );
+        assert_eq!(decide(&back, &Asked { image: "old", ..NEW }, of_three(0, 0), closed).1, Progress::Done);
+    }
+
+    #[test]
+    fn a_later_broker_that_fails_takes_none_back() {
+        assert_eq!(decide(&begun(), &OVERDUE, of_three(2, 1), || None), (begun(), Progress::Rolling));
+    }
+
+    #[test]
+    fn the_way_back_and_a_cluster_that_never_served_do_not_wait() {
+        let back = decide(&begun(), &Asked { image: "old", ..NEW }, of_three(1, 1), closed);
+        assert_eq!(back, (Images::running("old", true), Progress::Done));
+        let mistyped = Images::running("nwe", false);
+        assert_eq!(
+            decide(&mistyped, &NEW, of_three(0, 0), closed),
+            (Images::running("new", false), Progress::Done)
+        );
+        let served = decide(&Images::running("new", false), &NEW, of_three(0, 0), closed).0;
+        assert_eq!(served, Images::running("new", true));
+    }
+}

@@ -1,0 +1,244 @@
+//! What the claims of a pool are like, and what is to be done about it. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use milena_crds::names;
+
+use super::of_pod;
+use crate::cluster::pools::Pool;
+use crate::cluster::quantity;
+
+/// A kubelet that can grow a mounted file system has done so by then.
+const ONLINE_RESIZE_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
+/// Kubernetes lets a claim ask for less again only while that is more than its volume has.
+const LEAST_GROWTH: u128 = 1024 * 1024;
+
+/// What a claim template says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Like {
+    /// A quantity.
+    pub size: String,
+    /// None: the default class.
+    pub class: Option<String>,
+}
+
+impl Like {
+    /// Its size.
+    pub fn bytes(&self) -> Option<u128> {
+        quantity::bytes(&self.size)
+    }
+}
+
+/// A claim that is to ask for another size.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resize {
+    /// Its name.
+    pub claim: String,
+    /// A quantity.
+    pub size: String,
+    /// That is more than it asks for now.
+    pub is_growth: bool,
+}
+
+/// The claims of one pool.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// Those that are to ask for another size.
+    pub resize: Vec<Resize>,
+    /// Every broker has volumes as large as the live template says.
+    pub have_template_size: bool,
+    /// Which are smaller than they are to be, and what is waited for.
+    pub growing: Option<String>,
+    /// Brokers whose file systems grow only at a restart, and since when they wait for it.
+    pub to_restart: BTreeMap<i32, Timestamp>,
+    /// Which are of another class than the pool says, and how they get there.
+    pub of_other_class: Option<String>,
+}
+
+impl Survey {
+    /// Looks at the claims of a pool, which are among `all`; its StatefulSet has that `template` so far.
+    pub fn of(pool: &Pool, template: Option<&Like>, all: &[PersistentVolumeClaim], now: Timestamp) -> Self {
+        let (wanted, in_template) = (quantity::bytes(&pool.storage.size.0), template.and_then(Like::bytes));
+        let mut survey = Self { have_template_size: true, ..Self::default() };
+        let (mut small, mut other_class) = (Vec::new(), BTreeSet::new());
+        for id in pool.ids.clone() {
+            let pod = names::pod(&pool.set, id);
+            survey.have_template_size &= of_pod(all, &pod).next().is_some();
+            for claim in of_pod(all, &pod) {
+                let (asks, has) = (requested(claim), capacity(claim));
+                survey.have_template_size &= has >= in_template;
+                // One without a volume cannot change, and one that goes need not.
+                let Some(bytes) = has.filter(|_| claim.metadata.deletion_timestamp.is_none()) else {
+                    continue;
+                };
+                let resize = |size: String, is_growth| Resize { claim: claim.name_any(), size, is_growth };
+                if has < wanted && asks < wanted {
+                    survey.resize.push(resize(pool.storage.size.0.clone(), true));
+                } else if has < asks && wanted < asks && asks == in_template {
+                    // Not one that another program has grown.
+                    let least = wanted.unwrap_or(0).max(bytes.saturating_add(LEAST_GROWTH));
+                    survey.resize.extend((Some(least) < asks).then(|| resize(least.to_string(), false)));
+                } else if has < wanted {
+                    small.push(claim);
+                    let waits = restart_awaited_since(claim)
+                        .filter(|since| now.duration_since(*since) >= ONLINE_RESIZE_TIMEOUT);
+                    survey.to_restart.extend(waits.map(|since| (id, since)));
+                }
+                if pool
+                    .storage
+                    .storage_class_name
+                    .as_deref()
+                    .is_some_and(|wanted| class(claim) != Some(wanted))
+                {
+                    other_class.insert(id);
+                }
+            }
+        }
+        survey.growing = small.first().map(|first| describe_growth(pool, first, small.len()));
+        survey.of_other_class = pool.storage.storage_class_name.as_ref().filter(|_| !other_class.is_empty()).map(|class| {
+            let ids = other_class.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+            format!(
+                "{}.storageClassName is {class}, which new volumes get; those of broker {ids} are of another class. To \
+                 replace them one by one, annotate the KafkaCluster with {}={ids}",
+                pool.storage_field,
+                names::REPLACE_BROKERS
+            )
+        });
+        survey
+    }
+}
+
+fn describe_growth(pool: &Pool, first: &PersistentVolumeClaim, count: usize) -> String {
+    let mut conditions = first.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let failure =
+        conditions.find(|one| one.type_.ends_with("ResizeError")).and_then(|one| one.message.as_deref());
+    let (name, field) = (first.name_any(), &pool.storage_field);
+    let why = match failure {
+        Some(failure) => {
+            format!("{name} fails to grow: {failure}; a smaller {field}.size takes the request back")
+        }
+        None if restart_awaited_since(first).is_some() => {
+            format!("{name} waits for its file system to grow; its broker restarts for that if need be")
+        }
+        None => format!("{name} waits for its storage class (kubectl describe pvc {name})"),
+    };
+    format!("{count} volumes are smaller than {}: {why}", pool.storage.size.0)
+}
+
+/// Since when the volume has grown and its file system has not.
+fn restart_awaited_since(claim: &PersistentVolumeClaim) -> Option<Timestamp> {
+    let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let pending = conditions.find(|one| one.type_ == "FileSystemResizePending" && one.status == "True")?;
+    Some(pending.last_transition_time.as_ref()?.0)
+}
+
+/// Whether the claim is as that template makes them, has no volume, and is not meant for a certain one.
+pub fn is_unbound_copy(claim: &PersistentVolumeClaim, template: &Like) -> bool {
+    claim.spec.as_ref().is_some_and(|spec| {
+        spec.volume_name.as_deref().is_none_or(str::is_empty)
+            && (spec.selector.is_none() && spec.data_source.is_none() && spec.data_source_ref.is_none())
+            && requested(claim) == template.bytes()
+            && template.class.as_deref().is_none_or(|wanted| class(claim) == Some(wanted))
+    })
+}
+
+fn requested(claim: &PersistentVolumeClaim) -> Option<u128> {
+    quantity::bytes(&claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
+}
+
+fn capacity(claim: &PersistentVolumeClaim) -> Option<u128> {
+    quantity::bytes(&claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0)
+}
+
+fn class(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.spec.as_ref()?.storage_class_name.as_deref()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::cluster::tests::resolved;
+
+    const NOW: &str = "2026-01-01T00:10:00Z";
+
+    fn claim(asks: &str, has: Option<&str>, conditions: Value) -> PersistentVolumeClaim {
+        serde_json::from_value(json!({
+            "metadata": { "name": "data-demo-0" },
+            "spec": { "resources": { "requests": { "storage": asks } }, "storageClassName": "fast", "volumeName": has.map(|_| "pv") },
+            "status": { "capacity": has.map(|has| json!({ "storage": has })), "conditions": conditions },
+        }))
+        .unwrap()
+    }
+
+    fn like(size: &str) -> Like {
+        Like { size: size.to_owned(), class: Some("fast".to_owned()) }
+    }
+
+    fn survey(storage: Value, template: &str, claim: PersistentVolumeClaim) -> Survey {
+        let cluster = resolved(json!({ "brokers": 1, "storage": storage }));
+        Survey::of(&cluster.pools.wanted[0], Some(&like(template)), &[claim], NOW.parse().unwrap())
+    }
+
+    #[test]
+    fn claims_grow_and_take_back_what_was_not_reached() {
+        for (wanted, template, asks, has, resize, is_reached, why) in [
+            ("2Gi", "1Gi", "1Gi", Some("1Gi"), Some(("2Gi", true)), true, "it grows"),
+            ("2Gi", "1Gi", "1Gi", Some("5Gi"), None, true, "its volume is larger than it asked for"),
+            ("2Gi", "1Gi", "1Gi", None, None, false, "it has no volume"),
+            ("1Gi", "2Gi", "2Gi", Some("2Gi"), None, true, "none shrinks"),
+            ("2Gi", "9Ti", "9Ti", Some("1Gi"), Some(("2147483648", false)), false, "less growth"),
+            ("1Gi", "9Ti", "9Ti", Some("1Gi"), Some(("1074790400", false)), false, "as little as may be"),
+            ("1Gi", "1Gi", "3Gi", Some("1Gi"), None, true, "another program grows it"),
+        ] {
+            let survey = survey(json!({ "size": wanted }), template, claim(asks, has, json!([])));
+            let found = survey.resize.first().map(|resize| (resize.size.as_str(), resize.is_growth));
+            assert_eq!((found, survey.have_template_size), (resize, is_reached), "{why}");
+        }
+    }
+
+    #[test]
+    fn a_file_system_that_does_not_grow_while_it_is_mounted_asks_for_a_restart() {
+        let with = |type_: &str, since: &str| {
+            let condition = json!([{ "type": type_, "status": "True", "lastTransitionTime": since, "message": "too large" }]);
+            survey(json!({ "size": "2Gi" }), "2Gi", claim("2Gi", Some("1Gi"), condition))
+        };
+        let long_ago = "2026-01-01T00:00:00Z";
+        assert_eq!(
+            with("FileSystemResizePending", long_ago).to_restart,
+            [(0, long_ago.parse().unwrap())].into()
+        );
+        assert!(with("FileSystemResizePending", NOW).to_restart.is_empty(), "the kubelet has its time");
+        let failed = with("ControllerResizeError", long_ago);
+        assert!(failed.to_restart.is_empty() && failed.growing.unwrap().contains("fails to grow: too large"));
+    }
+
+    #[test]
+    fn volumes_of_another_class_are_named() {
+        let with = |class: Value| {
+            survey(
+                json!({ "size": "1Gi", "storageClassName": class }),
+                "1Gi",
+                claim("1Gi", Some("1Gi"), json!([])),
+            )
+        };
+        assert!(with(json!("slow")).of_other_class.unwrap().contains("milena.dev/replace-brokers=0"));
+        assert_eq!((with(json!("fast")).of_other_class, with(Value::Null).of_other_class), (None, None));
+    }
+
+    #[test]
+    fn only_a_claim_that_cannot_hold_anything_may_go() {
+        let unbound = claim("1Gi", None, json!([]));
+        assert!(is_unbound_copy(&unbound, &like("1024Mi")));
+        assert!(!is_unbound_copy(&unbound, &like("2Gi")), "a person made it");
+        assert!(!is_unbound_copy(&claim("1Gi", Some("1Gi"), json!([])), &like("1Gi")));
+        let mut restored = unbound;
+        let snapshot = json!({ "kind": "VolumeSnapshot", "name": "yesterday" });
+        restored.spec.as_mut().unwrap().data_source = serde_json::from_value(snapshot).unwrap();
+        assert!(!is_unbound_copy(&restored, &like("1Gi")));
+    }
+}

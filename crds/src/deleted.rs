@@ -35,6 +35,9 @@ pub struct DeletedTopic {
     /// Which partitions had a number of replicas of their own, as [`crate::own::OwnReplicas`] writes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_replicas: Option<String>,
+    /// Which partitions never moved for load, as [`crate::balance::Pinned`] writes them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned: Option<String>,
     /// How many partitions it had, in all objects.
     pub count: i32,
     /// The states of those in this object.
@@ -69,7 +72,8 @@ impl DeletedTopic {
     pub fn annotations(&self, topic: Uuid) -> BTreeMap<String, String> {
         let id = (names::TOPIC_ID.to_owned(), topic.as_hyphenated().to_string());
         let own = self.own_replicas.clone().map(|own| (names::OWN_REPLICAS.to_owned(), own));
-        [id].into_iter().chain(own).collect()
+        let pinned = self.pinned.clone().map(|pinned| (names::PINNED.to_owned(), pinned));
+        [id].into_iter().chain(own).chain(pinned).collect()
     }
 }
 
@@ -128,6 +132,7 @@ mod tests {
             deleted: Time("2026-03-01T14:30:00Z".parse().unwrap()),
             spec,
             own_replicas: None,
+            pinned: None,
             count: 2,
             partitions: [(1, "replicas=0".to_owned())].into(),
             held: BTreeSet::new(),

@@ -48,6 +48,9 @@ pub const ASSIGN: &str = "milena.dev/assign";
 /// Annotation of a KafkaTopic: which partitions have a number of replicas of their own, see
 /// [`crate::own::OwnReplicas`]. The operator takes it out once the topic asks for another number.
 pub const OWN_REPLICAS: &str = "milena.dev/own-replicas";
+/// Annotation of a KafkaTopic: partitions that never move for load, see [`crate::balance::Pinned`]. The operator adds those
+/// that [`REASSIGN`] and [`ASSIGN`] have placed; a person adds others, or takes it out.
+pub const PINNED: &str = "milena.dev/pinned";
 /// Annotation of a KafkaCluster: ids of brokers that are to have no partitions, with commas between them.
 pub const EMPTY_BROKERS: &str = "milena.dev/empty-brokers";
 /// Annotation of a KafkaCluster: ids of brokers that are to begin anew on empty disks, one after the other, with commas

@@ -82,6 +82,13 @@ pub const MAX_PARTITIONS: i32 = 10_000;
         description = "What the object says and the topic cannot follow",
         priority = 1
     ),
+    printcolumn(
+        name = "Paused",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Paused\")].status",
+        description = "Whether no partition is made or moved",
+        priority = 1
+    ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]

@@ -74,6 +74,7 @@ impl Partitions<'_> {
             deleted: topic.metadata.creation_timestamp.clone().unwrap(),
             spec: topic.spec.clone(),
             own_replicas: None,
+            pinned: None,
             count: 1,
             partitions: [(0, state)].into(),
             held: Default::default(),

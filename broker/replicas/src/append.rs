@@ -170,6 +170,7 @@ impl Partition {
         self.advance();
         drop(log);
         self.exchanges.each(FollowerSlot::urgent);
+        self.traffic.count_produced(batch.bytes.len());
         Ok(Produced {
             base_offset: info.base_offset,
             last_offset: info.last_offset,

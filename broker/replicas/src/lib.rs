@@ -17,6 +17,7 @@ mod role;
 pub mod stalls;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod traffic;
 mod view;
 mod waiters;
 mod watch;
@@ -29,6 +30,7 @@ pub use follow::Taken;
 pub use hosted::{Hosted, HostedTopic};
 pub use partition::Partition;
 pub use read::{FetchFrom, Fetched, FoundOffset, MOST_IN_MEMORY, Reach, ReadLimits};
+pub use traffic::Traffic;
 pub use view::View;
 pub use waiters::Waiter;
 pub use watch::Mailbox;

@@ -19,7 +19,7 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 use super::{
-    PartitionError, Waiter,
+    PartitionError, Traffic, Waiter,
     exchanges::{Exchanges, FollowerSlot},
     leadership::LeadershipEpochs,
     log_view::Seen,
@@ -41,6 +41,8 @@ pub struct Partition {
     pub topic_id: Uuid,
     /// Number of the partition.
     pub index: i32,
+    /// What clients write and read here.
+    pub traffic: Traffic,
     /// This broker, and the generation of its log.
     pub(super) me: Member,
     pub(super) config: ArcSwap<TopicConfig>,
@@ -95,6 +97,7 @@ impl Partition {
             topic,
             topic_id,
             index,
+            traffic: Traffic::new(),
             me,
             config: ArcSwap::new(config),
             state: ArcSwap::from_pointee(state),

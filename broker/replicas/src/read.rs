@@ -163,6 +163,7 @@ impl Partition {
         }
         if from.offset < found.end {
             found.records = read(found.end)?;
+            self.traffic.count_fetched(found.records.len());
         }
         Ok(found)
     }

@@ -1,6 +1,8 @@
 //! What this broker answers the operator: how far its logs go, for a recovery election (rule 8); which states it remembers,
 //! after etcd was restored (rule 13); which topics lie in its log directories that it does not serve, before topics are made
-//! (rule 12).
+//! (rule 12); how full its disks are and how much traffic it has, for the balance by load.
+
+mod usage;
 
 use std::collections::BTreeMap;
 
@@ -34,6 +36,7 @@ pub fn answer(node: &Node, question: &Question) -> Vec<u8> {
             let topics = block_in_place(|| disk_topics(node, question.after));
             disk_topics::Answer { broker: id, epoch, generation, topics, more: false }.encode()
         }
+        Question::Usage(_) => block_in_place(|| usage::measure(node)).encode(),
     }
 }
 

@@ -13,6 +13,7 @@ pub mod keys;
 pub mod known_states;
 pub mod log_ends;
 pub mod tls;
+pub mod usage;
 
 pub use endpoint::{Endpoint, operator_annotation, read_operator};
 pub use exchange::{introduce, read_frame};
@@ -22,8 +23,8 @@ pub use keys::{KeyPair, PublicKey};
 pub use tls::Tls;
 
 /// What a broker of this release can do, as its Lease says: from 2 on it answers [`disk_topics`], from 3 on it keeps the logs
-/// of deleted topics. Brokers of the first release say nothing, and understand the other questions.
-pub const VERSION: u32 = 3;
+/// of deleted topics, from 4 on it answers [`usage`]. Brokers of the first release say nothing, and understand the other questions.
+pub const VERSION: u32 = 4;
 
 /// A question of an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +35,8 @@ pub enum Question {
     KnownStates(known_states::Question),
     /// Which topics lie in log directories and are not served.
     DiskTopics(disk_topics::Question),
+    /// How full disks are, and how much traffic there is.
+    Usage(usage::Question),
 }
 
 impl Question {
@@ -46,6 +49,7 @@ impl Question {
             log_ends::KEY => log_ends::Question::decode(frame).map(Self::LogEnds),
             known_states::KEY => known_states::Question::decode(frame).map(Self::KnownStates),
             disk_topics::KEY => disk_topics::Question::decode(frame).map(Self::DiskTopics),
+            usage::KEY => usage::Question::decode(frame).map(Self::Usage),
             _ => return None,
         })
     }
@@ -63,6 +67,8 @@ mod tests {
         assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::KnownStates(asked))));
         let asked = disk_topics::Question::default();
         assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::DiskTopics(asked))));
+        let asked = usage::Question {};
+        assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::Usage(asked))));
         for request in [&[][..], &[0], &[0, 18, 0, 4], &[0, 3, 0, 12, 0, 0, 0, 1]] {
             assert_eq!(Question::decode(request), None);
         }

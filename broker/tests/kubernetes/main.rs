@@ -10,6 +10,7 @@ mod process;
 mod scene;
 #[path = "../support/mod.rs"]
 mod support;
+mod usage;
 mod users;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -70,6 +71,12 @@ async fn a_process_is_a_broker_as_the_operator_starts_it() {
     let mut scene = Scene::new(&assets).await;
     scene.a_process_serves().await;
     scene.who_is_cut_off_hears_who_leads().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_process_tells_the_operator_of_its_disks_and_its_traffic() {
+    let Some(assets) = control_plane::assets() else { return };
+    Scene::new(&assets).await.a_process_tells_its_usage().await;
 }
 
 /// How the attempts have ended, in their order.

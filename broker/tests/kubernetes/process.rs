@@ -118,8 +118,14 @@ impl Scene {
         assert!(!self.disk_topics(port).await.unwrap().topics.unwrap().contains_key(&id));
     }
 
-    /// What a broker says that lies in its log directories and is not served: to the operator, which has told it its key.
+    /// What a broker says that lies in its log directories and is not served.
     async fn disk_topics(&self, port: u16) -> Result<disk_topics::Answer, String> {
+        let frame = self.ask_as_operator(port, &disk_topics::Question::default().encode()).await?;
+        Ok(disk_topics::Answer::decode(&frame).unwrap())
+    }
+
+    /// What broker 1 answers to the operator, which has told it its key.
+    pub async fn ask_as_operator(&self, port: u16, question: &[u8]) -> Result<Vec<u8>, String> {
         let lease = self.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or("no Lease")?;
         let (key, epoch) = (KeyPair::generate().unwrap(), lease.spec.unwrap().lease_transitions.unwrap());
         let note = json!({ names::OPERATOR_KEY: operator_annotation(key.public(), epoch) });
@@ -130,12 +136,11 @@ impl Scene {
             let connector = TlsConnector::from(Tls::new(&key).unwrap().client);
             let mut stream = connector.connect(Tls::server_name().unwrap(), tcp).await?;
             introduce(&mut stream, Introduction { from: Member::Operator, to: 1, encrypt: true }).await?;
-            stream.write_all(&disk_topics::Question::default().encode()).await?;
+            stream.write_all(question).await?;
             stream.flush().await?;
             read_frame(&mut stream, MAX_FRAME).await
         };
-        let frame = asked.await.map_err(|error: std::io::Error| error.to_string())?;
-        Ok(disk_topics::Answer::decode(&frame).unwrap())
+        asked.await.map_err(|error: std::io::Error| error.to_string())
     }
 
     /// A backup of the volume was made between two lives, and is put back after the later one.

@@ -50,6 +50,7 @@ pub fn inquiry(input: &[u8]) {
     let _ = log_ends::Answer::decode(input);
     let _ = known_states::Answer::decode(input);
     let _ = disk_topics::Answer::decode(input);
+    let _ = milena_internal::usage::Answer::decode(input);
     if let Ok(wishes) =
         std::str::from_utf8(input).map_err(|_| ()).and_then(|text| elections::parse(text).map_err(|_| ()))
     {

@@ -1,0 +1,155 @@
+//! How full are your disks, and how much traffic do you have? For the balance by load.
+//!
+//! Asked is `{}`; the answer is `{"broker": 1, "epoch": 7, "disks": [{"size": 1000, "used": 400}], "full": false, "logs": 380,
+//! "traffic": 90, "partitions": [{"topic": "<topic id>", "partition": 3, "size": 200, "traffic": 70}, …]}`. Sizes are bytes;
+//! traffic is bytes a second from producers and to consumers, since the broker was asked last.
+
+use std::cmp::Reverse;
+
+use milena_crds::partition::PartitionKey;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::Unreadable;
+use crate::frame;
+
+/// API key of a question: far above Kafka's own.
+pub(crate) const KEY: i16 = 0x4d4e;
+/// An answer names so many of the largest partitions, and as many of the busiest among the others.
+pub const HEAVIEST: usize = 128;
+
+/// How full are your disks, and how much traffic do you have?
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Question {}
+
+/// What a broker answers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answer {
+    /// The broker that answers.
+    pub broker: i32,
+    /// Its broker epoch.
+    pub epoch: i64,
+    /// The file systems of its log directories; none while it cannot say.
+    pub disks: Vec<Disk>,
+    /// One of them refuses records of clients.
+    pub full: bool,
+    /// Size of all logs that it serves.
+    pub logs: u64,
+    /// Traffic of all of them.
+    pub traffic: u64,
+    /// The [`heaviest`] of them.
+    pub partitions: Vec<PartitionUsage>,
+}
+
+/// A file system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Disk {
+    /// How large it is.
+    pub size: u64,
+    /// How much of it cannot be written any more, whatever lies there.
+    pub used: u64,
+}
+
+/// One replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionUsage {
+    /// The topic's id.
+    pub topic: Uuid,
+    /// Number of the partition.
+    pub partition: i32,
+    /// Size of its log.
+    pub size: u64,
+    /// Traffic that would go along with its leadership; none where another broker leads.
+    pub traffic: u64,
+}
+
+impl PartitionUsage {
+    /// Which partition it is.
+    #[must_use]
+    pub fn key(&self) -> PartitionKey {
+        PartitionKey { topic_id: self.topic, partition: self.partition }
+    }
+}
+
+/// The largest and the busiest of these partitions, [`HEAVIEST`] of each.
+#[must_use]
+pub fn heaviest(mut partitions: Vec<PartitionUsage>) -> Vec<PartitionUsage> {
+    let weights: [fn(&PartitionUsage) -> u64; 2] = [|one| one.size, |one| one.traffic];
+    let mut kept = Vec::new();
+    for weight in weights {
+        partitions.sort_unstable_by_key(|one| Reverse(weight(one)));
+        let count = partitions.iter().take(HEAVIEST).take_while(|one| weight(one) > 0).count();
+        kept.extend(partitions.drain(..count));
+    }
+    kept
+}
+
+impl Question {
+    /// The frame, with its length.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        frame::encode(KEY, self)
+    }
+
+    /// The question in a frame without its length.
+    ///
+    /// # Errors
+    /// It is none, or of another version.
+    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
+        frame::decode(KEY, frame)
+    }
+}
+
+impl Answer {
+    /// The frame, with its length.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        frame::encode(KEY, self)
+    }
+
+    /// The answer in a frame without its length. Of more partitions than this release asks for the heaviest are kept.
+    ///
+    /// # Errors
+    /// It is none, or of another version.
+    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
+        let mut answer: Self = frame::decode(KEY, frame)?;
+        if answer.partitions.len() > 2 * HEAVIEST {
+            answer.partitions = heaviest(answer.partitions);
+        }
+        Ok(answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn partition(partition: i32, size: u64, traffic: u64) -> PartitionUsage {
+        PartitionUsage { topic: Uuid::from_u128(7), partition, size, traffic }
+    }
+
+    #[test]
+    fn what_is_written_is_read() {
+        assert_eq!(Question::decode(&Question {}.encode()[4..]), Ok(Question {}));
+        let (disks, partitions) = (vec![Disk { size: 1000, used: 400 }], vec![partition(3, 200, 70)]);
+        let answer = Answer { broker: 1, epoch: 7, disks, full: true, logs: 380, traffic: 90, partitions };
+        let frame = answer.encode();
+        assert_eq!(Answer::decode(&frame[4..]), Ok(answer));
+        assert!((0..frame.len() - 4).all(|cut| Answer::decode(&frame[4..4 + cut]).is_err()));
+    }
+
+    #[test]
+    fn an_answer_is_small_however_many_partitions_there_are() {
+        // The larger a partition, the less traffic it has.
+        let weighed = |index: u16| partition(index.into(), u64::MAX - u64::from(index), index.into());
+        let all: Vec<PartitionUsage> = (0..5_000).map(weighed).collect();
+        let partitions = heaviest(all.clone());
+        let numbers: Vec<i32> = partitions.iter().map(|one| one.partition).collect();
+        assert_eq!(numbers, (0..128).chain((4_872..5_000).rev()).collect::<Vec<_>>());
+        let answer = Answer { partitions, ..Answer::default() };
+        assert!(answer.encode().len() < 32 * 1024);
+        let long = Answer { partitions: all, ..Answer::default() }.encode();
+        assert_eq!(Answer::decode(&long[4..]), Ok(answer));
+        assert_eq!(heaviest(vec![partition(0, 0, 0)]), [], "an empty partition weighs nothing");
+    }
+}

@@ -1,0 +1,66 @@
+//! What a broker tells the operator of its disks and its traffic.
+
+use kafka_protocol::messages::{
+    FetchRequest,
+    fetch_request::{FetchPartition, FetchTopic},
+};
+use kube::ResourceExt as _;
+use milena_crds::{KafkaTopic, names};
+use milena_internal::usage::{Answer, Question};
+
+use crate::{
+    scene::{Scene, wait_for},
+    support::{Client, batch, free_ports, produce},
+};
+
+impl Scene {
+    /// Of two partitions one is written to, and the other one is read.
+    pub async fn a_process_tells_its_usage(&self) {
+        let port = free_ports(1);
+        let process = self.start_process(port);
+        let lease = self.registered_in("demo-1", 1).await;
+        assert_eq!(lease.annotations()[names::INTERNAL_VERSION], "4");
+        self.make("weighed", "demo", None).await;
+        let topics = self.api::<KafkaTopic>();
+        let two = kube::api::Patch::Merge(serde_json::json!({ "spec": { "partitions": 2 } }));
+        let id = topics.patch("weighed", &Default::default(), &two).await.unwrap().topic_id().unwrap();
+        self.lead_by(1, &lease.annotations()[names::LOG_GENERATION], id, 2, 1).await;
+        let mut client = process.connect();
+        let read = |client: &mut Client, index: i32| {
+            let partition = FetchPartition::default().with_partition(index).with_partition_max_bytes(1 << 20);
+            let topic = FetchTopic::default().with_topic_id(id).with_partitions(vec![partition]);
+            let answer = client.ask(13, &FetchRequest::default().with_topics(vec![topic]));
+            answer.responses[0].partitions[0].error_code
+        };
+        wait_for("it leads", async || match [0, 1].map(|index| read(&mut client, index)) {
+            [0, 0] => Ok(()),
+            errors => Err(errors),
+        })
+        .await;
+        // Which partitions have traffic since the last question, and the answer.
+        let ask = async || {
+            let frame =
+                wait_for("it answers", async || self.ask_as_operator(port, &Question {}.encode()).await)
+                    .await;
+            let answer = Answer::decode(&frame).unwrap();
+            let busy = answer.partitions.iter().filter(|one| one.traffic > 0);
+            assert_eq!(busy.clone().map(|one| one.traffic).sum::<u64>(), answer.traffic);
+            (busy.map(|one| one.partition).collect::<Vec<_>>(), answer)
+        };
+        let (large, small) = (batch(500_000), batch(100_000));
+        produce(&mut client, id, 0, large.clone());
+        produce(&mut client, id, 1, small.clone());
+        let (busy, answer) = ask().await;
+        assert_eq!((answer.broker, answer.epoch, busy), (1, 1, vec![0, 1]));
+        let sizes: Vec<usize> = answer.partitions.iter().map(|one| one.size.try_into().unwrap()).collect();
+        assert_eq!(sizes, [large.len(), small.len()]);
+        assert_eq!(usize::try_from(answer.logs), Ok(large.len() + small.len()));
+        assert!(
+            matches!(answer.disks[..], [disk] if answer.logs <= disk.used && disk.used <= disk.size),
+            "{answer:?}"
+        );
+        assert!(ask().await.0.is_empty());
+        assert_eq!(read(&mut client, 1), 0);
+        assert_eq!(ask().await.0, [1]);
+    }
+}

@@ -15,6 +15,8 @@ const DEFAULT_DURATION: Duration = Duration::from_secs(3);
 const LISTS_TOPICS: u32 = 2;
 /// From this version on they keep the logs of deleted topics out of the way.
 const KEEPS_DELETED: u32 = 3;
+/// From this version on they can say how full their disks are and how much traffic they have.
+const TELLS_USAGE: u32 = 4;
 
 /// A Lease as it was read.
 #[derive(Clone, Debug)]
@@ -74,6 +76,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         lists_topics: understands >= LISTS_TOPICS,
         node: None,
         keeps_deleted: understands >= KEEPS_DELETED,
+        tells_usage: understands >= TELLS_USAGE,
         deleted_for_good: note(names::DELETED_FOR_GOOD)
             .and_then(|text| text.parse().ok())
             .unwrap_or_default(),

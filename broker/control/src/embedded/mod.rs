@@ -127,6 +127,7 @@ impl Embedded {
             lists_topics: false,
             node: None,
             keeps_deleted: false,
+            tells_usage: false,
             deleted_for_good: Default::default(),
         };
         store.set_broker(id, info, broker);

@@ -106,6 +106,7 @@ impl Operator {
                     lists_topics: false,
                     node: None,
                     keeps_deleted: false,
+                    tells_usage: false,
                     deleted_for_good: Default::default(),
                 },
             )

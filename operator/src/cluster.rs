@@ -1,6 +1,7 @@
 //! The objects that a KafkaCluster is made of: observe, validate, build, apply, status.
 
 mod apply;
+mod balanced;
 mod build;
 mod diff;
 mod emptying;

@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
-use milena_controller::Evictable;
+use milena_controller::{BalanceStanding, Evictable};
 use milena_crds::cluster::{KafkaClusterStatus, ListenerStatus, MissingTopic};
 use milena_crds::topic::requests::Remembers as _;
 use milena_crds::{KafkaCluster, names};
@@ -20,7 +20,7 @@ use super::listeners::{self, Prepared};
 use super::replace::Replacement;
 use super::roll::Roll;
 use super::validate::{Invalid, Resolved};
-use super::{build, emptying, volumes};
+use super::{balanced, build, emptying, volumes};
 use crate::api::{MANAGER, status_patch, within};
 use crate::context::Context;
 use crate::error::Error;
@@ -83,6 +83,8 @@ pub struct Summary {
     pub left_alone: Vec<String>,
     /// Which brokers may be evicted.
     pub evictable: Evictable,
+    /// How the balance by load stands; none where there are no brokers to compare.
+    pub balance: Option<BalanceStanding>,
     /// The version that every broker runs, if it is one.
     pub version: Option<String>,
     /// Brokers and the operator know each other by what nobody else may write.
@@ -278,6 +280,7 @@ fn status(
             .chain(steps.replacement.condition(cluster))
             .chain(steps.listeners.and_then(|listeners| listeners::condition(cluster, listeners)))
             .chain(known_members(cluster, &summary))
+            .chain(balanced::condition(cluster, &summary))
             .chain(more)
             .collect(),
         observed_generation: cluster.metadata.generation,

@@ -28,7 +28,6 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::clock::Clock;
-use crate::cluster::is_paused;
 use crate::context::Context;
 use crate::error::Error;
 use crate::liveness::{Gone, Liveness};
@@ -229,16 +228,14 @@ impl Task {
         PARTITIONS_WRITE_RETRY_DELAY
     }
 
-    /// What to write now, and what that was decided on. `None`: the cluster is to be left alone. `confirmed`: brokers that
+    /// What to write now, and what that was decided on. `None`: the cluster is being deleted. `confirmed`: brokers that
     /// have just said that they run, with the generation of their logs.
     fn plan(&mut self, confirmed: BTreeMap<i32, Generation>) -> Option<(Plan, Basis)> {
         let now = self.clock.now();
         let handle = Arc::clone(&self.handle);
         let mut guard = handle.state();
         let state = &mut *guard;
-        let leave =
-            |cluster: &Arc<KafkaCluster>| cluster.metadata.deletion_timestamp.is_some() || is_paused(cluster);
-        if state.cluster.as_ref().is_some_and(leave) {
+        if state.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some()) {
             return None;
         }
         let brokers = state.brokers.judge(now);
@@ -301,7 +298,10 @@ impl Task {
         let state = self.handle.state();
         let until = |time: Instant| time.saturating_sub(now);
         let expiry = state.brokers.next_expiry(now).map_or(LONGEST_WAIT, until);
-        let deadline = state.controller.next_deadline().map(|deadline| {
+        // No plan is made for a cluster that is being deleted, so a time that has come would stay due.
+        let is_deleted =
+            state.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some());
+        let deadline = state.controller.next_deadline().filter(|_| !is_deleted).map(|deadline| {
             Duration::try_from(deadline.duration_since(Timestamp::now())).unwrap_or_default()
         });
         let due = deadline.into_iter().chain(self.told.next_look().map(until)).min();

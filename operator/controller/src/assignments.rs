@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::controller::Controller;
 use crate::moves::answer;
 use crate::placement::place;
-use crate::plan::{Note, Plan};
+use crate::plan::{Answer, Note, Plan};
 use crate::status::Standing;
 use crate::writes::Writes;
 
@@ -98,7 +98,8 @@ impl Controller {
         let annotations = object.metadata.annotations.as_ref();
         let Some(text) = annotations.and_then(|all| all.get(names::ASSIGN)) else { return };
         let is_there = |partition: &i32| found.iter().any(|found| found.partition == *partition);
-        let wrong = match text.parse::<Moves>() {
+        let moves = text.parse::<Moves>();
+        let wrong = match &moves {
             Ok(moves) => moves.0.keys().find(|partition| !is_there(partition)).map(|partition| {
                 format!("names partition {partition}, which is not to be made: set it together with spec.partitions")
             }),
@@ -112,6 +113,14 @@ impl Controller {
                 message: format!("the annotation {} {why}", names::ASSIGN),
             });
         }
-        plan.answers.push(answer(name, object, names::ASSIGN, text));
+        let named = moves.unwrap_or_default().0;
+        let is_placed = |found: &&Found| {
+            named
+                .get(&found.partition)
+                .zip(found.state.as_ref())
+                .is_some_and(|(named, state)| state.target() == *named)
+        };
+        let placed = found.iter().filter(is_placed).map(|found| found.partition).collect();
+        plan.answers.push(Answer { placed, ..answer(name, object, names::ASSIGN, text) });
     }
 }

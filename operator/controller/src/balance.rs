@@ -1,5 +1,5 @@
 //! Partitions that move because brokers come or go: off brokers that are to leave, and to brokers that join. A bit at a
-//! time. Nothing else is evened out, so that partitions stay where people put them.
+//! time. What moves for disks and traffic is decided in [`crate::by_load`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,8 @@ use crate::chunks::{Chunks, Found};
 use crate::cluster::Cluster;
 use crate::controller::Controller;
 use crate::moves::reassign;
+use crate::paused::is_paused;
 use crate::placement::Load;
-use crate::topics::is_paused;
 use crate::writes::Writes;
 
 /// Most partitions that move at a time for the sake of balance.
@@ -59,8 +59,8 @@ impl Controller {
         let mut settled = cluster.settled.clone().unwrap_or_else(|| cluster.staying().collect());
         // A broker that was emptied takes its share when it comes back.
         settled.retain(|id| !cluster.is_leaving(*id) || chunks.load().share(*id).replicas > 0);
-        if cluster.restored.is_some() || chunks.objects().values().any(|object| !object.held.is_empty()) {
-            // Where replicas are is known once the newest state of everything is put back.
+        // Where replicas are is known once the newest state of everything is put back.
+        if cluster.paused || is_being_restored(cluster, chunks) {
             self.settled = settled;
             return;
         }
@@ -156,6 +156,11 @@ impl Controller {
             load.ids().filter(|id| cluster.is_leaving(*id)).map(|id| load.share(id).replicas).sum();
         leaving.saturating_add(self.to_take_in(cluster))
     }
+}
+
+/// Whether a restore of etcd is declared, or partitions wait for their newest state.
+pub(crate) fn is_being_restored(cluster: &Cluster, chunks: &Chunks) -> bool {
+    cluster.restored.is_some() || chunks.objects().values().any(|object| !object.held.is_empty())
 }
 
 /// Every partition whose state can be read.

@@ -39,6 +39,8 @@ pub struct Broker {
     pub lists_topics: bool,
     /// It keeps the logs of deleted topics out of the way until they are brought back.
     pub keeps_deleted: bool,
+    /// It can say how full its disks are and how much traffic it has.
+    pub tells_usage: bool,
     /// Deleted topics that are not to be kept, as it says.
     pub deleted_for_good: ForGood,
 }

@@ -221,6 +221,13 @@ impl Chunks {
         found
     }
 
+    /// The object that a partition lies in, and its state.
+    pub(crate) fn find(&self, key: PartitionKey) -> Option<(u32, PartitionState)> {
+        let name = key.to_string();
+        let state = |chunk: u32| self.objects.get(&chunk)?.partitions.get(&name)?.parse().ok();
+        self.chunks_of(key.topic_id).find_map(|chunk| Some((chunk, state(chunk)?)))
+    }
+
     /// The objects that a topic has partitions in.
     pub fn chunks_of(&self, topic: Uuid) -> impl Iterator<Item = u32> {
         self.of_topic.get(&topic).into_iter().flatten().copied()

@@ -5,12 +5,14 @@ use std::ops::Range;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
+use milena_crds::balance::Balance;
 use milena_crds::restore::Declared;
 use milena_crds::settings::{Config, broker_setting, usual};
 use milena_crds::{ConfigValue, KafkaCluster, KafkaTopic, deleted, names};
 use uuid::Uuid;
 
 use crate::chunks::Found;
+use crate::paused;
 
 /// A KafkaCluster, as far as its topics and partitions depend on it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,6 +41,10 @@ pub struct Cluster {
     pub restored: Option<Declared>,
     /// Brokers that have had their share of partitions, as its status remembers; `None` before that is first written.
     pub settled: Option<BTreeSet<i32>>,
+    /// It is to be left alone: no move begins, and no data goes because its time is up.
+    pub paused: bool,
+    /// When partitions move for load.
+    pub balance: Balance,
 }
 
 impl Cluster {
@@ -93,6 +99,8 @@ impl From<&KafkaCluster> for Cluster {
             pooled: object.spec.broker_ids().split_off(&object.spec.brokers),
             settled: settled.map(|ids| ids.iter().copied().collect()),
             restored: Declared::of(object.metadata.annotations.as_ref()),
+            paused: paused::is_set(object.metadata.annotations.as_ref()),
+            balance: object.spec.balance.clone().unwrap_or_default(),
             first_broker: 0,
             names_ids: true,
             deleted_kept: deleted::kept_for(&object.spec.config),

@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use crate::balance::Obstacles;
 use crate::broker::{Broker, Brokers};
+use crate::by_load::ByLoad;
 use crate::chunks::Chunks;
 use crate::cluster::Cluster;
 use crate::disks::Disks;
@@ -74,6 +75,8 @@ pub struct Controller {
     pub(crate) rebalance: Rebalance,
     /// What keeps partitions on brokers that are to have none.
     pub(crate) obstacles: Obstacles,
+    /// What is known of the load of brokers, and what moves for it.
+    pub(crate) by_load: ByLoad,
     /// Brokers that have had their share of partitions, by the last plan.
     pub(crate) settled: BTreeSet<i32>,
     /// Partitions that have moved since moves began.
@@ -136,6 +139,7 @@ impl Controller {
             disks: Disks::default(),
             rebalance: Rebalance::default(),
             obstacles: Obstacles::default(),
+            by_load: ByLoad::default(),
             settled: BTreeSet::new(),
             moved: 0,
             evictable: Evictable::default(),
@@ -151,7 +155,9 @@ impl Controller {
         if self.cluster == cluster {
             return;
         }
-        if self.cluster.is_none() || cluster.is_none() {
+        let paused = |cluster: &Option<Cluster>| cluster.as_ref().map(|cluster| cluster.paused);
+        // It has come or gone, or its pause has.
+        if paused(&self.cluster) != paused(&cluster) {
             self.dirty.extend(self.topics.keys().cloned());
             self.dirty_chunks.extend(self.chunks.objects().keys());
         } else {
@@ -189,6 +195,7 @@ impl Controller {
     pub fn take_over(&mut self, moved: usize) {
         self.moved = moved;
         self.chunks.take_arrived();
+        self.by_load = ByLoad::default();
         // Another one may have given topics what lies on disks, and deleted them since.
         self.disks = Disks::default();
     }
@@ -401,6 +408,12 @@ impl Controller {
         };
         topic_setting("unclean.leader.election.enable")
             .is_some_and(|row| effective(row, &entry.object.spec.config, &cluster.config) == "true")
+    }
+
+    /// The KafkaTopic that a partition belongs to.
+    pub(crate) fn object_of(&self, key: PartitionKey) -> Option<&KafkaTopic> {
+        let name = self.ids.get(&key.topic_id)?.first()?;
+        Some(&self.topics.get(name)?.object)
     }
 
     /// Whether the deletion of a KafkaTopic of that id was seen.

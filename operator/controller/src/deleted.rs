@@ -16,10 +16,10 @@ use uuid::Uuid;
 use crate::chunks::Chunks;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
+use crate::paused::is_paused;
 use crate::plan::{Note, Plan};
 use crate::restore::ADOPTED;
 use crate::status::Standing;
-use crate::topics::is_paused;
 use crate::writes::Writes;
 
 /// Most topics that an Event names.
@@ -152,7 +152,7 @@ impl Controller {
     pub(crate) fn let_deleted_go(&self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         for (id, away) in chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id)) {
-            let is_over = now >= cluster.kept_until(&away.topic.deleted);
+            let is_over = !cluster.paused && now >= cluster.kept_until(&away.topic.deleted);
             if is_over || cluster.drop.contains(&id) || self.is_for_good(id, away.topic.uid) {
                 writes.delete(id);
             }
@@ -161,7 +161,7 @@ impl Controller {
 
     /// When the next deleted topic goes for good.
     pub(crate) fn next_to_go(&self) -> Option<Timestamp> {
-        let cluster = self.cluster.as_ref()?;
+        let cluster = self.cluster.as_ref().filter(|cluster| !cluster.paused)?;
         let away = self.chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id));
         away.map(|(_, away)| cluster.kept_until(&away.topic.deleted)).min()
     }
@@ -233,6 +233,7 @@ impl Writes<'_> {
             // The name that clients knew, whatever the object asked for in the end.
             spec: KafkaTopicSpec { topic_name: Some(topic.topic_name().to_owned()), ..topic.spec.clone() },
             own_replicas: annotations.and_then(|all| all.get(names::OWN_REPLICAS)).cloned(),
+            pinned: annotations.and_then(|all| all.get(names::PINNED)).cloned(),
             count: i32::try_from(self.known_partitions(id)).unwrap_or(i32::MAX),
             partitions: BTreeMap::new(),
             held: BTreeSet::new(),

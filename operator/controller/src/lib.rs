@@ -6,6 +6,7 @@
 mod assignments;
 mod balance;
 pub mod broker;
+mod by_load;
 pub mod chunks;
 mod cluster;
 mod controller;
@@ -18,6 +19,7 @@ pub mod lease;
 mod min_in_sync;
 mod moves;
 mod older;
+mod paused;
 pub mod placement;
 mod plan;
 mod rebalance;
@@ -38,6 +40,7 @@ mod writes;
 mod tests;
 
 pub use broker::{Broker, Brokers, Liveness};
+pub use by_load::{BalanceStanding, MOVE_REASONS};
 pub use cluster::Cluster;
 pub use controller::{Controller, Removal};
 pub use plan::{Answer, ChunkWrite, Note, Plan, StatusWrite, Summary};

@@ -17,7 +17,6 @@ use crate::controller::Controller;
 use crate::placement::{TooFew, add_replicas, drop_replicas};
 use crate::plan::{Answer, Note, Plan};
 use crate::status::Standing;
-use crate::topics::is_paused;
 use crate::writes::Writes;
 
 impl Controller {
@@ -32,7 +31,7 @@ impl Controller {
         writes: &mut Writes<'_>,
         plan: &mut Plan,
     ) -> Option<Standing> {
-        if is_paused(object) {
+        if self.moves_rest(object) {
             return None;
         }
         let annotations = object.metadata.annotations.as_ref();
@@ -71,7 +70,7 @@ impl Controller {
         plan: &mut Plan,
     ) -> BTreeSet<i32> {
         let mut asked = BTreeSet::new();
-        let mut done = true;
+        let (mut done, mut placed) = (true, BTreeSet::new());
         let mut complain = |message: String| {
             let topic = Some(name.to_owned());
             plan.notes.push(Note { topic, warning: true, reason: "ReassignmentRefused", message });
@@ -82,7 +81,7 @@ impl Controller {
                 for (partition, target) in &moves.0 {
                     match self.begin_move(id, *partition, target, found, writes) {
                         Ok(true) => done = false,
-                        Ok(false) => {}
+                        Ok(false) => placed.extend([*partition]),
                         Err(why) => {
                             complain(format!("partition {partition} cannot move to {target:?}: {why}"))
                         }
@@ -92,7 +91,7 @@ impl Controller {
             }
         }
         if done {
-            plan.answers.push(answer(name, object, names::REASSIGN, text));
+            plan.answers.push(Answer { placed, ..answer(name, object, names::REASSIGN, text) });
         }
         asked
     }
@@ -153,7 +152,7 @@ impl Controller {
 /// An annotation that may go.
 pub(crate) fn answer(name: &str, object: &KafkaTopic, annotation: &'static str, text: &str) -> Answer {
     let (topic, uid) = (name.to_owned(), object.metadata.uid.clone());
-    Answer { topic, uid, annotation, value: text.to_owned() }
+    Answer { topic, uid, annotation, value: text.to_owned(), placed: BTreeSet::new() }
 }
 
 /// Puts the state of a partition that begins to move in the place of the one before. One that this plan has changed

@@ -11,6 +11,7 @@ use milena_crds::topic::KafkaTopicStatus;
 use uuid::Uuid;
 
 use crate::broker::Liveness;
+use crate::by_load::BalanceStanding;
 use crate::chunks::Chunks;
 use crate::controller::Controller;
 use crate::deleted::note_deleted;
@@ -88,6 +89,8 @@ pub struct Answer {
     pub annotation: &'static str,
     /// What it said.
     pub value: String,
+    /// Partitions that are where it says: they are to be pinned before it goes, so that they never move for load.
+    pub placed: BTreeSet<i32>,
 }
 
 /// Something to tell people.
@@ -144,6 +147,8 @@ pub struct Summary {
     pub awaited: BTreeSet<i32>,
     /// Which brokers may be evicted.
     pub evictable: Evictable,
+    /// How the balance by load stands; none where there are no brokers to compare.
+    pub balance: Option<BalanceStanding>,
 }
 
 impl Controller {
@@ -152,6 +157,7 @@ impl Controller {
     /// [`Controller::chunk_failed`].
     pub fn plan(&mut self, now: Timestamp) -> Plan {
         let mut plan = Plan::default();
+        self.follow_moves_by_load(&mut plan.notes, now);
         let mut asked = self.gather_wishes();
         let is_due;
         (is_due, self.rebalance) = self.rebalance.update(self.cluster.as_ref(), now);
@@ -190,6 +196,7 @@ impl Controller {
             self.reconcile_topic(&topic, &chunks, &mut writes, &mut plan, now);
         }
         self.balance(&chunks, &mut writes);
+        self.balance_by_load(&chunks, &mut writes, now);
         plan.chunks = writes.finish(&self.absent);
         self.chunks = chunks;
         self.count_moves();
@@ -244,19 +251,27 @@ impl Controller {
             held: self.chunks.objects().values().map(|object| object.held.len()).sum(),
             awaited: self.awaited(),
             evictable: self.evictable,
+            balance: self.by_load.standing(),
         }
     }
 
     /// When [`Controller::plan`] has to be called although nothing changed: when the time of a missing topic is up, the
-    /// first topics have waited long enough for brokers, or leadership is to go back to the first replicas.
+    /// first topics have waited long enough for brokers, leadership is to go back to the first replicas, or brokers are to be
+    /// asked for their load.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
-        let missing = self.orphans.values().flatten();
+        let is_paused = self.cluster.as_ref().is_some_and(|cluster| cluster.paused);
+        let missing = self.orphans.values().flatten().filter(|_| !is_paused);
         let kept = missing.filter_map(|since| since.0.checked_add(MISSING_KEPT).ok());
         let gathering = self.gathering.deadline().filter(|_| !self.waiting.is_empty());
         let disks = self.disks.deadline().filter(|_| !self.waiting.is_empty());
         let deleted = self.next_to_go();
-        kept.chain(gathering).chain(disks).chain(self.rebalance.deadline()).chain(deleted).min()
+        kept.chain(gathering)
+            .chain(disks)
+            .chain(self.rebalance.deadline())
+            .chain(deleted)
+            .chain(self.by_load.deadline())
+            .min()
     }
 
     /// Looks whether the first topics wait for more brokers; those that have waited are looked at again.
@@ -291,7 +306,7 @@ impl Controller {
             if new {
                 notes.push(missing_note(*id));
             }
-            let is_over = now.duration_since(since.0) >= MISSING_KEPT;
+            let is_over = !cluster.paused && now.duration_since(since.0) >= MISSING_KEPT;
             if is_over || cluster.drop.contains(id) || for_good.contains(id) {
                 writes.delete(*id);
             }

@@ -18,10 +18,9 @@ pub(crate) struct Rebalance {
 impl Rebalance {
     /// Whether a round is due, and when the next one is.
     pub(crate) fn update(self, cluster: Option<&Cluster>, now: Timestamp) -> (bool, Self) {
-        let enabled = |cluster: &&Cluster| {
-            cluster.size() > 1 && value(&cluster.config, "auto.leader.rebalance.enable") == Some("true")
+        let Some(cluster) = cluster.filter(|cluster| goes_back(cluster)) else {
+            return (false, Self::default());
         };
-        let Some(cluster) = cluster.filter(enabled) else { return (false, Self::default()) };
         let seconds = value(&cluster.config, "leader.imbalance.check.interval.seconds");
         let seconds = seconds.and_then(|text| text.parse().ok()).unwrap_or(i64::MAX);
         let next = now.checked_add(SignedDuration::from_secs(seconds)).unwrap_or(Timestamp::MAX);
@@ -40,6 +39,11 @@ impl Rebalance {
     pub(crate) fn deadline(self) -> Option<Timestamp> {
         self.due
     }
+}
+
+/// Whether leadership goes back to the first replicas by itself.
+pub(crate) fn goes_back(cluster: &Cluster) -> bool {
+    cluster.size() > 1 && value(&cluster.config, "auto.leader.rebalance.enable") == Some("true")
 }
 
 fn value<'a>(config: &'a Config, name: &str) -> Option<&'a str> {

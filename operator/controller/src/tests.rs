@@ -1,6 +1,7 @@
 //! The controller against a store in memory that behaves as the API server does.
 
 mod assignments;
+mod by_load;
 mod chunks;
 mod defaults;
 mod deleted;
@@ -11,6 +12,7 @@ mod identity;
 mod joining;
 mod lease;
 mod moves;
+mod paused;
 mod placement;
 mod random;
 mod recovery;

@@ -14,6 +14,7 @@ use crate::chunks::{Chunks, Found};
 use crate::controller::{Controller, Entry};
 use crate::deleted::BroughtBack;
 use crate::gathering::{FIRST_BROKERS_TIMEOUT, alive};
+use crate::paused::is_paused;
 use crate::plan::{Note, Plan, StatusWrite};
 use crate::restore::ADOPTED;
 use crate::status::{self, Standing};
@@ -44,6 +45,7 @@ impl Controller {
             (None, None) => return,
             (None, Some(id)) => match self.create(id, &object, &found, writes) {
                 Created::Some => return,
+                Created::Nothing if found.is_empty() && is_paused(&object) => status::of_paused(),
                 Created::Nothing => {
                     if !is_paused(&object) {
                         self.finish_assignment(name, &object, &found, plan);
@@ -64,6 +66,7 @@ impl Controller {
                 }
             },
         };
+        let standing = standing.with_held_back(self.held_back_by_pause(&object, &found));
         let names_ids = self.cluster.as_ref().is_some_and(|cluster| cluster.names_ids);
         let earlier = self.earlier_topic(&object, chunks);
         let Some(entry) = self.topics.get_mut(name) else { return };
@@ -229,12 +232,6 @@ impl Controller {
         }
         writes.put(chunk, key, &state);
     }
-}
-
-/// Whether the topic is to be left alone.
-pub(crate) fn is_paused(object: &KafkaTopic) -> bool {
-    let annotations = object.metadata.annotations.as_ref();
-    annotations.and_then(|all| all.get(names::PAUSED)).is_some_and(|value| value == "true")
 }
 
 /// How a topic stands whose object names an id that it cannot have, for it was copied from another's or is made anew: it gets

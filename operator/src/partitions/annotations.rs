@@ -1,15 +1,20 @@
 //! Requests in annotations that are carried out: they are taken away, if they still say the same.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use kube::Resource as _;
+use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use milena_controller::{Answer, WishesDone};
+use milena_crds::balance::Pinned;
 use milena_crds::elections::Wish;
 use milena_crds::{KafkaCluster, KafkaTopic, names};
+use serde_json::json;
 
+use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::requests::{Done, finish};
@@ -22,7 +27,7 @@ const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Takes out a request that the plan has carried out.
 pub async fn take_out_answered(context: &Context, handle: &Handle, answer: &Answer) -> Result<(), Error> {
-    let Answer { topic, uid, annotation, value } = answer;
+    let Answer { topic, uid, annotation, value, placed } = answer;
     let done = Done {
         namespace: &handle.name.0,
         name: topic,
@@ -32,7 +37,11 @@ pub async fn take_out_answered(context: &Context, handle: &Handle, answer: &Answ
         carried_out: value,
         left: None,
     };
-    let result = finish::<KafkaTopic>(context, &done).await;
+    let result = async {
+        pin(context, &done, placed).await?;
+        finish::<KafkaTopic>(context, &done).await
+    };
+    let result = result.await;
     let mut state = handle.state();
     match result {
         Ok(topic) => {
@@ -44,6 +53,20 @@ pub async fn take_out_answered(context: &Context, handle: &Handle, answer: &Answ
             Err(error)
         }
     }
+}
+
+/// Notes in a KafkaTopic which partitions its request has placed, while that is still there to say so.
+async fn pin(context: &Context, done: &Done<'_>, placed: &BTreeSet<i32>) -> Result<(), Error> {
+    if placed.is_empty() {
+        return Ok(());
+    }
+    let api: Api<KafkaTopic> = Api::namespaced(context.client.clone(), done.namespace);
+    let found = within(api.get(done.name)).await?;
+    let Some(text) = Pinned::of(found.metadata.annotations.as_ref()).text_with(placed) else { return Ok(()) };
+    context.may_write()?;
+    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    let body = json!({ "metadata": { "uid": done.uid, "annotations": { names::PINNED: text } } });
+    within(api.patch(done.name, &parameters, &Patch::Merge(body))).await.map(drop)
 }
 
 /// Takes out requests for elections that were held or cannot be, while the next plans are made.

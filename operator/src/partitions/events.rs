@@ -3,11 +3,12 @@
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource as _;
 use kube::runtime::events::EventType;
-use milena_controller::{Note, Plan};
+use milena_controller::{MOVE_REASONS, Note, Plan};
 use milena_crds::{KafkaCluster, KafkaTopic};
 use tokio::sync::mpsc;
 
 use crate::context::Context;
+use crate::hash::fnv1a;
 use crate::world::Handle;
 
 /// Events in line.
@@ -46,7 +47,12 @@ impl Events {
 async fn write(context: Context, mut notes: mpsc::Receiver<(ObjectReference, Note)>) {
     while let Some((about, note)) = notes.recv().await {
         let type_ = if note.warning { EventType::Warning } else { EventType::Normal };
-        context.tell(&about, type_, note.reason, "Plan", note.message).await;
+        // Events of one reason and action are a series, which keeps the message of the first.
+        let action = match MOVE_REASONS.contains(&note.reason) {
+            true => format!("Move-{:016x}", fnv1a(note.message.as_bytes())),
+            false => "Plan".to_owned(),
+        };
+        context.tell(&about, type_, note.reason, &action, note.message).await;
     }
 }
 

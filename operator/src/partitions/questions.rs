@@ -1,6 +1,7 @@
 //! What the operator asks brokers: how far their logs go, for recovery elections (rule 8); which topics lie on their disks,
-//! before topics are made (rule 12); which states they remember, after etcd was restored (rule 13); and, when a broker has
-//! died, whether the others run with the logs that their Leases name (rule 7).
+//! before topics are made (rule 12); which states they remember, after etcd was restored (rule 13); how full their disks are
+//! and how much traffic they have, for the balance by load; and, when a broker has died,
+//! whether the others run with the logs that their Leases name (rule 7).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use milena_controller::{Brokers, Liveness};
 use milena_crds::partition::{Generation, PartitionKey};
 use milena_internal::known_states::{self, Asked};
-use milena_internal::{Endpoint, MAX_FRAME, Unreadable, disk_topics, log_ends, read_frame};
+use milena_internal::{Endpoint, MAX_FRAME, Unreadable, disk_topics, log_ends, read_frame, usage};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 
@@ -41,6 +42,8 @@ struct Wanted {
     disk_topics: bool,
     /// Which states it remembers.
     known_states: Vec<(PartitionKey, Asked)>,
+    /// How full its disks are, and how much traffic it has.
+    usage: bool,
 }
 
 fn wanted(state: &State) -> BTreeMap<i32, Wanted> {
@@ -53,6 +56,9 @@ fn wanted(state: &State) -> BTreeMap<i32, Wanted> {
     }
     for (broker, states) in state.controller.wanted_known_states() {
         wanted.entry(broker).or_default().known_states = states;
+    }
+    for broker in state.controller.wanted_usage() {
+        wanted.entry(broker).or_default().usage = true;
     }
     wanted
 }
@@ -154,6 +160,11 @@ impl Broker {
                     state.controller.apply_known_state(self.id, answer.generation, key, known);
                 }
             });
+        }
+        if wanted.usage {
+            let answer =
+                self.ask(&usage::Question {}.encode(), usage::Answer::decode, |answer| answer.broker).await;
+            self.hand_in(handle, answer, |state, answer| state.controller.apply_usage(answer));
         }
     }
 

@@ -88,6 +88,7 @@ pub fn summarize(state: &State) -> Summary {
         stuck: summary.stuck,
         left_alone: summary.left_alone,
         evictable: summary.evictable,
+        balance: summary.balance,
         version: state.brokers.version(&brokers),
         has_all_members: state.brokers.has_all_members(),
     }

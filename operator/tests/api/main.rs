@@ -5,6 +5,7 @@
 mod control_plane;
 mod definitions;
 mod operator;
+mod paused;
 mod rights;
 mod users;
 
@@ -38,6 +39,7 @@ async fn listeners_and_users() {
     users::passwords_and_certificates(&plane).await;
     world.tokens_are_reviewed_while_clients_are_service_accounts().await;
     world.without_listeners_all_is_as_before().await;
+    paused::elections_go_on_and_moves_wait(&plane.client).await;
 }
 
 /// Seconds since 1970.

@@ -23,8 +23,9 @@ fn replicas(world: &World) -> Vec<Vec<i32>> {
     world.states("a").into_iter().map(|state| state.replicas).collect()
 }
 
+/// How many there are beside the one that pins what was placed.
 fn annotations(world: &World) -> usize {
-    world.topics["a"].metadata.annotations.as_ref().map_or(0, |all| all.len())
+    world.topics["a"].metadata.annotations.iter().flatten().filter(|(name, _)| *name != names::PINNED).count()
 }
 
 #[test]

@@ -1,5 +1,5 @@
 use k8s_openapi::jiff::SignedDuration;
-use milena_crds::{ConfigValue, names};
+use milena_crds::ConfigValue;
 
 use super::World;
 use crate::{Cluster, Removal};
@@ -360,15 +360,4 @@ fn a_failed_write_is_made_again() {
     let plan = world.controller.plan(world.now);
     world.controller.chunk_failed(&plan.chunks[0]);
     assert_eq!(world.controller.plan(world.now).chunks, plan.chunks);
-}
-
-#[test]
-fn a_paused_topic_gets_no_partitions() {
-    let mut world = World::new(1);
-    world.create("a", 1);
-    world.change("a", |topic| {
-        topic.metadata.annotations = Some([(names::PAUSED.to_owned(), "true".to_owned())].into());
-    });
-    world.settle();
-    assert!(world.chunks.is_empty());
 }

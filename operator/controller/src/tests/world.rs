@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_crds::balance::Pinned;
 use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState, check_transition};
 use milena_crds::partitions::{MAX_PARTITIONS_PER_OBJECT, RUN};
@@ -85,6 +86,7 @@ impl World {
             lists_topics: false,
             node: None,
             keeps_deleted: true,
+            tells_usage: false,
             deleted_for_good: Default::default(),
         };
         self.set_broker(id, broker);
@@ -196,6 +198,8 @@ impl World {
             self.change(&answer.topic, |topic| {
                 let annotations = topic.metadata.annotations.as_mut().unwrap();
                 assert_eq!(annotations.remove(answer.annotation), Some(answer.value));
+                let pinned = Pinned::of(Some(annotations)).text_with(&answer.placed);
+                annotations.extend(pinned.map(|text| (names::PINNED.to_owned(), text)));
             });
         }
         for write in plan.topics {

@@ -1,0 +1,327 @@
+//! Which brokers have too much, and which moves help.
+//!
+//! A move changes neither of two brokers by more than two thirds of the gap between them. So the sum of the squares of what
+//! brokers have shrinks with each, and the same move backwards is far from being worth it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_crds::balance::Balance;
+use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_internal::usage::{Answer, Disk};
+
+use crate::broker::{Brokers, SharedSite, Site};
+
+/// Shares of disks are millionths: so many are a percent.
+pub(super) const PERCENT: u64 = 10_000;
+/// No move fills a disk beyond so many percent: partitions grow, and the kubelet evicts pods at 90.
+pub(super) const CEILING: u64 = 85;
+/// A partition that closes a smaller part of a gap is not worth its move.
+const SMALLEST_PART: u64 = 1000;
+
+/// What brokers are compared by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Resource {
+    /// The share of their disks that is used.
+    Disk,
+    /// Bytes a second from producers and to consumers.
+    Traffic,
+}
+
+/// The load of one broker.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Host {
+    /// Bytes of all its disks, of what is used of them, and of the logs among that.
+    pub(super) size: u64,
+    pub(super) used: u64,
+    pub(super) logs: u64,
+    /// Bytes that its emptiest disk, where new logs go, takes up to the ceiling.
+    pub(super) room: u64,
+    pub(super) traffic: u64,
+    /// A disk refuses records: it is given nothing.
+    pub(super) is_full: bool,
+}
+
+/// The load of one replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Weight {
+    pub(super) size: u64,
+    pub(super) traffic: u64,
+}
+
+/// A partition that may move off a broker.
+#[derive(Debug)]
+pub(super) struct Candidate {
+    pub(super) key: PartitionKey,
+    pub(super) holder: i32,
+    pub(super) weight: Weight,
+    pub(super) state: PartitionState,
+    /// Brokers that it does not go back to.
+    pub(super) left: Vec<i32>,
+}
+
+/// Two brokers, with how much each has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Difference {
+    pub(super) resource: Resource,
+    pub(super) high: (i32, u64),
+    pub(super) low: (i32, u64),
+}
+
+/// A move.
+#[derive(Clone, Debug)]
+pub(super) struct Choice {
+    pub(super) key: PartitionKey,
+    pub(super) weight: Weight,
+    /// The broker that is relieved.
+    pub(super) from: i32,
+    /// The broker that loses its replica; none where only the leader changes.
+    pub(super) gone: Option<i32>,
+    pub(super) target: Vec<i32>,
+    /// The first of those is to lead.
+    pub(super) leads: bool,
+    /// The broker that is relieved and the one that takes the load, as they were before.
+    pub(super) why: Difference,
+}
+
+/// The ways to relieve a broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    /// Of a log: another broker takes its place among the replicas.
+    Replica,
+    /// Of traffic: another replica leads.
+    Leader,
+    /// Of traffic: a new replica leads.
+    LeaderOnNewReplica,
+}
+
+/// All brokers side by side.
+pub(super) struct Scales<'a> {
+    hosts: BTreeMap<i32, Host>,
+    balance: &'a Balance,
+}
+
+impl Host {
+    pub(super) fn of(answer: &Answer) -> Self {
+        let sum = |bytes: fn(&Disk) -> u64| answer.disks.iter().map(bytes).fold(0, u64::saturating_add);
+        let room = |disk: &Disk| (disk.size / 100 * CEILING).saturating_sub(disk.used);
+        Self {
+            size: sum(|disk| disk.size),
+            used: sum(|disk| disk.used),
+            logs: answer.logs,
+            room: answer.disks.iter().map(room).max().unwrap_or_default(),
+            traffic: answer.traffic,
+            is_full: answer.full,
+        }
+    }
+
+    /// Which share of its disks so many bytes are.
+    fn share(&self, bytes: u64) -> u64 {
+        let share = u128::from(bytes) * u128::from(100 * PERCENT) / u128::from(self.size.max(1));
+        u64::try_from(share).unwrap_or(u64::MAX)
+    }
+
+    fn level(&self, resource: Resource) -> u64 {
+        self.step(resource, Weight { size: self.used, traffic: self.traffic })
+    }
+
+    /// By how much its level changes with a partition.
+    fn step(&self, resource: Resource, weight: Weight) -> u64 {
+        match resource {
+            Resource::Disk => self.share(weight.size),
+            Resource::Traffic => weight.traffic,
+        }
+    }
+}
+
+impl<'a> Scales<'a> {
+    pub(super) fn new(hosts: BTreeMap<i32, Host>, balance: &'a Balance) -> Self {
+        Self { hosts, balance }
+    }
+
+    /// Every broker with everything that it is compared by.
+    pub(super) fn all(&self) -> impl Iterator<Item = (Resource, i32)> {
+        let brokers = move |resource| self.hosts.keys().map(move |id| (resource, *id));
+        [Resource::Disk, Resource::Traffic].into_iter().flat_map(brokers)
+    }
+
+    /// How a broker differs from the one that has least, if that is more than is tolerated.
+    pub(super) fn difference(&self, resource: Resource, broker: i32) -> Option<Difference> {
+        self.beyond(resource, broker, 1)
+    }
+
+    /// Whether it differs by more than half of what is tolerated.
+    pub(super) fn is_worth_moves(&self, resource: Resource, broker: i32) -> bool {
+        self.beyond(resource, broker, 2).is_some()
+    }
+
+    /// The difference of the broker that has most; that of disks first.
+    pub(super) fn widest(&self) -> Option<Difference> {
+        let all = self.all().filter_map(|(resource, id)| self.difference(resource, id));
+        all.min_by_key(|one| (one.resource, Reverse(one.high.1)))
+    }
+
+    fn beyond(&self, resource: Resource, broker: i32, parts: u64) -> Option<Difference> {
+        let host = self.hosts.get(&broker)?;
+        // A disk that is full of what others have written, as that of a node may be, is not relieved by a few small logs.
+        let has_logs = host.share(host.logs) >= number(self.balance.disk_tolerance_percent) * PERCENT / 2;
+        let (high, low) =
+            ((broker, host.level(resource)), self.takers(resource).min_by_key(|(_, level)| *level)?);
+        let differs =
+            (resource == Resource::Traffic || has_logs) && self.exceeds(resource, high.1, low.1, parts);
+        differs.then_some(Difference { resource, high, low })
+    }
+
+    /// Whether two levels differ by more than what is tolerated, divided into so many `parts`.
+    fn exceeds(&self, resource: Resource, high: u64, low: u64, parts: u64) -> bool {
+        let (balance, gap) = (self.balance, high.saturating_sub(low).saturating_mul(parts));
+        match resource {
+            Resource::Disk => {
+                high >= number(balance.disk_floor_percent) * PERCENT
+                    && gap > number(balance.disk_tolerance_percent) * PERCENT
+            }
+            Resource::Traffic => {
+                gap >= number(balance.traffic_floor_bytes_per_second)
+                    && gap.saturating_mul(100)
+                        > high.saturating_mul(number(balance.traffic_tolerance_percent))
+            }
+        }
+    }
+
+    /// Brokers that may be given more, with their levels.
+    fn takers(&self, resource: Resource) -> impl Iterator<Item = (i32, u64)> {
+        self.hosts.iter().filter(|(_, host)| !host.is_full).map(move |(id, host)| (*id, host.level(resource)))
+    }
+
+    /// As many moves as may be under way, off the brokers that are `due`. The scales show what they will lead to.
+    pub(super) fn choose(
+        &mut self,
+        due: &[(Resource, i32)],
+        candidates: &[Candidate],
+        brokers: &Brokers,
+    ) -> Vec<Choice> {
+        let most = usize::try_from(self.balance.moves_at_a_time).unwrap_or(1);
+        let mut choices: Vec<Choice> = Vec::new();
+        for way in [Way::Replica, Way::Leader, Way::LeaderOnNewReplica] {
+            // Logs are copied for traffic only once it is measured that everything else was not enough.
+            if way == Way::LeaderOnNewReplica && !choices.is_empty() {
+                break;
+            }
+            while choices.len() < most {
+                let chosen: BTreeSet<PartitionKey> = choices.iter().map(|choice| choice.key).collect();
+                let free: Vec<&Candidate> =
+                    candidates.iter().filter(|one| !chosen.contains(&one.key)).collect();
+                let Some(choice) = self.best(way, due, &free, brokers) else { break };
+                self.count_in(&choice);
+                choices.push(choice);
+            }
+        }
+        choices
+    }
+
+    /// The move that helps most, of the broker that has most among those for which there is one.
+    fn best(
+        &self,
+        way: Way,
+        due: &[(Resource, i32)],
+        candidates: &[&Candidate],
+        brokers: &Brokers,
+    ) -> Option<Choice> {
+        let resource = if way == Way::Replica { Resource::Disk } else { Resource::Traffic };
+        let due = due.iter().filter(|(what, _)| *what == resource);
+        let mut givers: Vec<(i32, u64)> =
+            due.filter_map(|(_, id)| Some(self.beyond(resource, *id, 2)?.high)).collect();
+        givers.sort_by_key(|(_, level)| Reverse(*level));
+        let mut takers: Vec<(i32, u64)> = self.takers(resource).collect();
+        takers.sort_by_key(|(_, level)| *level);
+        givers.into_iter().find_map(|high| {
+            let moves = candidates.iter().filter(|one| one.holder == high.0).filter_map(|candidate| {
+                takers.iter().filter(|(id, _)| !candidate.left.contains(id)).find_map(|low| {
+                    let why = Difference { resource, high, low: *low };
+                    Some((self.gain(why, candidate.weight)?, self.arrange(way, candidate, why, brokers)?))
+                })
+            });
+            moves.max_by_key(|(gain, _)| *gain).map(|(_, choice)| choice)
+        })
+    }
+
+    /// How much a partition evens out between two brokers; none where it is too heavy or too light for their gap.
+    fn gain(&self, Difference { resource, high, low }: Difference, weight: Weight) -> Option<u128> {
+        let step = |id: i32| self.hosts.get(&id).map(|host| u128::from(host.step(resource, weight)));
+        let (fall, rise, gap) = (step(high.0)?, step(low.0)?, u128::from(high.1.saturating_sub(low.1)));
+        let larger = fall.max(rise);
+        let fits = 3 * larger <= 2 * gap && larger * u128::from(SMALLEST_PART) >= gap;
+        (fits && self.exceeds(resource, high.1, low.1, 2)).then(|| fall.saturating_mul(2 * gap - fall - rise))
+    }
+
+    /// The move of a partition between two brokers in that way, if it is allowed.
+    fn arrange(&self, way: Way, candidate: &Candidate, why: Difference, brokers: &Brokers) -> Option<Choice> {
+        let Candidate { key, weight, state, .. } = candidate;
+        let (from, to, replicas) = (why.high.0, why.low.0, &state.replicas);
+        let is_leader = state.leader == Some(from);
+        if replicas.contains(&to) != (way == Way::Leader) || way != Way::Replica && !is_leader {
+            return None;
+        }
+        let may_replace = |gone: &i32| {
+            weight.size <= self.hosts.get(&to).map_or(0, |host| host.room)
+                && stays_apart(replicas, *gone, to, brokers)
+        };
+        let gone = match way {
+            Way::Leader => None,
+            Way::Replica => Some(Some(from).filter(may_replace)?),
+            // Where the new replica is in the rack of a follower, it is that one which goes.
+            Way::LeaderOnNewReplica => {
+                let mut all = std::iter::once(from).chain(replicas.iter().copied());
+                Some(all.find(|gone| may_replace(gone) && self.keeps_disks_even(*gone, to, weight.size))?)
+            }
+        };
+        let mut target: Vec<i32> =
+            replicas.iter().map(|id| if Some(*id) == gone { to } else { *id }).collect();
+        if way != Way::Replica {
+            target.sort_by_key(|id| *id != to);
+        }
+        let leads = is_leader && target.first() == Some(&to);
+        Some(Choice { key: *key, weight: *weight, from, gone, target, leads, why })
+    }
+
+    /// Whether a log can move for its traffic without giving disks a reason to move others.
+    fn keeps_disks_even(&self, from: i32, to: i32, size: u64) -> bool {
+        let (Some(from), Some(to)) = (self.hosts.get(&from), self.hosts.get(&to)) else { return false };
+        let levels = || self.hosts.values().map(|host| host.level(Resource::Disk));
+        let before = (levels().max().unwrap_or_default(), levels().min().unwrap_or_default());
+        let high = before.0.max(to.share(to.used.saturating_add(size)));
+        let low = before.1.min(from.share(from.used.saturating_sub(size)));
+        (high, low) == before || !self.exceeds(Resource::Disk, high, low, 1)
+    }
+
+    fn count_in(&mut self, choice: &Choice) {
+        let size = if choice.gone.is_some() { choice.weight.size } else { 0 };
+        let traffic = if choice.leads { choice.weight.traffic } else { 0 };
+        // What a broker loses is no room yet: the log goes only after the move.
+        if let Some(host) = choice.gone.and_then(|id| self.hosts.get_mut(&id)) {
+            (host.used, host.logs) = (host.used.saturating_sub(size), host.logs.saturating_sub(size));
+        }
+        if let Some(host) = self.hosts.get_mut(&choice.from) {
+            host.traffic = host.traffic.saturating_sub(traffic);
+        }
+        if let Some(host) = self.hosts.get_mut(&choice.why.low.0) {
+            (host.used, host.logs) = (host.used.saturating_add(size), host.logs.saturating_add(size));
+            (host.room, host.traffic) =
+                (host.room.saturating_sub(size), host.traffic.saturating_add(traffic));
+        }
+    }
+}
+
+/// Whether `to` shares its rack and its node with no more of the other replicas than `gone` does.
+fn stays_apart(replicas: &[i32], gone: i32, to: i32, brokers: &Brokers) -> bool {
+    let sharing = |id: i32, least: SharedSite| {
+        let site = Site::of(brokers, id);
+        let others = replicas.iter().filter(|other| **other != gone);
+        others.filter(|other| site.shared_with([Site::of(brokers, **other)]) >= least).count()
+    };
+    [SharedSite::Rack, SharedSite::Node].into_iter().all(|least| sharing(to, least) <= sharing(gone, least))
+}
+
+fn number(setting: impl TryInto<u64>) -> u64 {
+    setting.try_into().unwrap_or_default()
+}

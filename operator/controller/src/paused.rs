@@ -1,0 +1,57 @@
+//! What `milena.dev/paused` holds back of a topic. Elections, and all else that keeps partitions available, never look at it.
+
+use std::collections::BTreeMap;
+
+use milena_crds::own::OwnReplicas;
+use milena_crds::{KafkaTopic, names};
+
+use crate::chunks::Found;
+use crate::controller::Controller;
+
+/// Whether the topic is to be left alone.
+pub(crate) fn is_paused(object: &KafkaTopic) -> bool {
+    is_set(object.metadata.annotations.as_ref())
+}
+
+/// Whether an object with these annotations is to be left alone.
+pub(crate) fn is_set(annotations: Option<&BTreeMap<String, String>>) -> bool {
+    annotations.and_then(|all| all.get(names::PAUSED)).is_some_and(|value| value == "true")
+}
+
+impl Controller {
+    /// Whether no move of the topic's partitions begins: it is paused, or its cluster is.
+    pub(crate) fn moves_rest(&self, object: &KafkaTopic) -> bool {
+        is_paused(object) || self.cluster.as_ref().is_some_and(|cluster| cluster.paused)
+    }
+
+    /// What the object asks for and does not get during a pause, for people.
+    pub(crate) fn held_back_by_pause(&self, object: &KafkaTopic, found: &[Found]) -> Option<String> {
+        if !self.moves_rest(object) {
+            return None;
+        }
+        let (annotations, spec) = (object.metadata.annotations.as_ref(), &object.spec);
+        let mut waiting = Vec::new();
+        if is_paused(object) && usize::try_from(spec.partitions).is_ok_and(|asked| asked > found.len()) {
+            waiting.push(format!("spec.partitions: {}", spec.partitions));
+        }
+        if let Some(asked) = spec.replicas {
+            let own = OwnReplicas::of(annotations, asked).partitions;
+            let usual = found.iter().filter(|found| !own.contains(&found.partition));
+            let mut counts = usual.filter_map(|found| Some(found.state.as_ref()?.target().len()));
+            if counts.any(|count| usize::try_from(asked) != Ok(count)) {
+                waiting.push(format!("spec.replicas: {asked}"));
+            }
+        }
+        if annotations.is_some_and(|all| all.contains_key(names::REASSIGN)) {
+            waiting.push(names::REASSIGN.to_owned());
+        }
+        let kind = if is_paused(object) { "KafkaTopic" } else { "KafkaCluster" };
+        (!waiting.is_empty()).then(|| {
+            format!(
+                "not carried out until the annotation {} is taken off the {kind}: {}",
+                names::PAUSED,
+                waiting.join(", ")
+            )
+        })
+    }
+}

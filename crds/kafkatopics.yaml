@@ -50,6 +50,11 @@ spec:
       name: Differs
       priority: 1
       type: string
+    - description: Whether no partition is made or moved
+      jsonPath: .status.conditions[?(@.type=="Paused")].status
+      name: Paused
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date

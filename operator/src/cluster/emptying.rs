@@ -8,6 +8,7 @@ use milena_crds::cluster::KafkaClusterStatus;
 use milena_crds::topic::requests::plain;
 use milena_crds::{KafkaCluster, names};
 
+use super::is_paused;
 use super::listeners::LISTENERS;
 use super::replace::REPLACED;
 use super::status::{self, Summary};
@@ -62,6 +63,9 @@ fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static s
         return ("True", "BrokersEmpty", message);
     }
     let left = left.join(", ");
+    if is_paused(cluster) {
+        return ("False", "EmptyingBlocked", format!("{left}: take the annotation {} off the cluster", names::PAUSED));
+    }
     if let Some(why) = in_the_way(summary) {
         return ("False", "EmptyingBlocked", format!("{left}: {why}"));
     }

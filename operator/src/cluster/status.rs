@@ -5,7 +5,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
-use milena_controller::Evictable;
+use milena_controller::{BalanceStanding, Evictable};
 use milena_crds::cluster::{KafkaClusterStatus, ListenerStatus, MissingTopic};
 use milena_crds::topic::requests::Remembers as _;
 use milena_crds::{KafkaCluster, names};
@@ -23,7 +23,7 @@ use super::sets::Sets;
 use super::upgrade::UPGRADED;
 use super::validate::{Invalid, Resolved};
 use super::volumes::{SPEC_APPLIED, VOLUMES_RESIZED};
-use super::{build, emptying, is_paused};
+use super::{balanced, build, emptying, is_paused};
 use crate::api::{MANAGER, status_patch, within};
 use crate::context::Context;
 use crate::error::Error;
@@ -86,6 +86,8 @@ pub struct Summary {
     pub left_alone: Vec<String>,
     /// Which brokers may be evicted.
     pub evictable: Evictable,
+    /// How the balance by load stands; none where there are no brokers to compare.
+    pub balance: Option<BalanceStanding>,
     /// The version that every broker runs, if it is one.
     pub version: Option<String>,
     /// Brokers and the operator know each other by what nobody else may write.
@@ -317,6 +319,7 @@ fn status(
             .chain(findings.replacement.condition(cluster))
             .chain(findings.listeners.as_ref().and_then(|listeners| listeners::condition(cluster, listeners)))
             .chain(known_members(cluster, &summary))
+            .chain(balanced::condition(cluster, &summary))
             .chain(more)
             .collect(),
         observed_generation: cluster.metadata.generation,

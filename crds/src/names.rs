@@ -61,6 +61,11 @@ pub const RETRY_UPGRADE: &str = "milena.dev/retry-upgrade";
 /// Annotation of a KafkaCluster: etcd was restored from a backup, see [`crate::restore::Declared`]. The operator takes it
 /// out once the newest state of every partition is put back.
 pub const RESTORED: &str = "milena.dev/restored";
+/// Annotation of a KafkaCluster and of its KafkaPartitions: the cluster id as Kafka clients see it. The operator writes it, so
+/// that a KafkaCluster that is restored, or made anew, keeps it.
+pub const CLUSTER_ID: &str = "milena.dev/cluster-id";
+/// Annotation of a KafkaPartitions object: its own uid. One that names another was made from a copy.
+pub const OWN_UID: &str = "milena.dev/own-uid";
 /// Annotation of any object of ours: with the value `true` the operator leaves it alone.
 pub const PAUSED: &str = "milena.dev/paused";
 /// Annotation of a user's Secret: when its certificate is to be renewed, and which authority has signed it.

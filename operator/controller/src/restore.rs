@@ -1,13 +1,14 @@
 //! Rule 13: after etcd was restored from a backup. What stands there is older than what brokers have acted on, so nothing
 //! is decided on it: partitions are held, in the objects, where brokers see it too. Every replica is asked for the newest
 //! state that it remembers; when all have answered, the newest of all is put back, in epochs above all that were named.
-//! Partitions of a topic that gets earlier records back are held in the same way.
+//! Partitions of a topic that gets earlier records back are held in the same way, and those of an object made from a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::KafkaPartitionsSpec;
 use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, MAX_REPLICAS, PartitionKey, PartitionState, Recollection};
+use milena_crds::restore::COPIED;
 use milena_internal::known_states::Asked as Question;
 use uuid::Uuid;
 
@@ -34,6 +35,8 @@ pub(crate) struct Restore {
     heard: BTreeMap<i32, (Generation, Recollection)>,
     /// Brokers that have not answered yet.
     missing: BTreeSet<i32>,
+    /// The object was made from a copy, which need not be of the same time as the volumes.
+    is_copy: bool,
 }
 
 /// Partitions of one object on which no election decides.
@@ -46,7 +49,7 @@ pub(crate) struct Held {
 
 impl Restore {
     fn new(state: &PartitionState) -> Self {
-        Self { stored: state.epochs(), heard: BTreeMap::new(), missing: BTreeSet::new() }
+        Self { stored: state.epochs(), heard: BTreeMap::new(), missing: BTreeSet::new(), is_copy: false }
     }
 
     fn is_remembered(&self) -> bool {
@@ -57,7 +60,16 @@ impl Restore {
     fn newest<'a>(&'a self, stored: &'a PartitionState) -> &'a PartitionState {
         let remembered = self.heard.values().filter_map(|(_, heard)| heard.state.as_ref());
         let newest = remembered.max_by_key(|state| state.epochs());
-        newest.filter(|newest| !stored.is_successor_of(newest)).unwrap_or(stored)
+        // Volumes from snapshots may be older than the copy: records lie where brokers remember, not where they moved since.
+        // No log that either state names is left, so rule 8 follows, and reports the loss.
+        let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
+        newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
+    }
+
+    /// Whether no broker that was heard has the log that a state names for it.
+    fn has_lost_logs(&self, state: &PartitionState) -> bool {
+        let mut members = state.isr.iter().chain(&state.elr);
+        members.all(|member| self.heard.get(&member.broker).is_none_or(|(now, _)| *now != member.generation))
     }
 
     /// The newest state in epochs above all that were named, and its leader.
@@ -108,6 +120,7 @@ impl Controller {
             let next = (is_noted || declared.is_none()).then(|| {
                 let known = before.remove(&key).filter(|restore| restore.stored == state.epochs());
                 let mut restore = known.unwrap_or_else(|| Restore::new(&state));
+                restore.is_copy = object.held.get(name).is_some_and(|why| why == COPIED);
                 let is_adopted = object.held.get(name).is_some_and(|why| why == ADOPTED);
                 let next = self.judge_restore(key, &state, &mut restore, is_adopted, asked);
                 after.insert(key, restore);
@@ -186,10 +199,11 @@ impl Controller {
     }
 
     /// Brokers that have to be heard yet: replicas by the newest state, and all others that are there. Where none knows
-    /// which had an earlier topic's partition, its log may lie with any broker.
+    /// which had an earlier topic's partition, its log may lie with any broker; so it may by a copy of unknown age.
     fn missing_for(&self, restore: &Restore, newest: &PartitionState, is_unknown: bool) -> BTreeSet<i32> {
         let alive = self.brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Alive);
-        let wanted = self.cluster.iter().filter(|_| is_unknown).flat_map(|cluster| cluster.ids());
+        let wanted =
+            self.cluster.iter().filter(|_| is_unknown || restore.is_copy).flat_map(|cluster| cluster.ids());
         let all = newest.replicas.iter().copied().chain(alive.map(|(id, _)| *id)).chain(wanted);
         let is_heard = |id: &i32| {
             let now = self.brokers.get(id).map(|broker| broker.generation);
@@ -263,6 +277,20 @@ impl Controller {
         chunks.objects().values().all(done).then(|| declared.text.clone())
     }
 
+    /// The topics of an object that was made from a copy are back, although they were seen to go: their KafkaTopics follow.
+    pub fn forget_deletions(&mut self, copy: &KafkaPartitionsSpec) {
+        for key in copy.partitions.keys().filter_map(|key| key.parse::<PartitionKey>().ok()) {
+            self.doomed.remove(&key.topic_id);
+            self.is_back(key.topic_id);
+        }
+    }
+
+    /// A KafkaPartitions object as it was handed in last.
+    #[must_use]
+    pub fn chunk(&self, chunk: u32) -> Option<&KafkaPartitionsSpec> {
+        self.chunks.objects().get(&chunk)
+    }
+
     /// Brokers that are waited for.
     pub(crate) fn awaited(&self) -> BTreeSet<i32> {
         self.restores.values().flatten().flat_map(|(_, restore)| restore.missing.iter().copied()).collect()
@@ -294,12 +322,11 @@ impl Controller {
                 self.name
             ),
         };
-        let is_adopted = |object: &KafkaPartitionsSpec| {
-            object.held.get(&first.to_string()).is_some_and(|why| why == ADOPTED)
-        };
-        let why = match chunks.objects().values().any(is_adopted) {
-            true => "the topic gets the records back that its id had before",
-            false => "etcd was restored from a backup",
+        let why = chunks.objects().values().find_map(|object| object.held.get(&first.to_string()));
+        let why = match why.map(String::as_str) {
+            Some(ADOPTED) => "the topic gets the records back that its id had before",
+            Some(COPIED) => "the KafkaPartitions were restored from a backup",
+            _ => "etcd was restored from a backup",
         };
         let message = format!(
             "{why}: {count} of {all} partitions have no leader until every replica has said \

@@ -11,6 +11,7 @@ use kube::core::{ObjectMeta, PartialObjectMeta, Request};
 use kube::{Api, Resource as _, ResourceExt as _};
 use milena_controller::{ChunkWrite, Cluster, Plan};
 use milena_crds::partitions::KafkaPartitions;
+use milena_crds::restore::named_cluster_id;
 use milena_crds::{KafkaCluster, names};
 
 use crate::api::{MANAGER, owner, within};
@@ -33,6 +34,11 @@ struct Known {
     version: String,
     /// The KafkaCluster with which the object goes.
     owner: Option<String>,
+    uid: Option<String>,
+    /// The uid that it notes as its own, by which a copy of it is told.
+    noted_uid: Option<String>,
+    is_copy: bool,
+    cluster_id: Option<String>,
 }
 
 impl Objects {
@@ -54,19 +60,63 @@ impl State {
     /// What to write now, and the versions of the objects that it was decided on. They are taken here: what a watch
     /// brings before the write has a newer version, over which an old decision must not be written (rule 1).
     pub fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
-        let plan = self.controller.plan(now);
+        let mut plan = self.controller.plan(now);
+        for chunk in self.chunks_with_old_metadata() {
+            if let Some(spec) = self.controller.chunk(chunk)
+                && plan.chunks.iter().all(|write| write.chunk != chunk)
+            {
+                plan.chunks.push(ChunkWrite { chunk, create: false, spec: spec.clone() });
+            }
+        }
         let versions = plan.chunks.iter().map(|write| self.objects.version(write.chunk)).collect();
         (plan, versions)
     }
 
+    /// The cluster id: the one that the KafkaCluster names, else that of the partitions which an earlier one left, else its own.
+    pub fn cluster_id(&self) -> Option<String> {
+        let cluster = self.cluster.as_ref()?;
+        let left = || self.objects.known.values().find_map(|known| known.cluster_id.clone());
+        named_cluster_id(cluster.annotations()).or_else(left).or_else(|| cluster.cluster_id())
+    }
+
+    /// Objects that are to be written for their metadata alone: new ones, copies, and those with other owners than the volumes.
+    fn chunks_with_old_metadata(&self) -> Vec<u32> {
+        let Some(cluster) = &self.cluster else { return Vec::new() };
+        let (owner, id) =
+            (cluster.uid().filter(|_| cluster.spec.storage.delete_with_cluster), self.cluster_id());
+        let is_old =
+            |known: &Known| known.noted_uid != known.uid || known.owner != owner || known.cluster_id != id;
+        self.objects.known.iter().filter(|(_, known)| is_old(known)).map(|(chunk, _)| *chunk).collect()
+    }
+
+    /// The annotations of an object that is written.
+    fn annotations_of(&self, write: &ChunkWrite) -> BTreeMap<String, String> {
+        let known = self.objects.known.get(&write.chunk).filter(|_| !write.create);
+        let all = [
+            (names::OWN_UID, known.and_then(|known| known.uid.clone())),
+            (names::CLUSTER_ID, self.cluster_id()),
+        ];
+        all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+    }
+
     /// A KafkaPartitions object as a watch or an answer shows it.
-    pub fn apply_chunk(&mut self, object: KafkaPartitions) {
+    pub fn apply_chunk(&mut self, mut object: KafkaPartitions) {
         let Some(chunk) = names::chunk_of_object(&object.spec.cluster, &object.name_any()) else { return };
-        let known =
-            Known { version: object.resource_version().unwrap_or_default(), owner: owner_of(&object) };
+        object.hold_if_copy();
+        let known = Known {
+            version: object.resource_version().unwrap_or_default(),
+            owner: owner_of(&object),
+            uid: object.uid(),
+            noted_uid: object.annotations().get(names::OWN_UID).cloned(),
+            is_copy: object.is_copy(),
+            cluster_id: named_cluster_id(object.annotations()),
+        };
         let older = |last: &Known| number(&known.version) < number(&last.version);
         if self.objects.known.get(&chunk).is_some_and(older) || self.is_foreign(&known) {
             return;
+        }
+        if known.is_copy {
+            self.controller.forget_deletions(&object.spec);
         }
         self.objects.known.insert(chunk, known);
         self.controller.apply_chunk(chunk, object.spec);
@@ -103,7 +153,7 @@ impl State {
     /// Whether an object belongs to an earlier cluster of the same name, and is about to go after it.
     fn is_foreign(&self, known: &Known) -> bool {
         let uid = self.cluster.as_ref().and_then(|cluster| cluster.uid());
-        known.owner.is_some() && uid.is_some() && known.owner != uid
+        !known.is_copy && known.owner.is_some() && uid.is_some() && known.owner != uid
     }
 }
 
@@ -130,7 +180,8 @@ pub async fn write_and_apply(
     change: ChunkWrite,
     version: Option<String>,
 ) -> Result<(), Error> {
-    match write(context, cluster, version, &change).await {
+    let annotations = handle.state().annotations_of(&change);
+    match write(context, cluster, version, annotations, &change).await {
         Ok(object) => {
             handle.state().apply_chunk(object);
             Ok(())
@@ -159,13 +210,14 @@ async fn write(
     context: &Context,
     cluster: &KafkaCluster,
     version: Option<String>,
+    annotations: BTreeMap<String, String>,
     write: &ChunkWrite,
 ) -> Result<KafkaPartitions, Error> {
     context.may_write()?;
     let name = names::partitions_object(&cluster.name_any(), write.chunk);
     let version = version.filter(|_| !write.create);
-    let object =
-        KafkaPartitions { metadata: metadata(cluster, name.clone(), version), spec: write.spec.clone() };
+    let metadata = ObjectMeta { annotations: Some(annotations), ..metadata(cluster, name.clone(), version) };
+    let object = KafkaPartitions { metadata, spec: write.spec.clone() };
     let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
     let (path, text) =
         (KafkaPartitions::url_path(&(), cluster.namespace().as_deref()), serde_json::to_vec(&object)?);

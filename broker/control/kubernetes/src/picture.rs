@@ -132,7 +132,8 @@ impl Picture {
                 self.forget_topic(former);
             }
             Change::Topic(ObjectChange::Listed) => self.listed.topics = true,
-            Change::Partitions(ObjectChange::Applied(object)) => {
+            Change::Partitions(ObjectChange::Applied(mut object)) => {
+                object.hold_if_copy();
                 self.objects.write().apply(&object);
                 self.assembler.apply_partitions(&object);
             }
@@ -209,8 +210,8 @@ impl Picture {
     }
 
     fn apply_cluster(&mut self, cluster: &KafkaCluster) {
-        if let Some(id) = cluster.uid().and_then(|uid| Uuid::parse_str(&uid).ok()) {
-            self.assembler.set_cluster_id(Arc::from(names::kafka_uuid(id)));
+        if let Some(id) = cluster.cluster_id() {
+            self.assembler.set_cluster_id(Arc::from(id));
         }
         self.assembler.set_settings(Settings::of(&cluster.spec));
         self.assembler.change_users(|users| users.apply_cluster(&cluster.spec));
@@ -251,6 +252,11 @@ impl Picture {
     fn apply_lease(&mut self, lease: &Lease, now: Instant) {
         let Some(id) = names::broker_of_lease(&self.place.cluster, &lease.name_any()) else { return };
         let Some(mut broker) = broker_info(lease) else { return };
+        // A Lease that was restored from another namespace would send clients to the cluster there.
+        let namespace = broker.host.as_deref().and_then(|host| host.strip_suffix(".svc")?.rsplit('.').next());
+        if namespace.is_some_and(|namespace| namespace != self.place.namespace) {
+            return;
+        }
         let spec = lease.spec.clone().unwrap_or_default();
         let epoch = i64::from(record::epoch(lease));
         let stamp = spec.renew_time.map(|time| time.0.to_string()).unwrap_or_default();

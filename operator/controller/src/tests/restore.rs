@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use milena_crds::KafkaTopicSpec;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState, Recollection};
-use milena_crds::restore::Declared;
+use milena_crds::restore::{COPIED, Declared};
 
 use super::World;
 use crate::{Broker, Cluster};
@@ -204,4 +204,61 @@ fn brokers_are_made_even_once_it_is_known_where_replicas_are() {
     world.set_cluster(Some(Cluster { brokers: 3, ..cluster }));
     world.settle();
     assert!(world.states("a").iter().any(PartitionState::is_reassigning), "now they move");
+}
+
+/// Four brokers, and a partition that moved from one to another: its states before and after.
+fn moved() -> (World, PartitionState, PartitionState) {
+    let mut world = World::new(4);
+    world.create("a", 1);
+    world.settle();
+    let before = world.states("a").remove(0);
+    let broker = (before.replicas[0] + 1) % 4;
+    let after = PartitionState {
+        replicas: vec![broker],
+        leader: Some(broker),
+        leader_epoch: 5,
+        partition_epoch: 9,
+        isr: vec![milena_crds::partition::Member { broker, generation: world.brokers[&broker].generation }],
+        ..before.clone()
+    };
+    (world, before, after)
+}
+
+/// The object is made from a copy with that state.
+fn bring_copy(world: &mut World, state: &PartitionState) {
+    let key = PartitionKey { topic_id: world.id("a"), partition: 0 }.to_string();
+    let object = world.chunks.get_mut(&0).unwrap();
+    object.partitions.insert(key.clone(), state.to_string());
+    object.held.insert(key, COPIED.to_owned());
+    world.restart_controller();
+    world.settle();
+}
+
+#[test]
+fn a_copy_that_is_older_than_the_volumes_waits_for_every_broker() {
+    let (mut world, before, after) = moved();
+    let late = after.replicas[0];
+    world.kill(late);
+    bring_copy(&mut world, &before);
+    (0..4).filter(|id| *id != late).for_each(|id| answer(&mut world, id, None));
+    let message = world.condition("a").message;
+    assert!(message.contains("KafkaPartitions were restored") && message.contains(&format!("broker {late}")));
+    world.start(late, true);
+    world.settle();
+    answer(&mut world, late, Some(&after));
+    assert_eq!(world.states("a")[0].leader, Some(late));
+}
+
+#[test]
+fn a_copy_that_is_newer_than_snapshots_gives_way_to_what_they_remember() {
+    for from_snapshots in [true, false] {
+        let (mut world, before, after) = moved();
+        (0..4).for_each(|id| world.start(id, !from_snapshots));
+        bring_copy(&mut world, &after);
+        (0..4).for_each(|id| answer(&mut world, id, Some(&before)));
+        let back = world.states("a").remove(0);
+        assert_eq!(back.leader, if from_snapshots { before.leader } else { after.leader });
+        assert!(back.is_successor_of(&after));
+        assert_eq!(world.notes.iter().any(|note| note.reason == "PossibleLoss"), from_snapshots);
+    }
 }

@@ -247,6 +247,31 @@ fn topics_come_and_go_with_their_objects() {
 }
 
 #[test]
+fn restored_objects_give_the_cluster_id_and_neither_states_nor_addresses() {
+    let mut scene = Scene::new();
+    let storage = serde_json::from_value(serde_json::json!({"size": "1Gi"})).unwrap();
+    let mut cluster = KafkaCluster::new("demo", KafkaClusterSpec::new(2, storage));
+    cluster.metadata.uid = Some(ID.to_owned());
+    cluster.annotations_mut().insert(names::CLUSTER_ID.to_owned(), "MkU3OEVBNTcwNTJENDM2Qg".to_owned());
+    scene.take(Change::Cluster(ObjectChange::Applied(Box::new(cluster))));
+    assert_eq!(&*scene.picture.image().cluster_id, "MkU3OEVBNTcwNTJENDM2Qg");
+
+    scene.take(Change::Topic(ObjectChange::Applied(Box::new(topic("orders", ID)))));
+    for (noted, acts) in [("earlier", false), (OTHER, true)] {
+        let mut object = partitions(&[ID]);
+        object.metadata.uid = Some(OTHER.to_owned());
+        object.annotations_mut().insert(names::OWN_UID.to_owned(), noted.to_owned());
+        scene.take(Change::Partitions(ObjectChange::Applied(Box::new(object))));
+        assert_eq!(scene.picture.image().topic("orders").unwrap().partition(0).is_some(), acts);
+    }
+
+    let mut copy = lease(1, Some("holder"), 0);
+    copy.annotations_mut().insert(names::ENDPOINT.to_owned(), "demo-broker-1.first.svc:9092".to_owned());
+    scene.take(Change::Lease(ObjectChange::Applied(Box::new(copy))));
+    assert_eq!(scene.shown(), [0]);
+}
+
+#[test]
 fn a_broker_that_the_operator_believes_dead_is_dead_until_it_renews() {
     let mut scene = Scene::new();
     scene.second(&[0, 1]);

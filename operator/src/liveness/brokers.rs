@@ -261,7 +261,11 @@ impl Brokers {
     /// The process of each broker. One that is not known yet is nowhere: a Lease may name a stranger's address, and key.
     pub fn processes(&self) -> BTreeMap<i32, Process> {
         let process = |id: i32, Facts { epoch, pod_ip, internal, .. }: &Facts| {
-            let (pod_ip, internal) = match self.members.brokers.get(&id) {
+            // Members that were restored name the pods of the cluster that they were copied from.
+            let address = self.records.get(&id).and_then(|record| record.address);
+            let is_current =
+                |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
+            let (pod_ip, internal) = match self.members.brokers.get(&id).filter(is_current) {
                 _ if !self.are_members_known => (pod_ip.clone(), *internal),
                 Some(known) => (known.address.map(|address| address.to_string()), known.endpoint),
                 None => (None, None),

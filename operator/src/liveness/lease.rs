@@ -59,6 +59,11 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
     let id = names::broker_of_lease(cluster, lease.metadata.name.as_deref()?)?;
     let spec = lease.spec.as_ref()?;
     let note = |name: &str| lease.annotations().get(name).filter(|text| !text.is_empty());
+    // One that was restored from another namespace tells of a broker there, which may still run.
+    let namespace = note(names::ENDPOINT).and_then(|host| host.split_once(".svc:")?.0.rsplit('.').next());
+    if namespace.zip(lease.metadata.namespace.as_deref()).is_some_and(|(named, own)| named != own) {
+        return None;
+    }
     let life = spec.lease_transitions?;
     let epoch = i64::from(life);
     let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, life));

@@ -187,6 +187,23 @@ fn a_lease_does_not_say_where_a_known_broker_is_nor_its_key() {
 }
 
 #[test]
+fn restored_objects_do_not_lead_to_the_brokers_that_they_were_copied_from() {
+    let in_clone = |endpoint: &str, epoch| {
+        let mut lease = lease(0, epoch, 1);
+        lease.metadata.namespace = Some("clone".to_owned());
+        lease.metadata.annotations.as_mut().unwrap().insert("milena.dev/endpoint".into(), endpoint.into());
+        lease
+    };
+    let mut brokers = Brokers::default();
+    brokers.set_members_known(true);
+    brokers.apply_members(Some(&members(&[("milena.dev/broker-0", "epoch=1 address=10.0.0.5")])));
+    brokers.apply_lease("demo", &in_clone("demo-broker-0.first.svc:9092", 1), true, SECOND);
+    assert!(brokers.processes().is_empty());
+    brokers.apply_lease("demo", &in_clone("demo-broker-0.clone.svc:9092", 2), true, SECOND);
+    assert_eq!(brokers.processes()[&0].address(), None);
+}
+
+#[test]
 fn a_broker_is_to_prove_its_key_where_it_is_known_by_another() {
     let (mine, key, next) = ("5c".repeat(32), "a0".repeat(32), "b1".repeat(32));
     let operator = mine.parse().unwrap();

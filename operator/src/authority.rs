@@ -1,10 +1,10 @@
 //! A cluster's own authority, which signs the certificates of brokers and users: made once, or brought by the user.
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::{Resource as _, ResourceExt as _};
 use milena_certificates::Authority;
-use milena_crds::{KafkaCluster, names};
+use milena_crds::names;
 
+use crate::belonging::Claim;
 use crate::context::Context;
 use crate::error::Error;
 use crate::secrets::{Component, Owner, Secrets, Wanted, text};
@@ -51,14 +51,8 @@ fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<Verdict, 
         let made = Authority::generate(&names::authority_secret(&cluster.cluster), now);
         return Ok(made.map_or_else(|error| Verdict::Unusable(error.to_string()), Verdict::Make));
     };
-    let is_ours = cluster.has(found);
-    // That of an earlier cluster of the name is about to go.
-    let is_clusters = |owner: &k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference| {
-        owner.kind == KafkaCluster::kind(&())
-    };
-    if found.metadata.deletion_timestamp.is_some()
-        || !is_ours && found.owner_references().iter().any(is_clusters)
-    {
+    let is_ours = cluster.claim(found, Component::Authority) != Claim::Foreign;
+    if found.metadata.deletion_timestamp.is_some() {
         return Err(Error::Conflict);
     }
     // The operator's names, else those of cert-manager.
@@ -90,7 +84,7 @@ fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<Verdict, 
 mod tests {
     use k8s_openapi::ByteString;
 
-    use crate::api::owner;
+    use crate::api::{MANAGER, owner};
 
     use super::*;
 
@@ -121,9 +115,14 @@ mod tests {
             panic!("not renewed")
         };
         assert!(new.certificates().ends_with(made.certificates()) && new.key() == made.key());
+        let mut left = kept;
+        let labels =
+            [(names::CLUSTER, "demo"), (names::MANAGED_BY, MANAGER), (names::COMPONENT, "authority")];
+        left.metadata.labels = Some(labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        left.metadata.owner_references = None;
         assert!(
-            matches!(decide(Some(&kept), &cluster("b"), NOW), Err(Error::Conflict)),
-            "it goes with the old cluster"
+            matches!(decide(Some(&left), &cluster("b"), NOW + 8 * YEAR), Ok(Verdict::Renew(_))),
+            "the next KafkaCluster of the name renews it"
         );
     }
 

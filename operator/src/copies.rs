@@ -5,9 +5,11 @@
 //! (rule 13).
 
 mod back;
+mod end;
 mod keep;
 mod ledger;
 mod text;
+mod tie;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +47,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
             sleep(MADE_ANEW).await;
         }
         let done = match is_gone && handle.state().cluster.is_none() {
-            true => keep::drop_all(&context, &handle).await,
+            true => end::drop_all(&context, &handle).await,
             false => keep::write(&context, &handle).await,
         };
         match done {
@@ -89,6 +91,7 @@ impl State {
 
     /// Notes the KafkaCluster.
     pub fn copy_cluster(&mut self, cluster: &KafkaCluster) {
+        self.copies.had_cluster = true;
         if self.copies.is_open() {
             self.copies
                 .note(text::key("kafkaclusters", &cluster.name_any()), Some(text::of_cluster(cluster)));

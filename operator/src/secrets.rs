@@ -13,6 +13,7 @@ use milena_crds::names;
 use serde_json::Value;
 
 use crate::api::{MANAGER, within};
+use crate::belonging::{Claim, judge, with_owners};
 use crate::context::Context;
 use crate::error::Error;
 
@@ -41,6 +42,11 @@ impl Component {
             Self::Credentials => "credentials",
             Self::User => "user",
         }
+    }
+
+    /// Whether it lasts as long as the volumes: [`crate::lasting`] gives it its owners.
+    pub fn is_lasting(self) -> bool {
+        matches!(self, Self::Authority | Self::Credentials)
     }
 }
 
@@ -104,13 +110,18 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Whether a Secret goes with it.
-    pub fn has(&self, secret: &Secret) -> bool {
-        secret.owner_references().iter().any(|owner| owner.uid == self.reference.uid)
+    /// Whose a Secret is that is to be that `component`. A KafkaUser that is called as the authority's Secret does not get it.
+    pub fn claim(&self, secret: &Secret, component: Component) -> Claim {
+        let is_component = secret.labels().get(names::COMPONENT).is_some_and(|one| one == component.name());
+        match judge(&secret.metadata, self) {
+            Claim::Orphan if !is_component => Claim::Foreign,
+            claim => claim,
+        }
     }
 
-    /// A Secret that goes with it.
-    fn secret(&self, wanted: Wanted<'_>) -> Secret {
+    /// A Secret of its own, in the place of one with the owners `present`.
+    fn secret(&self, wanted: Wanted<'_>, present: &[OwnerReference]) -> Secret {
+        let own = (!wanted.component.is_lasting()).then(|| self.reference.clone());
         let labels = [
             (names::CLUSTER, self.cluster.as_str()),
             (names::COMPONENT, wanted.component.name()),
@@ -127,7 +138,7 @@ impl Owner {
                 annotations: note,
                 namespace: Some(self.namespace.clone()),
                 labels: Some(labels.into_iter().collect()),
-                owner_references: Some(vec![self.reference.clone()]),
+                owner_references: Some(with_owners(present, own.as_slice())),
                 ..ObjectMeta::default()
             },
             data: Some(data.collect()),
@@ -168,10 +179,11 @@ impl<'a> Secrets<'a> {
     ) -> Result<Secret, Error> {
         self.context.may_write()?;
         let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-        let mut secret = owner.secret(wanted);
+        let component = wanted.component;
+        let mut secret = owner.secret(wanted, found.map(Secret::owner_references).unwrap_or_default());
         let Some(found) = found else { return within(self.api.create(&parameters, &secret)).await };
         let name = found.name_any();
-        if !owner.has(found) {
+        if owner.claim(found, component) == Claim::Foreign {
             let message = format!(
                 "the Secret {name} exists and is not the operator's: delete it, or give it another name"
             );
@@ -179,6 +191,16 @@ impl<'a> Secrets<'a> {
         }
         secret.metadata.resource_version = found.resource_version();
         within(self.api.replace(&name, &parameters, &secret)).await
+    }
+
+    /// Gives one that was `found` to that owner, with the content that it has.
+    pub async fn adopt(&self, found: &Secret, owner: &Owner) -> Result<Secret, Error> {
+        self.context.may_write()?;
+        let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+        let mut secret = found.clone();
+        *secret.owner_references_mut() =
+            with_owners(found.owner_references(), std::slice::from_ref(&owner.reference));
+        within(self.api.replace(&found.name_any(), &parameters, &secret)).await
     }
 
     /// Makes the Secret for what passwords are checked against, which brokers and the operator fill entry by entry.

@@ -1,6 +1,6 @@
 //! Makes objects again whose definitions were deleted, once those are back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -19,6 +19,8 @@ use crate::api::{MANAGER, Scope, within};
 use crate::definitions::Uids;
 use crate::error::Error;
 use crate::secrets::text;
+use crate::watch::ObjectName;
+use crate::world::cluster_label;
 
 /// Wait after something failed.
 const RECREATE_RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -72,22 +74,26 @@ async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), 
     // What brokers run in tells where clusters are: the operator sees Secrets in their namespaces alone. It comes from the cache of
     // the API server, for elections wait for this.
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY)).match_any();
-    let mut clusters = Vec::new();
+    let mut clusters: BTreeMap<ObjectName, BTreeSet<String>> = BTreeMap::new();
     for api in scope.apis::<StatefulSet>(client) {
-        let found = within(api.list_metadata(&ours)).await?.into_iter();
-        clusters.extend(found.filter_map(|set| Some((set.namespace()?, set.name_any()))));
+        for set in within(api.list_metadata(&ours)).await? {
+            let Some(cluster) = set.namespace().zip(cluster_label(&set)) else { continue };
+            let owners = set.owner_references().iter().map(|owner| owner.uid.clone());
+            clusters.entry(cluster).or_default().extend(owners);
+        }
     }
     let looks: Vec<_> = clusters
         .iter()
-        .map(|(namespace, cluster)| recreate_if_definitions_ended(client, namespace, cluster, &uids))
+        .map(|(cluster, owners)| recreate_if_definitions_ended(client, cluster, owners, &uids))
         .collect();
     stream::iter(looks).buffer_unordered(CONCURRENT_RECREATIONS).try_collect().await
 }
 
+/// `owners`: the uids of those that own the cluster's StatefulSets.
 async fn recreate_if_definitions_ended(
     client: &Client,
-    namespace: &str,
-    cluster: &str,
+    (namespace, cluster): &ObjectName,
+    owners: &BTreeSet<String>,
     uids: &Uids,
 ) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
@@ -105,7 +111,9 @@ async fn recreate_if_definitions_ended(
         }
         Err(error) => return Err(error),
     };
-    match noted(first.annotations()).is_some_and(|noted| noted.ended_by(uids).next().is_some()) {
+    // Restored copies own nothing, and note the definitions of another time or place: the restore brings the objects itself.
+    let is_tied = first.uid().is_some_and(|uid| owners.contains(&uid));
+    match is_tied && noted(first.annotations()).is_some_and(|noted| noted.ended_by(uids).next().is_some()) {
         true => bring_back(client, namespace, cluster, uids).await,
         false => Ok(()),
     }

@@ -1,23 +1,19 @@
-//! Writes copies, and ties to them what is to outlive the KafkaCluster.
+//! Writes copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::ByteString;
-use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube::api::{
-    Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams, Preconditions,
-};
-use kube::core::PartialObjectMeta;
+use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt as _};
-use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
+use milena_crds::{KafkaTopic, KafkaUser, names};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::ledger::{Changes, Name, Owned};
+use super::ledger::Changes;
+use super::tie::tie;
 use crate::api::{MANAGER, owner, within};
-use crate::cluster;
 use crate::context::Context;
 use crate::definitions::Uids;
 use crate::error::Error;
@@ -73,10 +69,12 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
         let opened = open(context, handle, &api).await;
         opened.inspect_err(|_| handle.state().copies.close())?;
     }
-    if handle.state().copies.has_due() {
+    // Copies that own nothing are new, or were restored: definitions that they note may be those of another Kubernetes cluster.
+    let is_tied = handle.state().copies.owns_brokers(&first.uid);
+    if !is_tied || handle.state().copies.has_due() {
         let now = Uids::read(&context.client).await?;
         // What was found missing may have gone with its definition: no copy follows it.
-        if noted.ended_by(&now).next().is_some() {
+        if is_tied && noted.ended_by(&now).next().is_some() {
             return Err(Error::Conflict);
         }
         if now != noted {
@@ -98,42 +96,6 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
     tie(context, handle, &first).await
 }
 
-/// The KafkaCluster was deleted: what outlived it goes, too.
-pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
-    let (namespace, cluster) = &handle.name;
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    let found = match within(api.list_metadata(&selector(cluster))).await {
-        Ok(found) => found.items,
-        // The right to Secrets lasts as long as there are copies.
-        Err(Error::Refused(_)) => Vec::new(),
-        Err(error) => return Err(error),
-    };
-    if found.is_empty() {
-        return Ok(());
-    }
-    // Past every cache, for this takes the brokers away.
-    let clusters: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
-    let is_there = within(clusters.get_opt(cluster)).await?.is_some();
-    let now = Uids::read(&context.client).await?;
-    let has_ended = |one: &PartialObjectMeta<Secret>| {
-        noted(one.annotations()).is_some_and(|noted| noted.ended_by(&now).next().is_some())
-    };
-    if is_there || found.iter().any(has_ended) {
-        return Err(Error::Conflict);
-    }
-    context.may_write()?;
-    tracing::info!(namespace, cluster, "the KafkaCluster was deleted: everything that it was made of goes");
-    // The first goes last, and takes the right to Secrets along.
-    for secret in found.into_iter().rev() {
-        let same = Preconditions { uid: secret.uid(), resource_version: None };
-        match within(api.delete(&secret.name_any(), &DeleteParams::default().preconditions(same))).await {
-            Ok(_) | Err(Error::NotFound | Error::Conflict) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
-}
-
 /// The first Secret as an owner, and the definitions that it notes. It is made if there is none.
 async fn first_secret(
     context: &Context,
@@ -142,6 +104,10 @@ async fn first_secret(
 ) -> Result<(OwnerReference, Uids), Error> {
     let name = secret_name(&handle.name.1, 0);
     let found = match within(api.get_metadata(&name)).await {
+        Ok(found) if found.metadata.deletion_timestamp.is_some() => {
+            handle.state().copies.close();
+            return Err(Error::Conflict);
+        }
         Ok(found) => found.metadata,
         Err(Error::NotFound) => {
             let mut secret = empty(handle, 0);
@@ -262,70 +228,6 @@ where
             return Ok(found);
         }
     }
-}
-
-/// Gives everything that brokers run with a second owner, which no end of a definition takes away, and brings it to the
-/// KafkaCluster of now, where that was made anew.
-async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> Result<(), Error> {
-    for ((plural, name), wanted) in untied(context, handle, first) {
-        context.may_write()?;
-        let Some(kind) = kind_of(&plural) else { continue };
-        let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &handle.name.0, &kind);
-        let Some(main) = wanted else {
-            drop_secret(context, handle, &name).await?;
-            continue;
-        };
-        let patch = Patch::Merge(json!({ "metadata": { "ownerReferences": [main, first] } }));
-        match within(api.patch_metadata(&name, &patching(), &patch)).await {
-            Ok(got) => handle.state().copies.see(&plural, &name, Some(&got.metadata)),
-            Err(Error::NotFound | Error::Conflict) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
-}
-
-/// Deletes the Secret of a KafkaUser that is gone.
-async fn drop_secret(context: &Context, handle: &Handle, name: &str) -> Result<(), Error> {
-    let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &handle.name.0);
-    if within(users.get_opt(name)).await?.is_some() {
-        return Ok(());
-    }
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), &handle.name.0);
-    match within(api.delete(name, &DeleteParams::default())).await {
-        Ok(_) | Err(Error::NotFound) => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
-/// Objects that lack one of their two owners, with the first that they are to have; none: they are to go.
-fn untied(context: &Context, handle: &Handle, first: &OwnerReference) -> Vec<(Name, Option<OwnerReference>)> {
-    let state = handle.state();
-    let knows_users = *context.users_synced.borrow();
-    let cluster = state.cluster.as_ref().filter(|cluster| !cluster::is_paused(cluster));
-    let Some(uid) = cluster.and_then(|cluster| cluster.uid()) else { return Vec::new() };
-    let clusters = owner(&handle.name.1, &uid);
-    let wanted = |(name, owned): (&Name, &Owned)| {
-        if owned.is_users && !knows_users {
-            return None;
-        }
-        let main = match owned.is_users {
-            true => state.users.get(&name.1).and_then(|user| user.controller_owner_ref(&())),
-            false => Some(clusters.clone()),
-        };
-        let has = |one: &OwnerReference| owned.owners.contains(&one.uid);
-        let is_tied = has(first) && main.as_ref().is_some_and(has);
-        // Kubernetes deletes the Secret of a deleted user by itself where it has no second owner.
-        let is_ours = main.is_some() || has(first);
-        (!is_tied && is_ours).then(|| (name.clone(), main))
-    };
-    state.copies.owned().filter_map(wanted).collect()
-}
-
-fn kind_of(plural: &str) -> Option<ApiResource> {
-    let others = [ApiResource::erase::<Secret>(&()), ApiResource::erase::<Lease>(&())];
-    let all = cluster::kinds().into_iter().chain(cluster::outside_kinds()).chain(others);
-    all.into_iter().find(|kind| kind.plural == plural)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use milena_crds::names;
 
+use crate::belonging::{is_given_by_operator, is_optional_part};
 use crate::hash::fnv1a;
 use crate::secrets::Component;
 
@@ -27,6 +28,8 @@ pub struct Ledger {
     owned: BTreeMap<Name, Owned>,
     /// There may be something to do.
     pub has_news: bool,
+    /// This process has seen the KafkaCluster, and has not dropped its copies since.
+    pub had_cluster: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,10 +43,44 @@ struct Kept {
 /// An object that others made for the cluster or for one of its users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owned {
-    /// What a KafkaUser logs in with: it goes with that one.
-    pub is_users: bool,
+    /// With what it goes.
+    pub part: Part,
     /// The uids of its owners.
     pub owners: Vec<String>,
+}
+
+/// With what an object goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// With the KafkaCluster and its copies.
+    Ordinary,
+    /// The authority and the credentials: the same where the volumes go, else with nothing.
+    Lasting,
+    /// The object that names the members: with the KafkaCluster alone.
+    Members,
+    /// What a KafkaUser logs in with: with that one.
+    Users,
+}
+
+impl Owned {
+    /// None where it is not known to be the cluster's.
+    fn of(plural: &str, metadata: &ObjectMeta) -> Option<Self> {
+        let owners = metadata.owner_references.as_deref().unwrap_or_default();
+        // Kubernetes copies the labels of a Service to its own EndpointSlices, which stay that Service's.
+        let is_anothers = owners.iter().any(|one| one.controller == Some(true) && !is_given_by_operator(one));
+        if is_anothers || !owners.iter().any(is_given_by_operator) && !is_optional_part(plural, metadata) {
+            return None;
+        }
+        let label = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));
+        let component = Component::ALL.into_iter().find(|one| label.is_some_and(|label| label == one.name()));
+        let part = match (plural, component) {
+            ("secrets", Some(Component::User)) => Part::Users,
+            ("secrets", Some(component)) if component.is_lasting() => Part::Lasting,
+            ("kafkapartitions", _) => Part::Members,
+            _ => Part::Ordinary,
+        };
+        Some(Self { part, owners: owners.iter().map(|owner| owner.uid.clone()).collect() })
+    }
 }
 
 impl Ledger {
@@ -131,21 +168,7 @@ impl Ledger {
     /// An object that belongs to the cluster or to a user, as it is; nothing where it is gone.
     pub fn see(&mut self, plural: &str, name: &str, metadata: Option<&ObjectMeta>) {
         let key = (plural.to_owned(), name.to_owned());
-        let owned = metadata.and_then(|metadata| {
-            let owners = metadata.owner_references.as_ref()?;
-            // Kubernetes copies the labels of a Service to its own EndpointSlices, which stay that Service's.
-            if owners
-                .iter()
-                .any(|owner| owner.controller == Some(true) && !owner.api_version.starts_with("milena.dev/"))
-            {
-                return None;
-            }
-            let component = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));
-            Some(Owned {
-                is_users: plural == "secrets" && component.is_some_and(|one| one == Component::User.name()),
-                owners: owners.iter().map(|owner| owner.uid.clone()).collect(),
-            })
-        });
+        let owned = metadata.and_then(|metadata| Owned::of(plural, metadata));
         match owned {
             Some(owned) if self.owned.get(&key) == Some(&owned) => {}
             Some(owned) => {
@@ -154,6 +177,12 @@ impl Ledger {
             }
             None => drop(self.owned.remove(&key)),
         }
+    }
+
+    /// Whether the object of that uid is an owner of a StatefulSet.
+    pub fn owns_brokers(&self, uid: &str) -> bool {
+        let mut sets = self.owned.iter().filter(|((plural, _), _)| plural == "statefulsets");
+        sets.any(|(_, set)| set.owners.iter().any(|owner| owner == uid))
     }
 
     /// All of those.

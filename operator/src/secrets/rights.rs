@@ -9,7 +9,7 @@ use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
 };
 use k8s_openapi::api::rbac::v1::{RoleBinding, RoleRef, Subject};
-use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use tokio::time::sleep;
 
@@ -36,6 +36,7 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     context.may_write()?;
     let Some(binding) = binding(&context.client, cluster).await? else { return Ok(()) };
     let (name, api) = (name_of(cluster), Api::<RoleBinding>::namespaced(context.client.clone(), namespace));
+    delete_if_of_another_installation(&api, &name, &binding.role_ref).await?;
     match within(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&binding))).await {
         Ok(_) => tracing::info!(namespace, name, "the operator may read the Secrets of this namespace"),
         // It may not, or the chart of an earlier version made no such role.
@@ -52,6 +53,27 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
         sleep(NEW_RIGHT_CHECK_INTERVAL).await;
     }
     Ok(())
+}
+
+/// A binding that was restored may name the role of an operator that was installed under another name, and a role cannot be changed.
+async fn delete_if_of_another_installation(
+    api: &Api<RoleBinding>,
+    name: &str,
+    role: &RoleRef,
+) -> Result<(), Error> {
+    let is_stale = |found: &RoleBinding| {
+        let subjects = found.subjects.as_deref().unwrap_or_default();
+        let its_role = |one: &Subject| role_of(one.namespace.as_deref().unwrap_or_default(), &one.name);
+        found.role_ref != *role && matches!(subjects, [one] if found.role_ref.name == its_role(one))
+    };
+    let deleted = match within(api.get(name)).await {
+        Ok(found) if is_stale(&found) => within(api.delete(name, &DeleteParams::default())).await.map(drop),
+        other => other.map(drop),
+    };
+    match deleted {
+        Ok(()) | Err(Error::NotFound | Error::Refused(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Has the right last as long as a second owner, the copies of the cluster's objects: the operator reads and deletes those after
@@ -97,6 +119,11 @@ fn name_of(cluster: &Owner) -> String {
     format!("{}-operator-secrets", cluster.cluster)
 }
 
+/// The ClusterRole that the chart makes for an operator with that ServiceAccount.
+fn role_of(namespace: &str, account: &str) -> String {
+    format!("{namespace}-{account}-secrets")
+}
+
 /// The binding; none where the operator is no ServiceAccount: the chart calls the role after that.
 async fn binding(client: &Client, cluster: &Owner) -> Result<Option<RoleBinding>, Error> {
     let review = SelfSubjectReview::default();
@@ -112,7 +139,7 @@ async fn binding(client: &Client, cluster: &Owner) -> Result<Option<RoleBinding>
         role_ref: RoleRef {
             api_group: "rbac.authorization.k8s.io".to_owned(),
             kind: "ClusterRole".to_owned(),
-            name: format!("{namespace}-{name}-secrets"),
+            name: role_of(namespace, name),
         },
         subjects: Some(vec![Subject {
             kind: "ServiceAccount".to_owned(),

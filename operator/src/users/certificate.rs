@@ -1,21 +1,23 @@
 //! A user's certificate, signed by the cluster's authority.
 
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
-use milena_certificates::Authority;
+use milena_certificates::{Authority, judge_authorities};
 use milena_crds::KafkaUser;
 
-use super::decide::{Trouble, common_name};
+use super::decide::{Trouble, common_name, has_good_certificate};
+use crate::belonging::Claim;
 use crate::clock::unix_time;
 use crate::error::Error;
 use crate::hash::fnv1a;
-use crate::secrets::{Component, Known, Owner, Secrets, Wanted};
+use crate::secrets::{Component, Known, Owner, Secrets, Wanted, text};
 
 /// Tells one authority, with the certificates that it has just now, from all others.
 pub fn mark(authority: &Authority) -> String {
     format!("{:016x}", fnv1a(authority.certificates().as_bytes()))
 }
 
-/// Makes the Secret with a new certificate and its key, and answers with it.
+/// Makes the Secret with a new certificate and its key, or adopts one that was restored, and answers with it.
 pub async fn make(
     secrets: &Secrets<'_>,
     owner: &Owner,
@@ -24,7 +26,14 @@ pub async fn make(
 ) -> Result<Result<Known, Trouble>, Error> {
     let name = user.name_any();
     let found = secrets.get(&name).await?;
-    let made = match authority.sign_user(&common_name(user).unwrap_or_default(), unix_time()) {
+    let subject = common_name(user).unwrap_or_default();
+    if let Some(found) = &found
+        && owner.claim(found, Component::User) == Claim::Orphan
+        && is_still_good(found, &subject, authority)
+    {
+        return Ok(Ok(Known::of(&secrets.adopt(found, owner).await?.metadata)));
+    }
+    let made = match authority.sign_user(&subject, unix_time()) {
         Ok(made) => made,
         Err(error) => return Ok(Err(Trouble::new("CertificateNotMade", error.to_string()))),
     };
@@ -43,4 +52,11 @@ pub async fn make(
         Err(Error::Refused(why)) => Ok(Err(Trouble::new("SecretNotMade", why))),
         Err(error) => Err(error),
     }
+}
+
+/// Whether a Secret has what a new one would: an earlier KafkaUser of its name may have been another user.
+fn is_still_good(secret: &Secret, common_name: &str, authority: &Authority) -> bool {
+    let shown = text(secret, "user.crt").and_then(|text| judge_authorities(&text).ok()?.into_iter().next());
+    has_good_certificate(&Known::of(&secret.metadata), Some(&mark(authority)), unix_time())
+        && shown.is_some_and(|shown| shown.subject.strip_prefix("CN=") == Some(common_name))
 }

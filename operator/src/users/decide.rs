@@ -121,13 +121,18 @@ pub fn decide(
             );
             return Step::Wrong(Trouble::new("InvalidUserName", message));
         }
-        let note = own.and_then(|own| own.certificate.as_deref()?.split_once(' '));
-        let is_good = note.is_some_and(|(renewal, by)| {
-            Some(by) == signer && renewal.parse::<i64>().is_ok_and(|renewal| renewal > now)
-        });
+        let is_good = own.is_some_and(|own| has_good_certificate(own, signer, now));
         return if is_good { Step::Settled } else { Step::Certificate };
     }
     own.map_or(Step::Settled, |own| Step::RemoveSecret { uid: own.uid.clone() })
+}
+
+/// Whether a Secret's note says that the authority with the mark `signer` signed its certificate, which is not to be renewed yet.
+pub fn has_good_certificate(secret: &Known, signer: Option<&str>, now: i64) -> bool {
+    let note = secret.certificate.as_deref().and_then(|note| note.split_once(' '));
+    note.is_some_and(|(renewal, by)| {
+        Some(by) == signer && renewal.parse::<i64>().is_ok_and(|renewal| renewal > now)
+    })
 }
 
 /// How an entry among the credentials names the Secret that it was made from.

@@ -9,6 +9,7 @@ use rand::Rng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
 
 use super::decide::{Trouble, version_of};
+use crate::belonging::Claim;
 use crate::error::Error;
 use crate::secrets::{Component, Known, Owner, Secrets, Wanted, text};
 
@@ -32,6 +33,8 @@ pub async fn make(
 ) -> Result<Result<Option<Made>, Trouble>, Error> {
     let (name, user_name) = (user.name_any(), user.user_name());
     let found = secrets.get(&name).await?;
+    let claim = found.as_ref().map(|found| owner.claim(found, Component::User));
+    let own = found.as_ref().filter(|_| claim != Some(Claim::Foreign));
     let source = user.spec.authentication.as_ref().and_then(|how| how.password.as_ref());
     let password = match source {
         Some(source) => match brought(secrets, &source.value_from.secret_key_ref).await? {
@@ -39,16 +42,15 @@ pub async fn make(
             Err(trouble) => return Ok(Err(trouble)),
         },
         None => {
-            let own =
-                found.as_ref().filter(|found| owner.has(found)).and_then(|found| text(found, "password"));
-            let own = own.map(|own| without_line_end(&own));
+            let own = own.and_then(|own| text(own, "password")).map(|own| without_line_end(&own));
             own.filter(|own| !own.is_empty())
                 .unwrap_or_else(|| Alphanumeric.sample_string(&mut rand::rng(), LENGTH))
         }
     };
     let data = vec![("password", password.clone()), ("sasl.jaas.config", jaas_config(&user_name, &password))];
     let is_so = |found: &&_| data.iter().all(|(key, wanted)| text(found, key).as_ref() == Some(wanted));
-    let secret = match found.as_ref().filter(is_so).filter(|found| owner.has(found)) {
+    let secret = match own.filter(is_so) {
+        Some(found) if claim == Some(Claim::Orphan) => secrets.adopt(found, owner).await?,
         Some(_) if is_current => return Ok(Ok(None)),
         Some(found) => found.clone(),
         None => {

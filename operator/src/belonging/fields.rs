@@ -1,0 +1,57 @@
+//! Which program manages the fields of an object that another one made from a copy. An apply takes away only what its own manager
+//! has set: without this the port of a listener that is taken out later would stay for good. Pure.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
+use serde_json::{Map, Value};
+
+use crate::api::MANAGER;
+
+/// Fields whose parts come and go with what a KafkaCluster says.
+const CONTENT: [&str; 2] = ["f:spec", "f:data"];
+/// Parts of a Service's `spec` that Kubernetes and clouds fill in, and that no apply may take away.
+const FILLED_IN: [&str; 7] = [
+    "f:clusterIP",
+    "f:clusterIPs",
+    "f:healthCheckNodePort",
+    "f:ipFamilies",
+    "f:ipFamilyPolicy",
+    "f:loadBalancerClass",
+    "f:loadBalancerIP",
+];
+
+/// The managers of an object, with the operator in the place of the one that made it. None: the operator manages it already, as
+/// after a restore by Velero, which puts the managers back.
+pub fn take_over(managers: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
+    let is_operator = |entry: &ManagedFieldsEntry| {
+        entry.manager.as_deref() == Some(MANAGER) && entry.operation.as_deref() == Some("Apply")
+    };
+    if managers.iter().any(|entry| is_operator(entry) && manages_content(entry)) {
+        return None;
+    }
+    let mut all: Vec<_> = managers.iter().filter(|entry| !is_operator(entry)).cloned().collect();
+    let maker =
+        all.iter_mut().filter(|entry| manages_content(entry)).min_by_key(|entry| entry.time.clone())?;
+    let left = maker.fields_v1.as_mut()?.0.as_object_mut()?;
+    let mut taken: Map<String, Value> = CONTENT.iter().filter_map(|name| left.remove_entry(*name)).collect();
+    if let Some(Value::Object(spec)) = taken.get_mut("f:spec") {
+        let filled_in: Map<String, Value> =
+            FILLED_IN.iter().filter_map(|name| spec.remove_entry(*name)).collect();
+        left.extend((!filled_in.is_empty()).then(|| ("f:spec".to_owned(), Value::Object(filled_in))));
+    }
+    let operator = ManagedFieldsEntry {
+        manager: Some(MANAGER.to_owned()),
+        operation: Some("Apply".to_owned()),
+        fields_v1: Some(FieldsV1(Value::Object(taken))),
+        ..maker.clone()
+    };
+    all.push(operator);
+    Some(all)
+}
+
+fn manages_content(entry: &ManagedFieldsEntry) -> bool {
+    entry.subresource.is_none()
+        && entry
+            .fields_v1
+            .as_ref()
+            .is_some_and(|fields| CONTENT.iter().any(|name| fields.0.get(name).is_some()))
+}

@@ -36,6 +36,7 @@ use tokio::time::timeout;
 use crate::api::within;
 use crate::context::Context;
 use crate::error::Error;
+use crate::lasting;
 use crate::partitions::summarize;
 use crate::world::{Handle, OwnedName};
 
@@ -184,6 +185,13 @@ async fn round(
     observed: &Observed,
     memory: &mut Memory,
 ) -> Result<bool, Error> {
+    if !is_paused(&observed.cluster) {
+        // Before the pods, whose brokers tell it to clients.
+        if lasting::write_cluster_id(handle, context, &observed.cluster).await? {
+            return Ok(true);
+        }
+        lasting::set_owners_of_secrets(handle, context, &observed.cluster).await?;
+    }
     memory.next_look = None;
     let mut findings = Findings::default();
     let outcome = match is_paused(&observed.cluster) {

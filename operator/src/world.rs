@@ -166,7 +166,12 @@ impl World {
         let (wake, empty, has_copies) = {
             let mut state = handle.state();
             let wake = change(&mut state);
-            let empty = wake != Wake::Neither && state.is_empty();
+            let is_over = wake != Wake::Neither && state.is_empty();
+            if is_over {
+                state.controller = Controller::new(&name.1);
+            }
+            // Secrets outlive a cluster, and their watch does not bring them a second time.
+            let empty = is_over && state.secrets.is_empty();
             state.closed = empty;
             (wake, empty, std::mem::take(&mut state.copies.has_news))
         };
@@ -268,6 +273,10 @@ impl World {
             state.copy_topic(&name, topic.as_ref());
             match topic {
                 Some(topic) => state.controller.apply_topic(Arc::new(topic.with_open_requests())),
+                // Without a KafkaCluster it cannot be put away: its records are kept as those of a missing one.
+                None if state.cluster.is_none() => {
+                    state.controller.remove_topic(&name, Removal::FoundMissing)
+                }
                 None => state.controller.remove_topic(&name, removal),
             }
             Wake::Partitions
@@ -282,6 +291,7 @@ impl World {
         };
         self.change(&cluster, |state| {
             if name == members::object_name(&cluster.1) {
+                state.copies.see("kafkapartitions", &name, chunk.as_ref().map(|chunk| &chunk.metadata));
                 state.brokers.apply_members(chunk.as_ref());
                 return Wake::Partitions;
             }

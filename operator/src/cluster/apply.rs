@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
-use kube::core::DynamicObject;
+use kube::core::{ApiResource, DynamicObject};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::names;
@@ -15,6 +15,7 @@ use super::sets::STATEFUL_SETS;
 use super::validate::{Invalid, Resolved};
 use super::{Observed, roll, volumes};
 use crate::api::{MANAGER, within};
+use crate::belonging::{self, Claim};
 use crate::context::Context;
 use crate::error::Error;
 use crate::world::{Handle, OwnedName};
@@ -100,7 +101,7 @@ async fn put(
         None => within(api.get_opt(&name)).await?,
     };
     if let Some(present) = present {
-        belongs(&present, cluster, &desired.resource.kind)?;
+        belongs(context, &present, cluster, &desired.resource).await?;
         roll::clear_partition(&api, &present).await?;
     }
     let mut object = desired.object.clone();
@@ -123,15 +124,24 @@ async fn put(
     Ok(got)
 }
 
-/// Never take over an object of another program, nor one of an earlier cluster of that name that is about to go.
-fn belongs(present: &DynamicObject, cluster: &Resolved, kind: &str) -> Result<(), Problem> {
+/// Adopts an object that was restored or left behind; never one of another program, nor one that is about to go.
+async fn belongs(
+    context: &Context,
+    present: &DynamicObject,
+    cluster: &Resolved,
+    resource: &ApiResource,
+) -> Result<(), Problem> {
     if present.metadata.deletion_timestamp.is_some() {
         return Err(Problem::Error(Error::Conflict));
     }
-    if present.owner_references().iter().any(|owner| owner.uid == cluster.uid) {
+    let (name, kind, owner) = (present.name_any(), &resource.kind, cluster.owner());
+    let mut claim = belonging::judge(&present.metadata, &owner);
+    if claim == Claim::Orphan {
+        claim = belonging::judge(&belonging::adopt(context, resource, &name, &owner, None).await?, &owner);
+    }
+    if claim == Claim::Own {
         return Ok(());
     }
-    let name = present.name_any();
     let message = format!(
         "the {kind} {name} exists and does not belong to this KafkaCluster; delete it, or create the KafkaCluster \
          under another name"

@@ -64,7 +64,11 @@ fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static s
     }
     let left = left.join(", ");
     if is_paused(cluster) {
-        return ("False", "EmptyingBlocked", format!("{left}: take the annotation {} off the cluster", names::PAUSED));
+        return (
+            "False",
+            "EmptyingBlocked",
+            format!("{left}: take the annotation {} off the cluster", names::PAUSED),
+        );
     }
     if let Some(why) = in_the_way(summary) {
         return ("False", "EmptyingBlocked", format!("{left}: {why}"));

@@ -13,7 +13,6 @@ use milena_internal::introduction::members;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::sync::Arc;
-use uuid::Uuid;
 
 use super::listeners::{self, LISTENERS, Prepared};
 use super::obstacles::Obstacle;
@@ -310,7 +309,6 @@ fn status(
         certificates: Vec::new(),
         token_endpoint: None,
     };
-    let id = cluster.uid().and_then(|uid| Uuid::parse_str(&uid).ok());
     KafkaClusterStatus {
         conditions: iter::once(ready(cluster, verdict))
             .chain(trouble(cluster, &summary.troubled))
@@ -331,7 +329,7 @@ fn status(
             .built
             .as_ref()
             .map(|built| built.record.images.good.as_deref().unwrap_or(built.image()).to_owned()),
-        cluster_id: id.map(names::kafka_uuid),
+        cluster_id: cluster.cluster_id(),
         listeners: findings
             .listeners
             .as_ref()

@@ -109,3 +109,39 @@ fn partitions_of_an_earlier_cluster_are_not_taken_over() {
     world.chunk(Change::Applied(old));
     assert_eq!(known(&world).unwrap().state().objects.version(0), None);
 }
+
+#[test]
+fn records_of_a_topic_that_went_with_its_cluster_wait_for_a_restore() {
+    for cluster_goes_first in [true, false] {
+        let (world, _) = world();
+        let key = "00000000-0000-0000-0000-000000000002/0";
+        let chunk = |version| -> KafkaPartitions {
+            let state = "replicas=0 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-0 elr=";
+            object(
+                "KafkaPartitions",
+                "demo-0",
+                version,
+                json!({ "cluster": CLUSTER, "partitions": { key: state } }),
+            )
+        };
+        world.cluster(Change::Applied(cluster()));
+        world.topic(Change::Applied(topic("stays", 9)));
+        world.topic(Change::Applied(topic("sample", 2)));
+        world.chunk(Change::Applied(chunk(3)));
+        if cluster_goes_first {
+            world.cluster(Change::Deleted(cluster()));
+            world.topic(Change::Deleted(topic("sample", 2)));
+        } else {
+            // A namespace goes in any order, and partitions come back before their topics.
+            world.topic(Change::Deleted(topic("sample", 2)));
+            world.cluster(Change::Deleted(cluster()));
+            world.chunk(Change::Deleted(chunk(4)));
+            let mut copy = chunk(5);
+            copy.annotations_mut().insert(milena_crds::names::OWN_UID.to_owned(), "earlier".to_owned());
+            world.chunk(Change::Applied(copy));
+        }
+        world.cluster(Change::Applied(cluster()));
+        let (plan, _) = known(&world).unwrap().state().plan("2026-01-01T00:00:00Z".parse().unwrap());
+        assert!(plan.chunks[0].spec.partitions.contains_key(key) && plan.chunks[0].spec.deleted.is_empty());
+    }
+}

@@ -44,6 +44,11 @@ def racks():
     return {one["broker_id"]: one["rack"] for one in again(client.describe_cluster)["brokers"]}
 
 
+def cluster_id():
+    client = admin()
+    return again(client.describe_cluster)["cluster_id"]
+
+
 def configure(name, key, value):
     admin().alter_configs([ConfigResource(ConfigResourceType.TOPIC, name, configs={key: value})])
 

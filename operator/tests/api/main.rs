@@ -1,11 +1,14 @@
 //! The operator against a real API server: what it makes of listeners and users, and how it gets on with fewer rights.
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
+mod backup;
 #[path = "../../../crds/tests/api/control_plane.rs"]
 mod control_plane;
 mod definitions;
+mod installed;
 mod operator;
 mod paused;
+mod restore;
 mod rights;
 mod users;
 

@@ -48,11 +48,14 @@ impl Drop for Operator {
 /// The first answer that is one.
 pub async fn until<T>(what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
     let found = async {
+        // What takes long is asked for less often: the API server has better to do.
+        let mut pause = Duration::from_millis(50);
         loop {
             if let Some(found) = ask().await {
                 return found;
             }
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            tokio::time::sleep(pause).await;
+            pause = (pause * 5 / 4).min(Duration::from_millis(500));
         }
     };
     tokio::time::timeout(TEST_TIMEOUT, found).await.unwrap_or_else(|_| panic!("not in time: {what}"))

@@ -1,0 +1,240 @@
+//! Clusters that are restored, moved, and deleted by mistake. Each case has a namespace, and all run side by side.
+
+mod space;
+
+use kube::Client;
+use kube::api::DeleteParams;
+use milena_crds::names;
+use serde_json::{Value, json};
+
+use crate::backup::{self, Tool};
+use crate::control_plane::{self, ControlPlane};
+use crate::installed::{Controllers, has_programs, install_rights};
+use crate::operator::Operator;
+use space::{Identity, PARTITION, PARTS, Space, annotation, cluster, owners};
+
+const LASTING: [(&str, &str); 2] = [("Secret", "demo-ca"), ("Secret", "demo-credentials")];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clusters_are_restored_and_made_anew() {
+    let Some(assets) = control_plane::assets().filter(|assets| has_programs(assets)) else { return };
+    let plane = ControlPlane::start(&assets).await;
+    plane.install().await;
+    let _controllers = Controllers::start(&assets, &plane).await;
+    let kubeconfig = install_rights(&assets, &plane).await;
+    let operator = Operator::start(&kubeconfig, "one");
+    let client = &plane.client;
+    let ((first, identity), (again, before), (temporary, short_lived), (orphaned, kept)) = tokio::join!(
+        Space::with_cluster(client, "first", false),
+        Space::with_cluster(client, "again", false),
+        Space::with_cluster(client, "temporary", true),
+        Space::with_cluster(client, "orphaned", true),
+    );
+    let objects = take_backup(&first).await;
+    let (early, late) =
+        objects.split_at(objects.iter().position(|one| one["kind"] == "KafkaCluster").unwrap());
+
+    // While no operator runs: two KafkaClusters go, and a restore gets as far as it does before the custom resources.
+    drop(operator);
+    give_owners_of_earlier_releases(&again).await;
+    again.delete("KafkaCluster", "demo", DeleteParams::background()).await;
+    orphaned.delete("KafkaCluster", "demo", DeleteParams::orphan()).await;
+    let restored = Space::empty(client, "restored").await;
+    backup::restore(client, restored.name, early, Tool::Velero).await;
+    let _operator = Operator::start(&kubeconfig, "two");
+    tokio::join!(
+        Box::pin(a_cluster_that_is_made_anew_is_the_same(&again, &before)),
+        Box::pin(secrets_go_where_volumes_do(&temporary, &short_lived)),
+        Box::pin(orphans_stay_and_are_adopted(&orphaned, &kept)),
+        Box::pin(an_upgrade_lets_secrets_last(&first)),
+    );
+    tokio::join!(
+        Box::pin(velero_brings_a_cluster_back(&restored, late, &identity)),
+        Box::pin(git_brings_a_cluster_back(client, &objects, &identity)),
+        Box::pin(owners_that_are_gone_cost_no_authority(client, &objects, &identity)),
+        Box::pin(what_only_has_the_name_is_refused(client)),
+    );
+}
+
+/// A backup as if from another Kubernetes cluster, and with more than its KafkaCluster asks for.
+async fn take_backup(space: &Space) -> Vec<Value> {
+    space.found("Pod", "demo-0").await;
+    let mut objects = backup::take(&space.client, space.name).await;
+    let at = |objects: &[Value], kind: &str, name: &str| {
+        objects.iter().position(|one| one["kind"] == kind && one["metadata"]["name"] == name).unwrap()
+    };
+    let copies = at(&objects, "Secret", "demo-copies");
+    objects[copies]["metadata"]["annotations"]["milena.dev/definitions"] =
+        json!(r#"{"kafkaclusters":"other"}"#);
+    let service = at(&objects, "Service", "demo-broker-0");
+    for name in ["demo-broker-7", "demo-by-hand"] {
+        let mut copy = objects[service].clone();
+        copy["metadata"]["name"] = json!(name);
+        objects.insert(service, copy);
+    }
+    let slice = json!({
+        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+        "endpoints": [{ "addresses": ["192.0.2.1"] }],
+        "metadata": { "name": "demo-outside-0", "labels": {
+            names::CLUSTER: "demo", names::MANAGED_BY: "milena-operator",
+            "endpointslice.kubernetes.io/managed-by": "milena-operator",
+        } },
+    });
+    objects.insert(at(&objects, "KafkaCluster", "demo"), slice);
+    objects
+}
+
+/// Earlier releases had the authority and the credentials go with the KafkaCluster, as everything else.
+async fn give_owners_of_earlier_releases(space: &Space) {
+    let owners = space.found("StatefulSet", "demo").await["metadata"]["ownerReferences"].take();
+    for (kind, name) in LASTING {
+        space.patch(kind, name, json!({ "metadata": { "ownerReferences": owners } })).await;
+    }
+}
+
+async fn an_upgrade_lets_secrets_last(space: &Space) {
+    give_owners_of_earlier_releases(space).await;
+    for (kind, name) in LASTING {
+        space.wait(kind, name, |secret| owners(secret).is_empty()).await;
+    }
+}
+
+async fn a_cluster_that_is_made_anew_is_the_same(space: &Space, before: &Identity) {
+    for (kind, name) in PARTS.into_iter().chain([("RoleBinding", "demo-operator-secrets")]) {
+        space.wait_until_gone(kind, name).await;
+    }
+    assert_eq!(space.secret_names().await, ["alice", "carol", "demo-ca", "demo-credentials"]);
+    space.apply("KafkaCluster", "demo", cluster(false)).await;
+    assert_eq!(&space.identity().await, before);
+    let partitions = space.found("KafkaPartitions", "demo-0").await;
+    assert_eq!(partitions["spec"]["held"], Value::Null, "they are no copy, and as new as the volumes");
+    // What outlived one KafkaCluster goes with the next, if that says so.
+    space.apply("KafkaCluster", "demo", cluster(true)).await;
+    space.wait_until_owned(&[LASTING[0], LASTING[1], ("KafkaPartitions", "demo-0")]).await;
+}
+
+async fn secrets_go_where_volumes_do(space: &Space, before: &Identity) {
+    space.wait_until_owned(&LASTING).await;
+    space.wait("PersistentVolumeClaim", "data-demo-0", |claim| !owners(claim).is_empty()).await;
+    space.delete("KafkaCluster", "demo", DeleteParams::foreground()).await;
+    let others = [("PersistentVolumeClaim", "data-demo-0"), ("KafkaPartitions", "demo-0")];
+    for (kind, name) in PARTS.into_iter().chain(others).chain([("RoleBinding", "demo-operator-secrets")]) {
+        space.wait_until_gone(kind, name).await;
+    }
+    assert_eq!(space.secret_names().await, [""; 0]);
+    space.apply("KafkaCluster", "demo", cluster(true)).await;
+    let new = space.identity().await;
+    assert!(new.id != before.id && new.authority != before.authority && new.password != before.password);
+    assert_eq!(new.dave, None);
+}
+
+async fn orphans_stay_and_are_adopted(space: &Space, before: &Identity) {
+    let (set, pod) = (space.uid("StatefulSet", "demo").await, space.uid("Pod", "demo-0").await);
+    space.wait_until_gone("Secret", "demo-copies").await;
+    for (kind, name) in PARTS.into_iter().chain(LASTING) {
+        assert_eq!(space.get(kind, name).await.as_ref().map(owners), Some(Vec::new()), "{kind} {name}");
+    }
+    space.apply("KafkaCluster", "demo", cluster(true)).await;
+    space.wait_until_owned(&PARTS).await;
+    space.wait_until_owned(&[LASTING[0], LASTING[1], ("KafkaPartitions", "demo-0")]).await;
+    assert_eq!(&space.identity().await, before);
+    assert_eq!((space.uid("StatefulSet", "demo").await, space.uid("Pod", "demo-0").await), (set, pod));
+}
+
+async fn velero_brings_a_cluster_back(space: &Space, rest: &[Value], before: &Identity) {
+    assert_eq!(space.secret_names().await.len(), 6, "the KafkaCluster is still to come, and nothing went");
+    let (pod, service) = (space.uid("Pod", "demo-0").await, space.uid("Service", "demo-bootstrap").await);
+    backup::restore(&space.client, space.name, rest, Tool::Velero).await;
+    space.wait_until_owned(&PARTS).await;
+    assert_eq!(&space.identity().await, before);
+    let set = [space.uid("StatefulSet", "demo").await];
+    assert_eq!(space.wait("Pod", "demo-0", |pod| owners(pod) == set).await["metadata"]["uid"], pod);
+    assert_eq!(space.uid("Service", "demo-bootstrap").await, service);
+    partitions_wait_for_brokers(space).await;
+    // What no broker needs goes, and leads to no pod of the first cluster; what a person made stays.
+    space.wait_until_gone("Service", "demo-broker-7").await;
+    space.wait_until_gone("EndpointSlice", "demo-outside-0").await;
+    assert_eq!(space.get("Service", "demo-by-hand").await.as_ref().map(owners), Some(Vec::new()));
+    // It is a cluster like any other: copies follow, and a deletion takes it away.
+    space.apply("KafkaTopic", "later", json!({ "spec": { "cluster": "demo" } })).await;
+    space.wait("Secret", "demo-copies", |copies| copies["data"]["kafkatopics.later"].is_string()).await;
+    space.delete("KafkaCluster", "demo", DeleteParams::background()).await;
+    space.wait_until_gone("StatefulSet", "demo").await;
+    assert!(space.get("Secret", "demo-ca").await.is_some());
+}
+
+async fn partitions_wait_for_brokers(space: &Space) {
+    let is_noted = |one: &Value| annotation(one, names::OWN_UID) == &one["metadata"]["uid"];
+    assert_eq!(space.wait("KafkaPartitions", "demo-0", is_noted).await["spec"]["held"][PARTITION], "copied");
+    assert!(space.told("KafkaCluster", "demo", "WaitingForBrokers").await.contains("waiting for broker 0"));
+    assert!(space.told("KafkaTopic", "sample", "Restoring").await.contains("KafkaPartitions were restored"));
+}
+
+async fn git_brings_a_cluster_back(client: &Client, objects: &[Value], before: &Identity) {
+    let space = Space::empty(client, "from-git").await;
+    // The operator was installed under another name there. The custom resources come last.
+    let mut objects = objects.to_vec();
+    objects.sort_by_key(|one| one["apiVersion"] == "milena.dev/v1alpha1");
+    let binding = objects.iter_mut().find(|one| one["metadata"]["name"] == "demo-operator-secrets").unwrap();
+    binding["roleRef"]["name"] = json!("kafka-old-secrets");
+    binding["subjects"] = json!([{ "kind": "ServiceAccount", "namespace": "kafka", "name": "old" }]);
+    backup::restore(client, space.name, &objects, Tool::Git).await;
+    space.wait_until_owned(&PARTS).await;
+    assert_eq!(&space.identity().await, before);
+    partitions_wait_for_brokers(&space).await;
+    space
+        .wait("RoleBinding", "demo-broker", |binding| binding["subjects"][0]["namespace"] == space.name)
+        .await;
+    // The operator can take away what the tool had set.
+    let has_port =
+        |service: &Value| service["spec"]["ports"].as_array().unwrap().iter().any(|one| one["port"] == 9094);
+    space.wait("Service", "demo-bootstrap", has_port).await;
+    let mut fewer = cluster(false);
+    fewer["spec"]["listeners"].as_array_mut().unwrap().remove(1);
+    space.patch("KafkaCluster", "demo", fewer).await;
+    space.wait("Service", "demo-bootstrap", |service| !has_port(service)).await;
+}
+
+/// Kubernetes deletes what names owners that are gone. The authority and the credentials name none.
+async fn owners_that_are_gone_cost_no_authority(client: &Client, objects: &[Value], before: &Identity) {
+    let space = Space::empty(client, "stale").await;
+    // Owners in another namespace would keep the garbage collector from looking.
+    let mut objects = objects.to_vec();
+    for one in
+        objects.iter_mut().filter_map(|one| one.pointer_mut("/metadata/ownerReferences")?.as_array_mut())
+    {
+        one.iter_mut()
+            .for_each(|owner| owner["uid"] = json!(format!("gone-{}", owner["kind"].as_str().unwrap())));
+    }
+    backup::restore(client, space.name, &objects, Tool::GitWithOwners).await;
+    let made_by_operator: Vec<_> = PARTS.into_iter().filter(|(kind, _)| *kind != "Lease").collect();
+    space.wait_until_owned(&made_by_operator).await;
+    let now = space.identity().await;
+    assert_eq!((&now.id, &now.authority, &now.dave), (&before.id, &before.authority, &before.dave));
+}
+
+async fn what_only_has_the_name_is_refused(client: &Client) {
+    let space = Space::empty(client, "taken").await;
+    let labels = json!({ "labels": { names::CLUSTER: "demo", "velero.io/restore-name": "nightly-1" } });
+    let service = json!({ "metadata": labels, "spec": { "ports": [{ "port": 80 }] } });
+    space.apply("Service", "demo-bootstrap", service).await;
+    space.apply("KafkaCluster", "demo", cluster(false)).await;
+    assert!(space.told("KafkaCluster", "demo", "NameTaken").await.contains("demo-bootstrap"));
+    assert!(owners(&space.found("Service", "demo-bootstrap").await).is_empty());
+    // The authority has no owner, and is no user's for that.
+    let authority = space.found("Secret", "demo-ca").await;
+    let spec = json!({ "cluster": "demo", "authentication": { "type": "scram-sha-512" } });
+    space.apply("KafkaUser", "demo-ca", json!({ "spec": spec })).await;
+    space.told("KafkaUser", "demo-ca", "SecretNotMade").await;
+    assert_eq!(space.found("Secret", "demo-ca").await, authority);
+    // An id that is none is told of, and not taken.
+    let id = annotation(&space.found("KafkaCluster", "demo").await, names::CLUSTER_ID).clone();
+    space
+        .patch(
+            "KafkaCluster",
+            "demo",
+            json!({ "metadata": { "annotations": { names::CLUSTER_ID: "mine" } } }),
+        )
+        .await;
+    space.wait("KafkaCluster", "demo", |cluster| *annotation(cluster, names::CLUSTER_ID) == id).await;
+}

@@ -1,5 +1,6 @@
 //! The calls of Linux, each as it is.
 
+mod cgroup;
 mod files;
 mod process;
 mod sockets;
@@ -8,7 +9,7 @@ pub use files::{
     DirEntry, allocate, boot_id, drop_cache, is_in_memory, list_dir, mount_id, path_of, read_ahead,
     start_write_back, sync_file_system, syncs_tell_of_lost_writes, wait_for_write_back,
 };
-pub use process::{Thread, available_memory, share_heaps};
+pub use process::{Thread, available_memory, fit_heaps, memory_limit, share_heaps};
 pub use sockets::{
     hold_partial_packets, send_file, send_slices, set_congestion_control, set_unsent_limit, wake_reader_at,
 };

@@ -188,6 +188,14 @@ pub fn wake_reader_at(_: impl AsFd, _bytes: usize) {}
 /// Leaves the allocator as it is.
 pub fn share_heaps() {}
 
+/// Leaves the allocator as it is.
+pub fn fit_heaps(_limit: usize) {}
+
+/// None: there are no control groups.
+pub fn memory_limit() -> Option<usize> {
+    None
+}
+
 /// Bytes that the machine has; none where it does not say.
 pub fn available_memory() -> Option<usize> {
     ask_system("hw.memsize")?.parse().ok()

@@ -5,12 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::cgroup::group_limit;
+
 /// So many processors share a heap.
 #[cfg(target_env = "gnu")]
 const PROCESSORS: usize = 4;
-
-/// Where the limit of a control group is told, in versions 2 and 1; "max" is none.
-const GROUP_LIMITS: [&str; 2] = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
 /// Has all threads share few heaps. By default glibc makes one for nearly every thread; buffers of a megabyte come and
 /// go in each of them, and what is free in one serves no other: under load that held three times as much memory. To be
@@ -29,10 +28,40 @@ pub fn share_heaps() {
     }
 }
 
+/// Has the allocator keep little of what is free, in a process that may use `limit` bytes. By default glibc keeps buffers of up
+/// to 32 MiB in its heaps, and twice as much at the end of each. To be called before the first other thread begins.
+// No safe crate has this call.
+#[allow(unsafe_code)]
+#[cfg_attr(not(target_env = "gnu"), allow(unused_variables))]
+pub fn fit_heaps(limit: usize) {
+    #[cfg(target_env = "gnu")]
+    {
+        let number = |value: usize| i32::try_from(value).unwrap_or(i32::MAX);
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let heaps = (processors / PROCESSORS).min(limit >> 29).max(1);
+        // Usual requests, of up to a megabyte, stay in the heap: a mapping costs a fault for each page.
+        let mapped_from = (limit / 64).clamp(2 << 20, 32 << 20);
+        // SAFETY: it sets numbers of the allocator, and no other thread runs yet.
+        unsafe {
+            libc::mallopt(libc::M_ARENA_MAX, number(heaps));
+            libc::mallopt(libc::M_MMAP_THRESHOLD, number(mapped_from));
+            libc::mallopt(libc::M_TRIM_THRESHOLD, number(2 * mapped_from));
+        }
+    }
+}
+
 /// Bytes that the container may use, or else the machine has; none where the system does not say.
 pub fn available_memory() -> Option<usize> {
-    let group = GROUP_LIMITS.iter().filter_map(|path| read_to_string(path).ok()?.trim().parse().ok());
-    group.chain(read_to_string("/proc/meminfo").ok().and_then(|text| total(&text))).min()
+    memory_limit().or_else(machine_memory)
+}
+
+/// Bytes that the container may use, where that is less than the machine has.
+pub fn memory_limit() -> Option<usize> {
+    group_limit().filter(|limit| machine_memory().is_none_or(|all| *limit < all))
+}
+
+fn machine_memory() -> Option<usize> {
+    total(&read_to_string("/proc/meminfo").ok()?)
 }
 
 /// `MemTotal` of /proc/meminfo, in bytes.

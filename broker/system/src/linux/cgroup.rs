@@ -1,0 +1,64 @@
+//! The memory limit of this process's control group, in versions 1 and 2.
+
+use std::{fs::read_to_string, path::Path};
+
+/// Where control groups are mounted.
+const MOUNT: &str = "/sys/fs/cgroup";
+
+/// The lowest limit of this process's group and of the groups above it, in bytes.
+pub(super) fn group_limit() -> Option<usize> {
+    lowest_limit(Path::new(MOUNT), &read_to_string("/proc/self/cgroup").unwrap_or_default())
+}
+
+/// `groups` is the text of /proc/self/cgroup. A container may see its own group at the top of the mount, whatever the path
+/// there says: so every folder on the way up is looked at. "max" is no limit.
+fn lowest_limit(mount: &Path, groups: &str) -> Option<usize> {
+    let versions = [("", "memory.max"), ("memory", "memory.limit_in_bytes")];
+    let limit_of = |(controller, file): (&str, &str)| {
+        let own = groups.lines().find_map(|line| {
+            let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+            controllers.split(',').any(|one| one == controller).then_some(path)
+        });
+        let folders = Path::new(own.unwrap_or_default().trim_start_matches('/')).ancestors();
+        let texts =
+            folders.filter_map(|folder| read_to_string(mount.join(controller).join(folder).join(file)).ok());
+        texts.filter_map(|text| text.trim().parse().ok()).min()
+    };
+    versions.into_iter().filter_map(limit_of).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_on_the_way_up_counts() {
+        let version_1 = "5:cpu:/other\n4:memory:/pods/broker\n0::/\n";
+        for (groups, files, expected) in [
+            ("0::/\n", &[("memory.max", "100\n")][..], Some(100)),
+            ("0::/\n", &[("memory.max", "max\n")], None),
+            ("0::/pod/broker\n", &[("pod/memory.max", "200"), ("pod/broker/memory.max", "max")], Some(200)),
+            ("0::/pod/broker\n", &[("pod/memory.max", "200"), ("pod/broker/memory.max", "50")], Some(50)),
+            (version_1, &[("memory/memory.limit_in_bytes", "300")], Some(300)),
+            (
+                version_1,
+                &[
+                    ("memory/pods/broker/memory.limit_in_bytes", "70"),
+                    ("memory/other/memory.limit_in_bytes", "1"),
+                ],
+                Some(70),
+            ),
+            ("", &[("memory.max", "100")], Some(100)),
+        ] {
+            let mount = tempfile::tempdir().unwrap();
+            for (file, text) in files {
+                let path = mount.path().join(file);
+                fs::create_dir_all(path.parent().unwrap()).unwrap();
+                fs::write(path, text).unwrap();
+            }
+            assert_eq!(lowest_limit(mount.path(), groups), expected, "{groups} {files:?}");
+        }
+    }
+}

@@ -48,9 +48,19 @@ pub trait ApiRequest: Request {
 /// API that has no codec here.
 ///
 /// What a broker offers in its ApiVersions response may be less.
-pub fn supported_versions(api_key: ApiKey) -> Option<VersionRange> {
-    ROWS.iter().find(|(key, _)| *key == api_key as i16).map(|(_, range)| *range)
+pub const fn supported_versions(api_key: ApiKey) -> Option<VersionRange> {
+    let mut rows = ROWS;
+    while let [(key, range), rest @ ..] = rows {
+        if *key == api_key as i16 {
+            return Some(*range);
+        }
+        rows = rest;
+    }
+    None
 }
+
+/// How many APIs have a codec here.
+pub const API_COUNT: usize = ROWS.len();
 
 /// The version of the header that precedes a request: 0 has no client id, 2 has tagged fields.
 ///
@@ -73,7 +83,8 @@ pub fn response_header_version(api_key: i16, api_version: i16) -> i16 {
     }
 }
 
-/// Gives a macro every request that can be decoded, with its shape. Those marked `own` have versions beyond their schema's
+/// The list of APIs: shapes, codecs and fuzz targets are made from it, and the broker does not compile without a handler for
+/// each. It gives a macro every request with its shape. Those marked `own` have versions beyond their schema's
 /// and implement [`ApiRequest`] themselves: older ones in `legacy`, newer ones in `later`.
 macro_rules! for_each_request {
     ($visit:ident) => {
@@ -91,8 +102,6 @@ macro_rules! for_each_request {
             DescribeTopicPartitionsRequest cluster::DESCRIBE_TOPIC_PARTITIONS;
             DescribeQuorumRequest cluster::DESCRIBE_QUORUM;
             UpdateFeaturesRequest cluster::UPDATE_FEATURES;
-            GetTelemetrySubscriptionsRequest cluster::GET_TELEMETRY_SUBSCRIPTIONS;
-            PushTelemetryRequest cluster::PUSH_TELEMETRY;
             FindCoordinatorRequest groups::FIND_COORDINATOR;
             JoinGroupRequest groups::JOIN_GROUP;
             SyncGroupRequest groups::SYNC_GROUP;

@@ -1,10 +1,10 @@
-//! The APIs: key, versions, handler. ApiVersions is answered from here.
+//! How each API of `milena_protocol` is served: versions, handler, rights. ApiVersions is answered from here.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kafka_protocol::messages::*;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
-use milena_protocol::{ApiRequest, decode_request, response_frame};
+use milena_protocol::{API_COUNT, ApiRequest, decode_request, response_frame, supported_versions};
 
 use super::{Answer, Call, CallError, refused::Refuse};
 use crate::broker::Broker;
@@ -188,6 +188,22 @@ apis! {
     DescribeTopicPartitions 0..=0 DescribeTopicPartitionsRequest => describe_topic_partitions::handle(),
         needs [Describe Topic];
 }
+
+// The compiler checks that the table has exactly the protocol's APIs, in versions that can be decoded.
+const _: () = {
+    assert!(TABLE.len() == API_COUNT, "every API in broker/protocol/src/api.rs needs one row here");
+    let (mut rows, mut seen) = (TABLE, 0_u128);
+    while let [row, rest @ ..] = rows {
+        let bit = 1 << row.key as u32;
+        assert!(seen & bit == 0, "an API has two rows");
+        let last = row.max + row.is_next_unstable as i16;
+        assert!(
+            matches!(supported_versions(row.key), Some(known) if known.min <= row.min && last <= known.max),
+            "a row names an API or a version that broker/protocol/src/api.rs lacks"
+        );
+        (rows, seen) = (rest, seen | bit);
+    }
+};
 
 /// Key and name of every API.
 pub fn names() -> impl Iterator<Item = (i16, &'static str)> {

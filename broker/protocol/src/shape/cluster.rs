@@ -64,16 +64,3 @@ pub(super) const UPDATE_FEATURES: Shape = shape(
         field("validateOnly", BOOL).since(1),
     ],
 );
-
-pub(super) const GET_TELEMETRY_SUBSCRIPTIONS: Shape = shape(0, &[field("clientInstanceId", UUID)]);
-
-pub(super) const PUSH_TELEMETRY: Shape = shape(
-    0,
-    &[
-        field("clientInstanceId", UUID),
-        field("subscriptionId", INT32),
-        field("terminating", BOOL),
-        field("compressionType", INT8),
-        field("metrics", BYTES),
-    ],
-);

@@ -4,7 +4,7 @@ use std::{env, fmt, path::PathBuf, time::Duration};
 
 use hyper::Uri;
 
-use crate::{Error, kubeconfig, pod};
+use crate::{Error, Plugin, kubeconfig, pod};
 
 /// How long a connection may take, unless it is said.
 const CONNECT: Duration = Duration::from_secs(30);
@@ -22,6 +22,8 @@ pub struct Access {
     pub token: Token,
     /// A certificate of the client.
     pub identity: Option<Identity>,
+    /// A program that gives the token or the certificate, in place of those above.
+    pub plugin: Option<Box<Plugin>>,
     /// The namespace of this process, or of the kubeconfig's context.
     pub namespace: String,
     /// How long connecting may take, TLS included.
@@ -84,6 +86,7 @@ impl Access {
             trust: Trust::System,
             token: Token::None,
             identity: None,
+            plugin: None,
             namespace: "default".to_owned(),
             connect: CONNECT,
             answer: None,

@@ -8,13 +8,16 @@ use std::{
     io,
     iter::successors,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
 
 use hyper::{
-    Request, Response,
+    Request, Response, StatusCode,
     body::Incoming,
     header::{AUTHORIZATION, HeaderValue, USER_AGENT},
 };
@@ -24,14 +27,17 @@ use hyper_util::{
     client::legacy::{self, Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
+use k8s_openapi::jiff::Timestamp;
 use kube::client::{Body, ClientBuilder, middleware::BaseUriLayer, retry::RetryPolicy};
 use rustls::pki_types::ServerName;
-use tokio::time::timeout;
+use tokio::{task::spawn_blocking, time::timeout};
 use tower::{BoxError, Layer as _, Service, retry::Retry};
 use tracing::debug;
 
 use crate::{
-    Access, Error, tls,
+    Access, Error, Plugin,
+    plugin::Credential,
+    tls,
     token::{Authorization, READ_AGAIN},
 };
 
@@ -80,11 +86,12 @@ pub(crate) fn built(
     agent: &'static str,
     read_again: Duration,
 ) -> Result<ClientBuilder<impl Asks + use<>>, Error> {
-    let requests = Requests {
-        http: Client::builder(TokioExecutor::new()).build(connector(access, read_again)?),
-        authorization: Arc::new(Authorization::new(&access.token, read_again)?),
-        agent: HeaderValue::from_static(agent),
-        patience: access.answer,
+    let requests = match access.plugin.clone() {
+        None => Requests::Direct(Arc::new(Login::new(access, agent, read_again)?)),
+        Some(plugin) => {
+            let (access, last) = (access.clone(), Mutex::default());
+            Requests::ByPlugin(Arc::new(PluginLogins { plugin, access, agent, last }))
+        }
     };
     // An API server that is too busy says so, and when to come again.
     let retried = Retry::new(RetryPolicy::server_retry(), requests);
@@ -110,26 +117,52 @@ fn connector(access: &Access, read_again: Duration) -> Result<Connector, Error> 
     Ok(connector)
 }
 
-/// Sends requests, each with the client's token.
+/// Sends requests, each with the client's credentials.
 #[derive(Clone)]
-struct Requests {
-    http: Client<Connector, Body>,
-    authorization: Arc<Authorization>,
-    agent: HeaderValue,
-    /// How long an answer may take to begin.
-    patience: Option<Duration>,
+enum Requests {
+    Direct(Arc<Login>),
+    ByPlugin(Arc<PluginLogins>),
 }
+
+type Answer = Pin<Box<dyn Future<Output = Result<Response<Incoming>, BoxError>> + Send>>;
 
 impl Service<Request<Body>> for Requests {
     type Response = Response<Incoming>;
     type Error = BoxError;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, BoxError>> + Send>>;
+    type Future = Answer;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+    fn call(&mut self, request: Request<Body>) -> Answer {
+        match self {
+            Requests::Direct(login) => login.send(request),
+            Requests::ByPlugin(logins) => Box::pin(logins.clone().send(request)),
+        }
+    }
+}
+
+/// A token, and the connections that show the client's certificate.
+struct Login {
+    http: Client<Connector, Body>,
+    authorization: Authorization,
+    agent: HeaderValue,
+    /// How long an answer may take to begin.
+    patience: Option<Duration>,
+}
+
+impl Login {
+    fn new(access: &Access, agent: &'static str, read_again: Duration) -> Result<Login, Error> {
+        Ok(Login {
+            http: Client::builder(TokioExecutor::new()).build(connector(access, read_again)?),
+            authorization: Authorization::new(&access.token, read_again)?,
+            agent: HeaderValue::from_static(agent),
+            patience: access.answer,
+        })
+    }
+
+    fn send(&self, mut request: Request<Body>) -> Answer {
         if let Some(token) = self.authorization.header() {
             request.headers_mut().insert(AUTHORIZATION, token);
         }
@@ -146,6 +179,58 @@ impl Service<Request<Body>> for Requests {
             }
             answer
         })
+    }
+}
+
+/// Logins by a credential plugin. Each has connections of its own: the API server goes by the certificate of the handshake.
+struct PluginLogins {
+    plugin: Box<Plugin>,
+    access: Access,
+    agent: &'static str,
+    /// Locked while the plugin runs: a person is asked once, however many requests wait.
+    last: Mutex<Option<Arc<PluginLogin>>>,
+}
+
+struct PluginLogin {
+    login: Login,
+    expires: Option<Timestamp>,
+    is_refused: AtomicBool,
+}
+
+impl PluginLogins {
+    /// Credentials that were good and are refused now are replaced, and the request is sent once more.
+    async fn send(self: Arc<Self>, mut request: Request<Body>) -> Result<Response<Incoming>, BoxError> {
+        let mut may_repeat = true;
+        loop {
+            let logins = self.clone();
+            let (current, is_new) = spawn_blocking(move || logins.current()).await??;
+            let (head, body) = request.into_parts();
+            let copy = body.try_clone().map(|body| Request::from_parts(head.clone(), body));
+            let answer = current.login.send(Request::from_parts(head, body)).await?;
+            if answer.status() != StatusCode::UNAUTHORIZED {
+                return Ok(answer);
+            }
+            current.is_refused.store(true, Ordering::Relaxed);
+            match copy {
+                Some(copy) if may_repeat && !is_new => (request, may_repeat) = (copy, false),
+                _ => return Ok(answer),
+            }
+        }
+    }
+
+    /// The login to use now, and whether the plugin has just been run for it.
+    fn current(&self) -> Result<(Arc<PluginLogin>, bool), Error> {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(last) = &*last
+            && !last.is_refused.load(Ordering::Relaxed)
+            && last.expires.is_none_or(|expires| Timestamp::now() < expires)
+        {
+            return Ok((last.clone(), false));
+        }
+        let Credential { token, identity, expires } = self.plugin.run()?;
+        let login = Login::new(&Access { token, identity, ..self.access.clone() }, self.agent, READ_AGAIN)?;
+        let new = Arc::new(PluginLogin { login, expires, is_refused: AtomicBool::new(false) });
+        Ok((last.insert(new).clone(), true))
     }
 }
 

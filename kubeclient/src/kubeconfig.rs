@@ -1,4 +1,4 @@
-//! The files that tell kubectl where clusters are. Of what they can say, what needs no other program.
+//! The files that tell kubectl where clusters are.
 //!
 //! <https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/>
 
@@ -12,11 +12,15 @@ use std::{
 
 use k8s_openapi::ByteString;
 use serde::{Deserialize, de::IgnoredAny};
+use serde_json::{Value, json};
 
-use crate::{Access, Error, Identity, Secret, Token, Trust};
+use crate::{Access, Error, Identity, Plugin, Secret, Token, Trust};
 
 /// Largest file that is read, in bytes.
 const MAX: u64 = 1024 * 1024;
+
+/// The extension of a cluster that is handed to credential plugins.
+const PLUGIN_EXTENSION: &str = "client.authentication.k8s.io/exec";
 
 /// The current context of these files; of what several say, the first counts.
 ///
@@ -26,7 +30,7 @@ pub fn read(files: &[PathBuf]) -> Result<Access, Error> {
     let mut all = Kubeconfig::default();
     // As kubectl does it, a file that is not there is passed over, where there are others.
     for file in files.iter().filter(|file| files.len() == 1 || file.exists()) {
-        all.append(load(file)?);
+        all.merge(load(file)?);
     }
     all.access()
 }
@@ -91,6 +95,7 @@ struct Cluster {
     certificate_authority: Option<PathBuf>,
     certificate_authority_data: Option<ByteString>,
     proxy_url: Option<String>,
+    extensions: Option<Value>,
 }
 
 #[derive(Default, Deserialize)]
@@ -103,7 +108,7 @@ struct User {
     client_certificate_data: Option<ByteString>,
     client_key: Option<PathBuf>,
     client_key_data: Option<ByteString>,
-    exec: Option<IgnoredAny>,
+    exec: Option<Plugin>,
     auth_provider: Option<IgnoredAny>,
     username: Option<String>,
     #[serde(rename = "as")]
@@ -111,7 +116,7 @@ struct User {
 }
 
 impl Kubeconfig {
-    fn append(&mut self, other: Kubeconfig) {
+    fn merge(&mut self, other: Kubeconfig) {
         self.current = given(self.current.take()).or(other.current);
         extend(&mut self.clusters, other.clusters);
         extend(&mut self.contexts, other.contexts);
@@ -121,9 +126,12 @@ impl Kubeconfig {
     fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let clusters = items(&mut self.clusters).filter_map(|cluster| cluster.certificate_authority.as_mut());
         let users = items(&mut self.users).flat_map(|user| {
+            // A command without a slash is looked for in PATH.
+            let command = user.exec.as_mut().map(|plugin| &mut plugin.command);
             [&mut user.token_file, &mut user.client_certificate, &mut user.client_key]
                 .into_iter()
                 .filter_map(Option::as_mut)
+                .chain(command.filter(|command| command.components().count() > 1))
         });
         clusters.chain(users).filter(|path| !path.as_os_str().is_empty())
     }
@@ -144,16 +152,45 @@ impl Kubeconfig {
         let shown = server.rsplit_once('@').map_or(server.as_str(), |(_, place)| place);
         let mut access = Access::to(server.parse().map_err(|_| Error::Address(shown.to_owned()))?);
         access.trust = cluster.trust()?;
-        access.server_name = given(cluster.tls_server_name);
+        access.server_name = given(cluster.tls_server_name.clone());
         access.namespace = given(context.namespace).unwrap_or(access.namespace);
         user.check()?;
         access.token = user.token();
         access.identity = user.identity()?;
+        // As with kubectl, a token or certificate in the kubeconfig itself comes first.
+        if let (Some(mut plugin), Token::None, None) = (user.exec, &access.token, &access.identity) {
+            if plugin.command.as_os_str().is_empty() {
+                return Err(Error::Kubeconfig("the credential plugin (exec) has no command".to_owned()));
+            }
+            plugin.cluster = (plugin.provide_cluster_info == Some(true)).then(|| cluster.info(&access.trust));
+            access.plugin = Some(Box::new(plugin));
+        }
         Ok(access)
     }
 }
 
 impl Cluster {
+    /// What a credential plugin is told of it.
+    fn info(&self, trust: &Trust) -> Value {
+        let authorities = match trust {
+            Trust::Authorities(pem) => Some(ByteString(pem.clone())),
+            _ => None,
+        };
+        let mut extensions = self.extensions.iter().filter_map(Value::as_array).flatten();
+        let own = extensions.find(|one| one.get("name").is_some_and(|name| name == PLUGIN_EXTENSION));
+        let mut info = json!({
+            "server": self.server,
+            "tls-server-name": self.tls_server_name,
+            "insecure-skip-tls-verify": self.insecure_skip_tls_verify,
+            "certificate-authority-data": authorities,
+            "config": own.and_then(|one| one.get("extension")),
+        });
+        if let Value::Object(fields) = &mut info {
+            fields.retain(|_, value| !value.is_null());
+        }
+        info
+    }
+
     fn trust(&self) -> Result<Trust, Error> {
         if given(self.proxy_url.clone()).is_some() {
             let message = "proxy-url is not supported here; name a server that is reached without a proxy";
@@ -168,11 +205,9 @@ impl Cluster {
 }
 
 impl User {
-    /// Refuses what would take another program, or what Kubernetes itself no longer knows.
+    /// Refuses impersonation, and what Kubernetes itself no longer knows.
     fn check(&self) -> Result<(), Error> {
-        let what = if self.exec.is_some() {
-            "a credential plugin (exec)"
-        } else if self.auth_provider.is_some() {
+        let what = if self.auth_provider.is_some() {
             "an auth-provider"
         } else if given(self.username.clone()).is_some() {
             "a username and password"
@@ -183,7 +218,7 @@ impl User {
         };
         Err(Error::Kubeconfig(format!(
             "{what} is not supported here; give the user a token, as `kubectl create token` makes one for a service \
-             account, or a client certificate"
+             account, a client certificate, or a credential plugin (exec)"
         )))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! [`Access`] says where the API server is and how a client proves itself: by a kubeconfig, or by what Kubernetes
 //! mounts into a pod. [`builder`] makes kube's client of it. kube can do so itself, but then brings along what a pod
-//! has no use for: runners of credential plugins, JSONPath for what they answer, another reader of YAML.
+//! has no use for: auth-providers, JSONPath for what they answer, another reader of YAML.
 
 mod access;
 mod annotation;
@@ -10,6 +10,7 @@ mod backoff;
 mod client;
 mod guarded;
 mod kubeconfig;
+mod plugin;
 mod pod;
 mod tls;
 mod token;
@@ -21,6 +22,7 @@ pub use annotation::Annotation;
 pub use backoff::WatchBackoff;
 pub use client::{builder, client, never_connected};
 pub use guarded::Guarded;
+pub use plugin::Plugin;
 
 /// Why there is no client of the API server.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +52,14 @@ pub enum Error {
     /// A kubeconfig lacks something, or asks for what is not supported.
     #[error("kubeconfig: {0}")]
     Kubeconfig(String),
+    /// A credential plugin gives no credentials.
+    #[error("the kubeconfig's credential plugin {command} {problem}")]
+    Plugin {
+        /// The program.
+        command: String,
+        /// What is wrong with it.
+        problem: String,
+    },
     /// The API server's address is none.
     #[error("'{0}' is no address of an API server")]
     Address(String),

@@ -23,6 +23,8 @@ const POD_CLIENT_PORT: u16 = 9092;
 /// Brokers to begin at: some may be away.
 const BOOTSTRAP_PODS: i32 = 5;
 
+const NOT_LOGGED_IN: &str = "the API server does not accept the kubeconfig's credentials (401 Unauthorized): log in again, as you do for kubectl";
+
 #[derive(Deserialize)]
 struct List {
     items: Vec<KafkaCluster>,
@@ -177,6 +179,15 @@ async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<Ka
         Ok(list) => Ok(list.items),
         // Milena is not installed there.
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
-        Err(error) => Err(Stop::because(format!("KafkaClusters cannot be listed: {error}"))),
+        Err(error) => Err(Stop::because(format!("KafkaClusters cannot be listed: {}", cause(&error)))),
+    }
+}
+
+/// Why the API server has not done something, without kube's wrappers where a login has failed.
+fn cause(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Service(cause) if cause.is::<milena_kubeclient::Error>() => cause.to_string(),
+        kube::Error::Api(status) if status.code == 401 => NOT_LOGGED_IN.to_owned(),
+        other => other.to_string(),
     }
 }

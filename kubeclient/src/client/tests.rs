@@ -250,3 +250,29 @@ async fn a_client_shows_its_certificate() {
     let identity = Some(Identity { certificates: b"no PEM".to_vec(), ..clients.certify("me") });
     assert!(matches!(client_of(&Access { identity, ..server.access.clone() }), Err(Error::Pem { .. })));
 }
+
+#[tokio::test]
+async fn a_plugin_gives_a_certificate_and_another_when_that_has_expired() {
+    let (authority, clients) = (Authority::new(), Authority::new());
+    let server = Server::start(&authority, "127.0.0.1", Some(&clients)).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let version = "client.authentication.k8s.io/v1";
+    let gives = |by: &Authority, expires: &str| {
+        let Identity { certificates, key } = by.certify("me");
+        let status = serde_json::json!({
+            "clientCertificateData": String::from_utf8(certificates).unwrap(),
+            "clientKeyData": key.0,
+            "expirationTimestamp": expires,
+        });
+        fs::write(&file, serde_json::json!({ "apiVersion": version, "status": status }).to_string()).unwrap();
+    };
+    let plugin = serde_json::json!({ "apiVersion": version, "command": "cat", "args": [file.path()] });
+    let client =
+        connect(&Access { plugin: serde_json::from_value(plugin).unwrap(), ..server.access.clone() });
+    gives(&authority, "2001-01-01T00:00:00Z");
+    assert!(ask(&client, "/api").await.is_err(), "the server does not believe that one");
+    gives(&clients, "2999-01-01T00:00:00+02:00");
+    ask(&client, "/api").await.unwrap();
+    fs::write(&file, "it is not asked again").unwrap();
+    ask(&client, "/api").await.unwrap();
+}

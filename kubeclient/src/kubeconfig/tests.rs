@@ -73,6 +73,24 @@ fn files_lie_beside_the_kubeconfig() {
 }
 
 #[test]
+fn a_plugin_is_found_beside_the_kubeconfig_or_in_path() {
+    let plugin = |user: &str| {
+        let text = KIND
+            .replace("client-certificate-data: Y2VydA==, client-key-data: a2V5", user)
+            .replace("[{name: x}]", "[{name: client.authentication.k8s.io/exec, extension: {audience: a}}]");
+        read_texts(&[&text]).unwrap().plugin
+    };
+    // As `aws eks update-kubeconfig` writes it.
+    let aws = plugin("exec: {command: aws, args: [eks], env: null, provideClusterInfo: false}").unwrap();
+    assert_eq!((aws.command.to_str(), aws.cluster), (Some("aws"), None));
+    let beside = plugin("exec: {command: ./login, provideClusterInfo: true}").unwrap();
+    assert!(beside.command.is_absolute() && beside.command.ends_with("login"), "{beside:?}");
+    let cluster = json!({ "server": "https://127.0.0.1:6443", "certificate-authority-data": "Y2E=", "config": { "audience": "a" } });
+    assert_eq!(beside.cluster, Some(cluster));
+    assert!(plugin("token: abc, exec: {command: aws}").is_none());
+}
+
+#[test]
 fn the_first_of_several_files_counts() {
     let mine =
         "current-context: mine\ncontexts: [{name: mine, context: {cluster: kind-kind}}]\nusers: null\n";
@@ -87,7 +105,7 @@ fn the_first_of_several_files_counts() {
 fn what_is_missing_or_unsupported_is_named() {
     let user = "client-certificate-data: Y2VydA==, client-key-data: a2V5";
     for (from, to, says) in [
-        (user, "exec: {command: aws}", "a credential plugin (exec) is not supported here"),
+        (user, "exec: {args: [eks]}", "the credential plugin (exec) has no command"),
         (user, "auth-provider: {name: gcp}", "an auth-provider is not supported here"),
         (user, "username: me, password: x", "a username and password is not supported here"),
         (user, "as: somebody", "impersonation (as) is not supported here"),

@@ -56,10 +56,12 @@ impl Forward {
             .header(header::SEC_WEBSOCKET_PROTOCOL, "v4.channel.k8s.io")
             .body(Body::empty())
             .map_err(io::Error::other)?;
-        let response = self.client.send(request).await.map_err(io::Error::other)?;
+        let response =
+            self.client.send(request).await.map_err(|error| io::Error::other(super::cause(&error)))?;
         match response.status() {
             StatusCode::SWITCHING_PROTOCOLS => {}
             StatusCode::NOT_FOUND => return Err(io::Error::other(format!("there is no pod {pod}"))),
+            StatusCode::UNAUTHORIZED => return Err(io::Error::other(super::NOT_LOGGED_IN)),
             StatusCode::FORBIDDEN => {
                 let text = "you may not forward ports: that takes the right to create pods/portforward";
                 return Err(io::Error::other(text));

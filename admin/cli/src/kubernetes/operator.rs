@@ -34,8 +34,12 @@ pub async fn change_levels(
 ) -> Result<BTreeMap<String, String>, Stop> {
     let (namespace, name) = find_operator(client, namespace).await?;
     let leases = Request::new(format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"));
-    let failed =
-        |error| Stop::because(format!("the operator's Lease {name} in namespace {namespace}: {error}"));
+    let failed = |error| {
+        Stop::because(format!(
+            "the operator's Lease {name} in namespace {namespace}: {}",
+            super::cause(&error)
+        ))
+    };
     let request = leases.get(&name, &Default::default()).map_err(Stop::because)?;
     let lease: Object = client.request(request).await.map_err(failed)?;
     let annotations = lease.metadata.annotations.unwrap_or_default();
@@ -64,7 +68,10 @@ async fn find_operator(client: &Client, namespace: Option<&str>) -> Result<(Stri
     let request = Request::new(format!("/apis/apps/v1{place}/deployments"))
         .list(&ListParams::default().labels(OPERATOR_LABEL));
     let found: Objects =
-        client.request(request.map_err(Stop::because)?).await.map_err(|error| Stop::advise(error, advice))?;
+        client.request(request.map_err(Stop::because)?).await.map_err(|error| match &error {
+            kube::Error::Api(status) if status.code != 401 => Stop::advise(error, advice),
+            _ => Stop::because(super::cause(&error)),
+        })?;
     match <[Object; 1]>::try_from(found.items) {
         Ok([Object { metadata }]) => {
             Ok((metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default()))

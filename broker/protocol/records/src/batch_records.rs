@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::compression::{self, Lz4Header};
 use crate::header::{HEADER_LEN, LOG_OVERHEAD, MAX_LENGTH};
+use crate::memory::Claim;
 use crate::reader::Reader;
 use crate::record::RawRecord;
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
 pub struct BatchRecords<'a> {
     header: BatchHeader,
     encoded: Cow<'a, [u8]>,
+    _claim: Claim,
 }
 
 impl<'a> Batch<'a> {
@@ -25,16 +27,17 @@ impl<'a> Batch<'a> {
     /// # Errors
     /// An unknown codec, data that it cannot read, or more than `limit` bytes of it.
     pub fn records(&self, limit: usize) -> Result<BatchRecords<'a>, RecordsError> {
+        let claim = Claim::open();
         if self.header.is_message() {
             let (header, encoded) = legacy::records_of_message(self.bytes, limit)?;
-            return Ok(BatchRecords { header, encoded: encoded.into() });
+            return Ok(BatchRecords { header, encoded: encoded.into(), _claim: claim });
         }
         let encoded = self.bytes.get(HEADER_LEN..).unwrap_or_default();
         let encoded = match self.header.compression()? {
             Compression::None => Cow::Borrowed(encoded),
             codec => compression::decompress(codec, encoded, limit, Lz4Header::Standard)?.into(),
         };
-        Ok(BatchRecords { header: self.header, encoded })
+        Ok(BatchRecords { header: self.header, encoded, _claim: claim })
     }
 
     /// The same records under another codec. Offsets, timestamps and producer fields stay.
@@ -53,7 +56,8 @@ impl<'a> Batch<'a> {
     /// As [`Batch::recompressed`].
     pub fn renumbered(&self, codec: impl Into<Codec>, limit: usize) -> Result<Bytes, RecordsError> {
         let mut batch = BatchBuilder::rest_of(&self.header)?.compression(codec);
-        for record in &self.records(limit)? {
+        let records = self.records(limit)?;
+        for record in &records {
             let Record { timestamp, key, value, headers, .. } = record?;
             batch.append(timestamp, key, value, &headers.collect::<Vec<_>>())?;
         }

@@ -79,6 +79,15 @@ pub enum RecordsError {
         /// The limit in bytes.
         limit: usize,
     },
+    /// The records would have to be in memory at once, and the process has too little.
+    #[error(
+        "the records of a batch take more than {limit} bytes, which is all that the broker's memory limit allows: send smaller \
+         batches, or raise the limit"
+    )]
+    BeyondMemory {
+        /// The most bytes of one batch's records.
+        limit: usize,
+    },
     /// The data could not be compressed.
     #[error("cannot compress with {codec}: {reason}")]
     Compress {
@@ -233,7 +242,7 @@ impl RecordsError {
             | Self::UnknownMagic { .. }
             | Self::CrcMismatch { .. }
             | Self::Compress { .. } => KafkaError::CorruptMessage,
-            Self::TooLarge { .. } | Self::DecompressedTooLarge { .. } => KafkaError::MessageTooLarge,
+            Self::TooLarge { .. } | Self::DecompressedTooLarge { .. } | Self::BeyondMemory { .. } => KafkaError::MessageTooLarge,
             Self::LogAppendTimeFromProducer => KafkaError::InvalidTimestamp,
             Self::Refused(refused) => refused.kafka_error(),
             Self::UnknownCompression { .. } | Self::CompressionNotAllowed { .. } => {

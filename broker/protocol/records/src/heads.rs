@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::compression::{Lz4Header, Pieces};
+use crate::compression::{Lz4Header, Memory, Pieces};
 use crate::header::{HEADER_LEN, LOG_OVERHEAD, MAX_LENGTH, NO_TIMESTAMP};
 use crate::reader::{MAX_VARLONG_LEN, Reader};
 use crate::record::RawRecord;
@@ -32,7 +32,7 @@ impl Batch<'_> {
         mut visit: impl FnMut(RecordHead) -> ControlFlow<()>,
     ) -> Result<(), RecordsError> {
         if !self.header.is_message() {
-            return self.each_record_of_batch(limit, visit);
+            return self.each_record_of_batch(limit, Memory::Unchecked, visit);
         }
         for record in &self.records(limit)? {
             let Record { offset, timestamp, key, .. } = record?;
@@ -47,6 +47,7 @@ impl Batch<'_> {
     pub(crate) fn each_record_of_batch(
         &self,
         limit: usize,
+        memory: Memory,
         mut visit: impl FnMut(RecordHead) -> ControlFlow<()>,
     ) -> Result<(), RecordsError> {
         let header = self.header;
@@ -61,7 +62,7 @@ impl Batch<'_> {
         };
         let encoded = self.bytes.get(HEADER_LEN..).unwrap_or_default();
         let pieces = Pieces::new(header.compression()?, encoded, limit, Lz4Header::Standard)?;
-        let mut input = Input::new(pieces);
+        let mut input = Input::new(pieces.within_memory(memory));
         let count = header.record_count;
         while input.index < count {
             let mut index = input.index;

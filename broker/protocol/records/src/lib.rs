@@ -15,6 +15,7 @@ mod error;
 mod header;
 mod heads;
 pub mod legacy;
+mod memory;
 mod reader;
 mod record;
 mod refused;
@@ -37,6 +38,7 @@ pub use header::{
 };
 pub use heads::RecordHead;
 pub use legacy::{MessageFormat, down_convert, up_convert};
+pub use memory::{BatchMemory, limit_batch_memory};
 pub use record::{Header, Headers, Record};
 pub use refused::{RecordFault, RefusedRecords};
 pub use validate::{ProduceBatch, ProduceRules, validate_produce};

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::compression::has_linked_blocks;
+use crate::compression::{Memory, has_linked_blocks};
 use crate::header::{HEADER_LEN, MAX_LENGTH, NO_TIMESTAMP};
 use crate::{Batch, BatchHeader, Compression, RecordFault, RecordsError, RefusedRecords, TimestampType};
 
@@ -179,7 +179,9 @@ fn check_records(batch: &Batch<'_>, rules: &ProduceRules) -> Result<Records, Rec
     let mut found = Records { newest: NO_TIMESTAMP, is_numbered: true };
     let mut refused = RefusedRecords::default();
     let mut index = 0;
-    batch.each_record_of_batch(rules.max_decompressed_bytes, |record| {
+    // Compaction needs all records of a batch at once.
+    let memory = if rules.require_keys { Memory::Whole } else { Memory::Decoder };
+    batch.each_record_of_batch(rules.max_decompressed_bytes, memory, |record| {
         if rules.require_keys && !record.has_key {
             refused.add(index, RecordFault::NoKey);
         } else if let Err(fault) = bounds.check(record.timestamp) {

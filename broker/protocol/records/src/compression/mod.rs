@@ -10,12 +10,12 @@ mod zstd;
 
 use std::io::Write;
 
-use crate::{Codec, Compression, RecordsError};
+use crate::{Codec, Compression, RecordsError, memory::Claim};
 
 pub(crate) use lz4::{Lz4Header, has_linked_blocks};
-pub(crate) use pieces::Pieces;
+pub(crate) use pieces::{Memory, Pieces};
 
-/// All that `input` holds, if it is at most `limit` bytes.
+/// All that `input` holds, if it is at most `limit` bytes. The caller keeps a [`Claim`] open for as long as it has them.
 ///
 /// # Errors
 /// As [`Pieces::advance`].
@@ -25,9 +25,11 @@ pub(crate) fn decompress(
     limit: usize,
     lz4_header: Lz4Header,
 ) -> Result<Vec<u8>, RecordsError> {
-    let mut pieces = Pieces::new(codec, input, limit, lz4_header)?;
+    let claim = Claim::open();
+    let mut pieces = Pieces::new(codec, input, limit, lz4_header)?.within_memory(Memory::Decoder);
     let mut out = Vec::new();
     while pieces.advance()? {
+        claim.grow_to(out.len().saturating_add(pieces.piece().len()))?;
         out.extend_from_slice(pieces.piece());
     }
     Ok(out)
@@ -44,6 +46,8 @@ pub(crate) fn compress(
     lz4_header: Lz4Header,
 ) -> Result<(), RecordsError> {
     let Codec { compression, level } = codec;
+    let claim = Claim::open();
+    claim.wait_for(input.len());
     let written = match compression {
         Compression::None => out.write_all(input),
         Compression::Gzip => gzip::compress(input, level, out),

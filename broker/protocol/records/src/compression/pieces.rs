@@ -11,12 +11,14 @@ use super::gzip::Members;
 use super::lz4::{Frame, Lz4Header};
 use super::snappy::Blocks;
 use super::zstd::Frames;
-use crate::{Compression, RecordsError};
+use crate::{Compression, RecordsError, memory::Claim};
 
 /// Bytes of a piece, where the data does not say how long its blocks are.
 const PIECE_LEN: usize = 64 * 1024;
 /// The largest buffer that a thread keeps: LZ4's largest block. Zstandard's context is held to the same.
 const MOST_KEPT: usize = 4 << 20;
+/// The same in a process with a memory limit, which may have many threads.
+const MOST_KEPT_IF_LIMITED: usize = 256 << 10;
 /// The largest window of a zstd frame that is taken, as a power of two: what `zstd -22` writes.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
@@ -51,6 +53,33 @@ pub(super) enum Stop {
     TooLarge,
     /// It is not what the codec writes.
     Unreadable(io::Error),
+    /// The process has too little memory for it.
+    BeyondMemory(RecordsError),
+}
+
+/// What has to fit the memory that one batch may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Memory {
+    /// Nothing: what a log holds is read whatever it takes, for a refusal would look like damage.
+    Unchecked,
+    /// What the decoder holds at a time.
+    Decoder,
+    /// All that is decompressed, which will be needed at once later on.
+    Whole,
+}
+
+impl Memory {
+    /// Waits until the decoder may hold `held` bytes, of `total` that it has decompressed.
+    fn claim(self, claim: &Claim, held: usize, total: usize) -> Result<(), Stop> {
+        let checked = match self {
+            Memory::Unchecked => 0,
+            Memory::Decoder => held,
+            Memory::Whole => total,
+        };
+        claim.check(checked).map_err(Stop::BeyondMemory)?;
+        claim.wait_for(held);
+        Ok(())
+    }
 }
 
 impl From<io::Error> for Stop {
@@ -87,6 +116,8 @@ pub(crate) struct Pieces<'a> {
     left: usize,
     limit: usize,
     kept: Kept,
+    memory: Memory,
+    claim: Claim,
 }
 
 impl<'a> Pieces<'a> {
@@ -101,10 +132,27 @@ impl<'a> Pieces<'a> {
         lz4_header: Lz4Header,
     ) -> Result<Self, RecordsError> {
         let kept = KEPT.try_with(Cell::take).unwrap_or_default();
-        let mut pieces =
-            Self { codec, decoder: Decoder::Plain, input, plain: &[], len: 0, left: limit, limit, kept };
+        let (memory, claim) = (Memory::Unchecked, Claim::open());
+        let mut pieces = Self {
+            codec,
+            decoder: Decoder::Plain,
+            input,
+            plain: &[],
+            len: 0,
+            left: limit,
+            limit,
+            kept,
+            memory,
+            claim,
+        };
         pieces.decoder = pieces.begin(lz4_header).map_err(|stop| pieces.refusal(stop))?;
         Ok(pieces)
+    }
+
+    /// Refuses what does not fit, in a process with a memory limit.
+    pub(crate) fn within_memory(mut self, memory: Memory) -> Self {
+        self.memory = memory;
+        self
     }
 
     fn begin(&mut self, lz4_header: Lz4Header) -> Result<Decoder, Stop> {
@@ -129,6 +177,7 @@ impl<'a> Pieces<'a> {
         match stop {
             Stop::TooLarge => RecordsError::DecompressedTooLarge { codec, limit: self.limit },
             Stop::Unreadable(error) => RecordsError::Decompress { codec, reason: error.to_string() },
+            Stop::BeyondMemory(error) => error,
         }
     }
 
@@ -149,7 +198,21 @@ impl<'a> Pieces<'a> {
         let len = self.read().map_err(|stop| self.refusal(stop))?;
         self.left = self.left.checked_sub(len).ok_or_else(|| self.refusal(Stop::TooLarge))?;
         self.len = len;
+        if self.claim.is_limited() && self.codec != Compression::None {
+            let total = self.limit - self.left;
+            self.memory
+                .claim(&self.claim, self.held_bytes(total), total)
+                .map_err(|stop| self.refusal(stop))?;
+        }
         Ok(len > 0)
+    }
+
+    /// What the decoder holds after `total` bytes. Zstandard's window takes memory as it fills.
+    fn held_bytes(&self, total: usize) -> usize {
+        match (&self.decoder, &self.kept.zstd) {
+            (Decoder::Zstd(_), Some(context)) => context.sizeof().min(total),
+            _ => self.len,
+        }
     }
 
     fn read(&mut self) -> Result<usize, Stop> {
@@ -164,7 +227,9 @@ impl<'a> Pieces<'a> {
                 let inflate = inflate.get_or_insert_with(|| Decompress::new(false));
                 members.read(inflate, input, room(piece, PIECE_LEN))?
             }
-            Decoder::Snappy(blocks) => blocks.read(input, piece, self.left)?,
+            Decoder::Snappy(blocks) => {
+                blocks.read(input, piece, self.left, |len| self.memory.claim(&self.claim, len, len))?
+            }
             Decoder::Lz4(frame) => frame.read(input, piece)?,
             Decoder::Zstd(frames) => match zstd {
                 Some(context) => frames.read(context, input, room(piece, PIECE_LEN))?,
@@ -177,10 +242,11 @@ impl<'a> Pieces<'a> {
 impl Drop for Pieces<'_> {
     fn drop(&mut self) {
         let mut kept = std::mem::take(&mut self.kept);
-        if kept.piece.len() > MOST_KEPT {
+        let most = if self.claim.is_limited() { MOST_KEPT_IF_LIMITED } else { MOST_KEPT };
+        if kept.piece.len() > most {
             kept.piece = Vec::new();
         }
-        kept.zstd = kept.zstd.filter(|context| context.sizeof() <= MOST_KEPT);
+        kept.zstd = kept.zstd.filter(|context| context.sizeof() <= most);
         // A thread that ends keeps nothing.
         let _ = KEPT.try_with(|place| place.set(kept));
     }

@@ -40,8 +40,14 @@ impl Blocks {
         Self { is_framed: input.starts_with(&MAGIC) }
     }
 
-    /// Decompresses the next block, of at most `most` bytes; 0 at the end.
-    pub(super) fn read(&self, input: &mut &[u8], piece: &mut Vec<u8>, most: usize) -> Result<usize, Stop> {
+    /// Decompresses the next block, of at most `most` bytes, once `claim` has granted its length; 0 at the end.
+    pub(super) fn read(
+        &self,
+        input: &mut &[u8],
+        piece: &mut Vec<u8>,
+        most: usize,
+        claim: impl Fn(usize) -> Result<(), Stop>,
+    ) -> Result<usize, Stop> {
         while !input.is_empty() {
             let block = if self.is_framed { next_block(input)? } else { std::mem::take(input) };
             let len = snap::raw::decompress_len(block).map_err(io::Error::from)?;
@@ -52,6 +58,7 @@ impl Blocks {
                 return Err(io::Error::other("a block says that it holds more than it can").into());
             }
             if len > 0 {
+                claim(len)?;
                 let read = snap::raw::Decoder::new().decompress(block, room(piece, len));
                 return Ok(read.map_err(io::Error::from)?);
             }

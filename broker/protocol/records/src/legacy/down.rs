@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::header::NO_TIMESTAMP;
-use crate::{Batch, BatchHeader, Batches, Compression, Record, RecordsError, compression};
+use crate::{Batch, BatchHeader, Batches, Compression, Record, RecordsError, compression, memory::Claim};
 
 use super::{Message, MessageFormat};
 
@@ -79,6 +79,7 @@ impl Conversion {
     fn wrapper(&mut self, batch: &Batch<'_>, codec: Compression) -> Result<(), RecordsError> {
         let records = batch.records(self.limit)?;
         self.limit = self.limit.saturating_sub(records.encoded().len());
+        let claim = Claim::open();
         let mut inner_set = Vec::new();
         let mut offsets = None;
         let mut max_timestamp = NO_TIMESTAMP;
@@ -92,6 +93,8 @@ impl Conversion {
                 MessageFormat::V1 => record.offset.saturating_sub(first),
             };
             self.message(&batch.header, &record, inner_offset).write(&mut inner_set)?;
+            // Small records are several times as long as messages.
+            claim.grow_to(inner_set.len())?;
         }
         // A batch that compaction has emptied becomes nothing.
         let Some((_, last)) = offsets else { return Ok(()) };

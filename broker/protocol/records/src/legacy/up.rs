@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::{BatchBuilder, Compression, Fault, RecordsError, TimestampType, compression};
+use crate::{BatchBuilder, Compression, Fault, RecordsError, TimestampType, compression, memory::Claim};
 
 use super::{Message, MessageFormat, MessageSet};
 
@@ -17,10 +17,13 @@ use super::{Message, MessageFormat, MessageSet};
 /// No messages; magic 2, or two magics in one set; a message that is cut short, malformed or has another CRC; a
 /// wrapper in a wrapper; LogAppendTime; what the codecs refuse, and zstd, which came after message sets.
 pub fn up_convert(message_set: &[u8], limit: usize) -> Result<Bytes, RecordsError> {
+    let claim = Claim::open();
+    claim.grow_to(message_set.len())?;
     let mut conversion =
         Conversion { batch: BatchBuilder::new(0), format: None, codec: Compression::None, limit };
     for message in MessageSet::new(message_set) {
         conversion.outer(&message?)?;
+        claim.grow_to(limit - conversion.limit)?;
     }
     conversion.batch.compression(conversion.codec).build()
 }
@@ -45,7 +48,7 @@ impl Conversion {
             return Err(RecordsError::LogAppendTimeFromProducer);
         }
         match message.attributes.compression()? {
-            Compression::None => self.append(message),
+            Compression::None => self.add_message(message),
             codec @ Compression::Zstd => Err(RecordsError::CompressionNotAllowed { codec }),
             codec => self.wrapper(message, codec),
         }
@@ -65,7 +68,7 @@ impl Conversion {
             if inner.attributes.is_compressed() {
                 return Err(self.malformed(Fault::NestedWrapper));
             }
-            self.append(&inner)?;
+            self.add_message(&inner)?;
         }
         if self.batch.record_count() == before {
             return Err(RecordsError::Empty);
@@ -73,7 +76,7 @@ impl Conversion {
         Ok(())
     }
 
-    fn append(&mut self, message: &Message<'_>) -> Result<(), RecordsError> {
+    fn add_message(&mut self, message: &Message<'_>) -> Result<(), RecordsError> {
         self.batch.append(message.timestamp, message.key, message.value, &[])
     }
 

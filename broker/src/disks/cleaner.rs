@@ -211,7 +211,11 @@ impl Pool {
             StorageError::Deleted { .. } | StorageError::Closed { .. } => {}
             StorageError::CleaningStopped { .. } => info!(%partition, %error, "not compacted this time"),
             StorageError::Corrupt { .. } | StorageError::Records(_) => {
-                error!(%partition, %error, "DAMAGE: not compacted any more until this broker starts anew; let a healthy replica replace this one, or delete the records up to it");
+                if matches!(error, StorageError::Records(milena_records::RecordsError::BeyondMemory { .. })) {
+                    error!(%partition, %error, "not compacted any more until this broker starts with more memory");
+                } else {
+                    error!(%partition, %error, "DAMAGE: not compacted any more until this broker starts anew; let a healthy replica replace this one, or delete the records up to it");
+                }
                 let mut uncleanable = self.uncleanable.lock();
                 uncleanable.insert((replica.topic_id, replica.index), Arc::downgrade(replica));
                 metrics.uncleanable_partitions.set(i64::try_from(uncleanable.len()).unwrap_or(i64::MAX));

@@ -102,7 +102,12 @@ impl Filter<'_> {
         if self.aborted.as_ref().is_some_and(|aborted| aborted.contains(header)) {
             return Ok(self.nothing_left(header));
         }
-        let Ok(records) = batch.records(MAX_DECOMPRESSED) else { return Ok(Kept::All) };
+        let records = match batch.records(MAX_DECOMPRESSED) {
+            Ok(records) => records,
+            // To pass it over would let its keys outlive their tombstones.
+            Err(error @ RecordsError::BeyondMemory { .. }) => return Err(error),
+            Err(_) => return Ok(Kept::All),
+        };
         let horizon_has_passed = self.horizon_has_passed(header);
         self.stay.clear();
         let mut tombstones = false;

@@ -274,9 +274,10 @@ impl CleanTask {
                 {
                     filter.aborted = Some(self.aborted(meter)?);
                 }
-                let kept = filter
-                    .batch(bytes)
-                    .map_err(|error| segment.corrupt(scanned.position, error.to_string()))?;
+                let kept = filter.batch(bytes).map_err(|error| match error {
+                    milena_records::RecordsError::BeyondMemory { .. } => StorageError::Records(error),
+                    _ => segment.corrupt(scanned.position, error.to_string()),
+                })?;
                 if writer.is_none() && kept != Kept::All {
                     let mut begun = create()?;
                     self.copy(segment, scanned.position, &mut begun, limits, meter)?;

@@ -243,6 +243,12 @@ fn endpoint(address: &str) -> Result<Endpoint> {
     let (host, port) = match place.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((host, "")) => (host, None),
         Some((host, port)) => (host, Some(port.strip_prefix(':').ok_or_else(wrong)?)),
+        None if place.matches(':').count() > 1 && !place.contains('@') => {
+            let text = format!(
+                "{shown:?} is no address of a broker: one of IPv6 stands in brackets, as in [fd00::1]:9092"
+            );
+            return Err(Error::Setting(text));
+        }
         None => match place.split_once(':') {
             Some((host, port)) => (host, Some(port)),
             None => (place, None),

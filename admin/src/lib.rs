@@ -47,7 +47,7 @@ pub use brokers::{Broker, Overview};
 pub use clients::ConnectedClient;
 pub use cluster::Cluster;
 pub use config::{Config, Properties, Sasl, Tls};
-pub use dial::{Dial, Endpoint, Stream, Tcp};
+pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{Error, Kafka, Result};
 pub use groups::{
     Begun, Change, Destination, Group, GroupDetails, GroupWatch, Member, Owned, Progress, RecordPreview,

@@ -1,7 +1,15 @@
-//! The address that a client is told for a broker.
+//! The address that a client is told for a broker, and what the client's own address says about the way that it came.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use milena_control::cluster::BrokerInfo;
 use milena_net::{Peer, host_for};
+
+/// The container runtime connects from these for `kubectl port-forward`.
+const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+/// The sidecars of Istio and Kuma connect from these.
+const SIDECAR: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(127, 0, 0, 6)), IpAddr::V6(Ipv6Addr::new(0, 0, 0, 0, 0, 0, 0, 6))];
 
 /// How brokers are named to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,15 +17,33 @@ pub enum Advertised {
     /// As the client's listener says, else as registered; where neither names a host, the address on which the client reached
     /// this broker.
     AsRegistered,
-    /// The same, except to clients that come over loopback: inside a pod that is `kubectl port-forward`, whose user has
+    /// The same, except to clients that come from localhost to localhost: inside a pod that is `kubectl port-forward`, whose user has
     /// broker N on localhost, N above the listener's port.
     ForwardedOnLoopback,
+    /// As registered, in a pod whose sidecar connects from localhost to localhost, exactly as a port-forward does.
+    ProxiedOnLoopback,
 }
 
 impl Advertised {
+    /// Whether the client came through `kubectl port-forward`. A sidecar connects from another address, or to the pod's.
+    fn is_port_forward(self, peer: &Peer) -> bool {
+        self == Advertised::ForwardedOnLoopback
+            && LOCALHOST.contains(&peer.remote.ip())
+            && peer.local.ip().is_loopback()
+    }
+
+    /// Whether the address is that of a mesh's proxy in this pod, and so stands for any number of clients. Linkerd's proxy has
+    /// the pod's own address.
+    pub fn is_sidecar(self, peer: &Peer) -> bool {
+        let from = peer.remote.ip();
+        self != Advertised::AsRegistered
+            && !self.is_port_forward(peer)
+            && (SIDECAR.contains(&from) || LOCALHOST.contains(&from) || from == peer.local.ip())
+    }
+
     /// Host and port of broker `id` for that client.
     pub fn to(self, peer: &Peer, id: i32, broker: &BrokerInfo) -> (String, u16) {
-        if self == Advertised::ForwardedOnLoopback && peer.remote.ip().to_canonical().is_loopback() {
+        if self.is_port_forward(peer) {
             let port = u16::try_from(id).ok().and_then(|id| peer.listener.port.checked_add(id));
             return ("localhost".to_owned(), port.unwrap_or(broker.port));
         }
@@ -29,7 +55,7 @@ impl Advertised {
         let port = if addresses.is_empty() { broker.port } else { peer.listener.port };
         match &broker.host {
             Some(host) => (host.to_string(), port),
-            None => (peer.local.ip().to_canonical().to_string(), port),
+            None => (peer.local.ip().to_string(), port),
         }
     }
 }
@@ -70,6 +96,29 @@ mod tests {
         assert_eq!(rule.to(&mapped, 2, &demo), ("localhost".into(), 9094));
         let pod = peer("10.98.1.7:40000", "10.98.1.8:9092");
         assert_eq!(rule.to(&pod, 1, &demo), ("demo-broker-1.default.svc".into(), 9092));
+    }
+
+    #[test]
+    fn a_sidecar_is_no_port_forward() {
+        use Advertised::{AsRegistered, ForwardedOnLoopback, ProxiedOnLoopback};
+        let demo = broker(Some("demo"));
+        for (way, rule, remote, local, told, is_sidecar) in [
+            ("port-forward", ForwardedOnLoopback, "127.0.0.1", "127.0.0.1", "localhost", false),
+            ("port-forward", ForwardedOnLoopback, "[::1]", "[::1]", "localhost", false),
+            ("Istio", ForwardedOnLoopback, "127.0.0.6", "10.98.1.8", "demo", true),
+            ("Istio", ForwardedOnLoopback, "[::ffff:127.0.0.6]", "[::ffff:10.98.1.8]", "demo", true),
+            ("Istio", ForwardedOnLoopback, "[::6]", "[fd00::8]", "demo", true),
+            ("Istio with a defaultEndpoint", ForwardedOnLoopback, "127.0.0.6", "127.0.0.1", "demo", true),
+            ("a proxy on localhost", ForwardedOnLoopback, "127.0.0.1", "10.98.1.8", "demo", true),
+            ("Linkerd", ForwardedOnLoopback, "10.98.1.8", "10.98.1.8", "demo", true),
+            ("Istio ambient", ForwardedOnLoopback, "10.98.1.7", "10.98.1.8", "demo", false),
+            ("Consul", ProxiedOnLoopback, "127.0.0.1", "127.0.0.1", "demo", true),
+            ("a laptop", AsRegistered, "127.0.0.1", "127.0.0.1", "demo", false),
+        ] {
+            let client = peer(&format!("{remote}:40000"), &format!("{local}:9092"));
+            let found = (rule.to(&client, 1, &demo).0, rule.is_sidecar(&client));
+            assert_eq!(found, (told.to_owned(), is_sidecar), "{way} from {remote}");
+        }
     }
 
     #[test]

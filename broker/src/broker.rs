@@ -47,10 +47,12 @@ impl Broker {
     ) -> Broker {
         let (mut metrics, lags) = (Metrics::new(apis), Arc::<Lags>::default());
         lags.register(metrics.registry());
+        let node = Arc::new(Node::new(id, advertised, config, control, dirs, metrics));
+        let config = node.config();
         let limits =
             CacheLimits { sessions: config.fetch_session_slots, partitions: config.fetch_session_partitions };
-        let fetch_sessions = Arc::new(SessionCache::new(limits, metrics.fetch_session_evictions.clone()));
-        let node = Arc::new(Node::new(id, advertised, config, control, dirs, metrics));
+        let fetch_sessions =
+            Arc::new(SessionCache::new(limits, node.metrics.fetch_session_evictions.clone()));
         let peers = Arc::new(Peers::new(node.clone(), identity));
         Broker {
             coordinators: Arc::new(Coordinators::new(peers.clone())),

@@ -5,6 +5,8 @@ use std::{net::SocketAddr, path::PathBuf};
 use clap::Parser;
 use milena_control_kubernetes::KubernetesArgs;
 
+use crate::memory::SMALLEST_LIMIT;
+
 /// Kafka for Kubernetes, in Rust: the broker.
 ///
 /// Started without arguments it serves Kafka clients on localhost:9092 and keeps its data in ./milena-data.
@@ -70,6 +72,15 @@ pub struct Cli {
     /// without it.
     #[arg(long, env = "MILENA_ZOOKEEPER_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]
     pub zookeeper_listen: Option<SocketAddr>,
+
+    /// In Kubernetes: whether a client from localhost to localhost is taken for kubectl port-forward, and told that all brokers
+    /// are on localhost. Set it to false where a mesh's sidecar connects that way.
+    #[arg(long, env = "MILENA_PORT_FORWARDS", default_value = "true", value_name = "BOOL", action = clap::ArgAction::Set)]
+    pub port_forwards: bool,
+
+    /// Memory to stay within, such as 512Mi, if that is less than the limit of the container.
+    #[arg(long, env = "MILENA_MEMORY_LIMIT", value_name = "SIZE", value_parser = memory_size)]
+    pub memory_limit: Option<usize>,
 
     /// What to log: error, warn, info, debug, trace, or by module as in milena_broker::api=debug.
     #[arg(long, env = "MILENA_LOG", default_value = "info", value_name = "LEVELS")]
@@ -171,11 +182,19 @@ impl Cli {
 
 /// `host:port`, where the host is an address or `localhost`.
 fn listen_address(text: &str) -> Result<SocketAddr, String> {
-    let wrong = || format!("'{text}' is not HOST:PORT, such as 127.0.0.1:9092 or 0.0.0.0:9092");
+    let wrong = || format!("'{text}' is not HOST:PORT, such as 127.0.0.1:9092, 0.0.0.0:9092 or [::]:9092");
     match text.strip_prefix("localhost:") {
         Some(port) => Ok(SocketAddr::from(([127, 0, 0, 1], port.parse().map_err(|_| wrong())?))),
         None => text.parse().map_err(|_| wrong()),
     }
+}
+
+fn memory_size(text: &str) -> Result<usize, String> {
+    let bytes = text.parse().ok().or_else(|| usize::try_from(milena_admin::units::parse_size(text)?).ok());
+    let bytes = bytes.filter(|bytes| *bytes >= SMALLEST_LIMIT);
+    bytes.ok_or_else(|| {
+        format!("'{text}' is no size of at least {}Mi, such as 512Mi or 2Gi", SMALLEST_LIMIT >> 20)
+    })
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {

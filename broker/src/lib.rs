@@ -19,6 +19,7 @@ pub mod fuzzing;
 pub mod http;
 pub mod logging;
 pub mod login;
+pub mod memory;
 pub mod metrics;
 pub mod node;
 mod page;

@@ -76,7 +76,7 @@ impl Logins {
             pending: Places::default(),
             tokens: Tokens::default(),
             passwords: Passwords::default(),
-            memory: Limits::new(MEMORY, usize::MAX),
+            memory: Limits::new(MEMORY.min(crate::memory::budgets().small_budget_bytes()), usize::MAX),
             rules: Mutex::default(),
             readable: Once::new(),
         }

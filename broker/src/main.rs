@@ -2,7 +2,7 @@
 
 use std::{env, path::Path, process::ExitCode};
 
-use milena_broker::{cli::Cli, logging, run};
+use milena_broker::{cli::Cli, logging, memory, run};
 
 fn main() -> ExitCode {
     // An image has one file for both programs: most of what is in them is the same.
@@ -11,6 +11,7 @@ fn main() -> ExitCode {
     }
     milena_system::share_heaps();
     let cli = milena_cli::parse::<Cli>(env::args_os()).with_log_dirs();
+    memory::respect_limit(cli.memory_limit, cli.brokers.unwrap_or(1));
     let done = logging::start(&cli).and_then(|_until_it_ends| run::run(cli));
     match done {
         Ok(()) => ExitCode::SUCCESS,

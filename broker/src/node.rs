@@ -22,6 +22,7 @@ use uuid::Uuid;
 use crate::{
     advertised::Advertised,
     auth::{quotas::Rates, rights::Authorizer},
+    memory,
     metrics::Metrics,
     throttle::Throttles,
     trail::Trail,
@@ -61,6 +62,10 @@ pub struct Node {
     changes: watch::Sender<u64>,
 }
 
+fn fit_to_memory(config: Arc<BrokerConfig>) -> Arc<BrokerConfig> {
+    Arc::new(memory::budgets().fit(Arc::unwrap_or_clone(config)))
+}
+
 impl Node {
     /// A broker that hosts nothing yet.
     pub fn new(
@@ -71,6 +76,7 @@ impl Node {
         dirs: Arc<LogDirs>,
         metrics: Metrics,
     ) -> Node {
+        let config = fit_to_memory(config);
         let trail = metrics.trail.clone();
         let throttles = Throttles::default();
         throttles.follow(&config);
@@ -104,7 +110,7 @@ impl Node {
     pub fn set_config(&self, config: Arc<BrokerConfig>) {
         self.throttles.follow(&config);
         self.authorizer.follow(&self.view.load().image.users, config.allow_everyone);
-        self.config.store(config);
+        self.config.store(fit_to_memory(config));
         self.announce_change();
     }
 

@@ -11,12 +11,12 @@ use futures::{
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::{Request, body::Bytes, client::conn::http1, header::HOST};
 use hyper_util::rt::TokioIo;
-use milena_admin::Config;
+use milena_admin::{Config, host_and_port};
 use milena_crds::names;
 use milena_page::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::{node::Node, process::BrokerProcess, traffic::Recorder};
+use crate::{memory, node::Node, process::BrokerProcess, traffic::Recorder};
 use reach::{SameCluster, choose, login_ways, sasl_for};
 
 /// What another broker counted is waited for so long.
@@ -74,6 +74,10 @@ impl Host for Served {
         self.process.brokers().iter().any(|broker| broker.config().page_changes)
     }
 
+    fn memory_bytes(&self) -> usize {
+        memory::budgets().page_bytes()
+    }
+
     fn names(&self) -> Vec<String> {
         let mut all = self.process.names();
         for broker in self.process.brokers() {
@@ -121,7 +125,7 @@ fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
     let info = view.image.brokers.get(&broker.id)?;
     let port = port.unwrap_or(info.port);
     let host = info.pod_ip.as_deref().or(info.host.as_deref()).unwrap_or("127.0.0.1");
-    Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+    Some(host_and_port(host, port))
 }
 
 /// What the broker in another pod counted; none where it does not say in time, or is of a release that cannot.
@@ -129,7 +133,8 @@ async fn ask_traffic(pod: Arc<str>) -> Option<Traffic> {
     let ask = async {
         let tcp = TcpStream::connect((pod.as_ref(), names::HTTP_PORT)).await.ok()?;
         let (mut requests, connection) = http1::handshake(TokioIo::new(tcp)).await.ok()?;
-        let request = Request::get("/traffic").header(HOST, pod.as_ref()).body(Empty::<Bytes>::new()).ok()?;
+        let host = host_and_port(&pod, names::HTTP_PORT);
+        let request = Request::get("/traffic").header(HOST, host).body(Empty::<Bytes>::new()).ok()?;
         let exchange = async {
             let response = requests.send_request(request).await.ok()?;
             let body = Limited::new(response.into_body(), MAX_TRAFFIC_BYTES).collect().await.ok()?;

@@ -26,7 +26,7 @@ use crate::{
     connections::{serve_clients, serve_internal_port},
     coordinators,
     disks::Manager,
-    http,
+    http, memory,
     process::BrokerProcess,
 };
 
@@ -57,7 +57,13 @@ pub fn run(cli: Cli) -> Result<(), String> {
         return control::send_order(embedded::main_dir(&cli)?, command);
     }
     allow_many_files();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let (mut builder, budgets) = (tokio::runtime::Builder::new_multi_thread(), memory::budgets());
+    if let Some((workers, blocking)) = budgets.threads() {
+        info!(bytes = budgets.limit(), "buffers, caches and max.connections are fitted to the memory limit");
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        builder.worker_threads(workers.min(processors)).max_blocking_threads(blocking);
+    }
+    let runtime = builder
         .enable_all()
         .thread_name("milena")
         .build()

@@ -2,6 +2,8 @@
 //! huge fetches, requests without end.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
+#[path = "memory/limit.rs"]
+mod limit;
 mod support;
 
 use std::{

@@ -123,7 +123,7 @@ function partition({ topic, partition: index }) {
 function brokers({ brokers: running, away }) {
   const columns = [
     { name: "Broker", cell: ({ id }) => id },
-    { name: "Address", cell: ({ host, port }) => (host ? `${host}:${port}` : h("b", { class: "warn" }, "away")) },
+    { name: "Address", cell: ({ host, port }) => (host ? `${host.includes(":") ? `[${host}]` : host}:${port}` : h("b", { class: "warn" }, "away")) },
     { name: "Rack", cell: ({ rack }) => rack ?? "–", wide: true },
     { name: "Leads", number: true, cell: ({ leads }) => count(leads) },
     { name: "Replicas", number: true, cell: ({ replicas }) => count(replicas) },

@@ -18,6 +18,9 @@ pub trait Host: Send + Sync + 'static {
     /// Whether the page may change the cluster.
     fn allows_changes(&self) -> bool;
 
+    /// Bytes of the broker's memory that one answer may take.
+    fn memory_bytes(&self) -> usize;
+
     /// Names under which people reach this broker. Its addresses and `localhost` need not be among them.
     fn names(&self) -> Vec<String>;
 

@@ -53,7 +53,7 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
         "clients" => clients::connected(session, &call).await,
         "transactions" => clients::transactions(session).await,
         "quotas" => clients::quotas(session).await,
-        "export" => records::export(session, &call).await,
+        "export" => records::export(session, &call, page.host.memory_bytes()).await,
         "topic" => topic::partitions(session, &call).await,
         "settings" => topic::settings(session, &call).await,
         "readers" => groups::readers(session, &call).await,

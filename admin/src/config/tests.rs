@@ -19,6 +19,8 @@ fn addresses() {
     for address in ["", ":9092", "a:b", "a:0", "a:70000", "a/b", "::1", "[::1]9092"] {
         assert!(endpoint(address).is_err(), "{address}");
     }
+    assert!(endpoint("fd00::1:9092").unwrap_err().to_string().contains("in brackets"));
+    assert_eq!(endpoint("[fd00::1]:9092").unwrap().to_string(), "[fd00::1]:9092");
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub struct ConnectionLimits {
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Full {
     /// The broker has as many as it may have.
-    #[error("{0} connections are open (max.connections)")]
+    #[error("{0} connections are open (max.connections, or what the memory limit allows)")]
     Broker(usize),
     /// So many of the files that the process may have open are connections.
     #[error("{0} connections are open, as many as the limit on open files allows (ulimit -n, LimitNOFILE)")]

@@ -65,7 +65,7 @@ pub struct Connection {
 /// The other end of a connection, as far as it is known.
 #[derive(Debug)]
 pub struct Peer {
-    /// Its address.
+    /// Its address: one of IPv4 is shown as such, also where it came by a socket of IPv6.
     pub remote: SocketAddr,
     /// The address on which it reached this broker, or was reached from.
     pub local: SocketAddr,
@@ -88,9 +88,13 @@ pub struct Peer {
 impl Peer {
     /// One that has said nothing yet, and came by a listener in plain text for everybody.
     pub fn new(remote: SocketAddr, local: SocketAddr) -> Peer {
+        let unmapped = |mut address: SocketAddr| {
+            address.set_ip(address.ip().to_canonical());
+            address
+        };
         Peer {
-            remote,
-            local,
+            remote: unmapped(remote),
+            local: unmapped(local),
             listener: Arc::new(Entrance::plain(local.port())),
             addresses: Addresses::default(),
             client_id: OnceLock::new(),
@@ -200,6 +204,11 @@ impl Connection {
     /// The connection is gone.
     pub fn prepare(&self, config: &BrokerConfig, open: usize) -> io::Result<()> {
         socket::prepare(&self.tcp, config, open)
+    }
+
+    /// Has the system hold at most so many bytes that are not read yet.
+    pub fn limit_receive_buffer(&self, bytes: usize) {
+        socket::limit_receive_buffer(&self.tcp, bytes);
     }
 
     /// Appends what has arrived to the buffer, as far as it has room; 0 where the other side has closed.

@@ -3,7 +3,7 @@
 
 use std::{io, pin::pin, task::Poll, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::poll;
 use milena_protocol::{frame::LENGTH_BYTES, split_frame};
 use tokio::{
@@ -79,7 +79,7 @@ impl FrameReader {
                 (self.buffer, self.memory, self.counted) = (BytesMut::new(), None, 0);
                 self.readable(connection, 0).await?;
             }
-            let wanted = self.wanted();
+            let wanted = self.wanted(limits);
             self.reserve_memory(wanted, limits).await;
             self.set_due(wanted, may.progress);
             match self.fill(connection, wanted).await {
@@ -113,12 +113,14 @@ impl FrameReader {
     }
 
     /// How many bytes are missing from the frame that has begun.
-    fn wanted(&self) -> usize {
+    fn wanted(&self, limits: &Limits) -> usize {
         match self.buffer.first_chunk::<4>() {
             Some(length) => {
                 let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
                 (length + 4).saturating_sub(self.buffer.len()).max(1)
             }
+            // What is read first is not counted while the request waits for its share.
+            None if limits.is_short_of_request_memory() => FIRST_READ,
             None => (self.last + LENGTH_BYTES).next_multiple_of(FIRST_READ).min(LARGEST_FIRST_READ),
         }
     }
@@ -156,8 +158,11 @@ impl FrameReader {
     /// asked again before more arrives.
     async fn fill(&mut self, connection: &mut Connection, wanted: usize) -> Option<io::Result<usize>> {
         self.buffer.reserve(wanted.min(TRUSTED.max(self.buffer.len())));
+        // The beginning of the next request would keep all memory of a large one, uncounted, while it waits for its share.
+        let is_large = self.buffer.len().saturating_add(wanted) > LARGEST_FIRST_READ;
+        let mut room = (&mut self.buffer).limit(if is_large { wanted } else { usize::MAX });
         // Without tokio's own count of turns, which would say that nothing is there: see `FairShare`.
-        let read = pin!(unconstrained(connection.read_buf(&mut self.buffer)));
+        let read = pin!(unconstrained(connection.read_buf(&mut room)));
         match poll!(read) {
             Poll::Ready(read) => Some(read),
             Poll::Pending => None,

@@ -24,6 +24,6 @@ pub use connection::{Connection, Peer};
 pub use entrance::{Addresses, Entrance, host_for};
 pub use fair_share::FairShare;
 pub use frames::{Frame, FrameLimits, FrameReader};
-pub use limits::Limits;
-pub use listener::Listener;
+pub use limits::{Limits, WaitingAnswer};
+pub use listener::{Listener, with_both_families};
 pub use places::Places;

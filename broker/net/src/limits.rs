@@ -52,6 +52,11 @@ impl Limits {
         }
     }
 
+    /// Whether requests take more than half of their budget.
+    pub fn is_short_of_request_memory(&self) -> bool {
+        self.request_memory.available_permits() < self.request_units / 2
+    }
+
     /// Waits until `bytes` of a request fit into the budget. A request larger than all of it waits for all of it.
     pub async fn request(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let units = u32::try_from(bytes.div_ceil(UNIT).min(self.request_units)).unwrap_or(u32::MAX);
@@ -75,7 +80,7 @@ pub struct Responses {
 
 /// One answer that waits.
 #[derive(Debug)]
-pub struct Waiting<'a> {
+pub struct WaitingAnswer<'a> {
     responses: &'a Responses,
     bytes: usize,
 }
@@ -106,12 +111,12 @@ impl Responses {
     }
 
     /// An answer that begins to wait; it holds nothing yet.
-    pub fn waiting(&self) -> Waiting<'_> {
-        Waiting { responses: self, bytes: 0 }
+    pub fn waiting(&self) -> WaitingAnswer<'_> {
+        WaitingAnswer { responses: self, bytes: 0 }
     }
 }
 
-impl Waiting<'_> {
+impl WaitingAnswer<'_> {
     /// The answer holds so many bytes now.
     pub fn holds(&mut self, bytes: usize) {
         let (waiting, limit) = (&self.responses.waiting, self.responses.limit);
@@ -126,7 +131,7 @@ impl Waiting<'_> {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitingAnswer<'_> {
     fn drop(&mut self) {
         self.holds(0);
     }

@@ -1,10 +1,38 @@
 //! An address on which connections are accepted. A broker may have several.
 
-use std::{io, net::SocketAddr};
+use std::{
+    io,
+    net::{Ipv6Addr, SocketAddr},
+};
 
-use tokio::net::TcpListener;
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpSocket};
 
 use super::Connection;
+
+/// Connections that wait to be accepted: as many as `TcpListener::bind` allows.
+const BACKLOG: u32 = 128;
+
+/// For `0.0.0.0` or `[::]`, the address that takes IPv4 and IPv6, or IPv4 alone where the kernel has no IPv6. Any other address
+/// stays as it is.
+pub fn with_both_families(address: SocketAddr) -> SocketAddr {
+    if !address.ip().is_unspecified() {
+        return address;
+    }
+    match bind_both_families(0) {
+        Ok(_) => (Ipv6Addr::UNSPECIFIED, address.port()).into(),
+        Err(_) => ([0, 0, 0, 0], address.port()).into(),
+    }
+}
+
+/// A socket on `[::]` that takes IPv4, too, whatever `net.ipv6.bindv6only` says.
+fn bind_both_families(port: u16) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v6()?;
+    SockRef::from(&socket).set_only_v6(false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv6Addr::UNSPECIFIED, port).into())?;
+    Ok(socket)
+}
 
 /// Accepts connections on one address.
 #[derive(Debug)]
@@ -14,13 +42,16 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Listens on an address, which `flag` of the command line chooses.
+    /// Listens on an address, which `flag` of the command line chooses. `[::]` is every address of both families.
     ///
     /// # Errors
     /// Why that is not possible, and what to do.
     pub async fn bind(address: SocketAddr, flag: &str) -> Result<Listener, String> {
         let bound = async {
-            let tcp = TcpListener::bind(address).await?;
+            let tcp = match address.ip() == Ipv6Addr::UNSPECIFIED {
+                true => bind_both_families(address.port())?.listen(BACKLOG)?,
+                false => TcpListener::bind(address).await?,
+            };
             Ok(Listener { address: tcp.local_addr()?, tcp })
         };
         bound.await.map_err(|error: io::Error| match error.kind() {
@@ -55,6 +86,30 @@ impl Listener {
             if let Ok(connection) = Connection::new(tcp, remote) {
                 return Ok(connection);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{IpAddr, Ipv4Addr};
+
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn clients_of_both_families_are_shown_in_their_own() {
+        let one: SocketAddr = "10.0.0.1:9092".parse().unwrap();
+        assert_eq!(with_both_families(one), one);
+        let listener = Listener::bind(with_both_families(([0, 0, 0, 0], 0).into()), "").await.unwrap();
+        let has_ipv6 = TcpListener::bind("[::1]:0").await.is_ok();
+        let ipv6 = has_ipv6.then_some(IpAddr::from(Ipv6Addr::LOCALHOST));
+        for host in ipv6.into_iter().chain([Ipv4Addr::LOCALHOST.into()]) {
+            let client = TcpStream::connect((host, listener.address().port())).await.unwrap();
+            let accepted = listener.accept().await.unwrap();
+            assert_eq!(accepted.peer().remote, client.local_addr().unwrap());
+            assert_eq!(accepted.peer().local, client.peer_addr().unwrap());
         }
     }
 }

@@ -43,6 +43,14 @@ pub fn prepare(stream: &TcpStream, config: &BrokerConfig, open: usize) -> io::Re
     Ok(())
 }
 
+/// A size that the system refuses is left as it was.
+pub fn limit_receive_buffer(stream: &TcpStream, bytes: usize) {
+    // The kernel doubles what it is told.
+    if let Err(error) = SockRef::from(stream).set_recv_buffer_size(bytes / 2) {
+        debug!(%error, "the receive buffer is as large as the system likes");
+    }
+}
+
 /// Whether both ends are on this machine.
 fn stays_here(stream: &TcpStream) -> io::Result<bool> {
     let (local, peer) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());

@@ -22,10 +22,8 @@ pub fn describe(call: &Call) -> Vec<DescribeConfigsResourceResult> {
     let id = call.node.id;
     let me = view.image.live_broker(id).map(|broker| endpoint::of(call, id, broker));
     let protocol = call.peer().listener.security_protocol();
-    let address = me.as_ref().map(|me| match me.host.contains(':') {
-        true => format!("{protocol}://[{}]:{}", &*me.host, me.port),
-        false => format!("{protocol}://{}:{}", &*me.host, me.port),
-    });
+    let address =
+        me.as_ref().map(|me| format!("{protocol}://{}", milena_admin::host_and_port(&me.host, me.port)));
     let dirs = &call.node.dirs;
     let opened = dirs.opened().iter().map(|dir| dir.path().to_owned());
     let all = opened.map(|path| std::path::absolute(&path).unwrap_or(path).display().to_string());

@@ -7,13 +7,17 @@ use std::sync::Arc;
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_config::ReplicaSelector;
+use milena_net::{Limits, WaitingAnswer};
 use milena_protocol::{FetchAnswer, FetchedPartition, FetchedTopic, Records};
-use milena_replicas::{PartitionError, Reach, View};
+use milena_replicas::{MOST_IN_MEMORY, PartitionError, Reach, View};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::{Call, endpoint, request_wait};
-use crate::fetch::{Answered, Asking, SessionCache, TopicKey};
+use crate::{
+    fetch::{Answered, Asking, SessionCache, TopicKey},
+    memory,
+};
 use request::Fetch;
 
 /// From this version on batches are sent as they lie in the log.
@@ -26,6 +30,9 @@ const LIMITED: i16 = 3;
 const RACKS: i16 = 11;
 /// From this version on answers name the leader to go to (KIP-951).
 const TELLS_LEADER: i16 = 16;
+
+/// Bytes of records that an answer brings into memory while others take all that there is for answers.
+const WHILE_MEMORY_IS_SHORT: usize = 16 * 1024;
 
 /// Answers one request.
 pub async fn handle(call: &Call, fetch_sessions: &SessionCache, request: FetchRequest) -> FetchAnswer {
@@ -55,17 +62,41 @@ async fn answer_in_time(
             .rights
             .learn(AclOperation::Read, AclResourceType::Topic, unknown.iter().map(|name| &**name))
             .await;
+        let reserved = reserve_memory(&call.node.limits, &mut asking).await;
         let is_late = Instant::now() >= deadline;
         if let Some(answered) = fetch.look(&view, &asking, min_bytes, is_late)? {
             let session_id = fetch.end(call, fetch_sessions, &view);
             return Ok(answer(call, &view, answered, session_id));
         }
+        drop(reserved);
         let _ = timeout_at(deadline, mailbox.marked()).await;
     }
 }
 
+/// Under a memory limit an answer counts from before it is read: one append may wake thousands of fetches. Those that have to
+/// be converted wait for room; others leave their records in files where there is none.
+async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut Asking) -> Option<WaitingAnswer<'a>> {
+    let budgets = memory::budgets();
+    budgets.limit()?;
+    let mut reserved = limits.responses.waiting();
+    if asking.version < LEFT_IN_FILES {
+        limits.responses.room().await;
+        // As it was read, and as it is sent.
+        reserved.holds(asking.max_bytes.saturating_mul(2));
+    } else {
+        asking.memory_bytes =
+            if limits.responses.is_full() { WHILE_MEMORY_IS_SHORT } else { budgets.answer_bytes() };
+        reserved.holds(asking.memory_bytes.min(MOST_IN_MEMORY));
+    }
+    Some(reserved)
+}
+
 fn asking(call: &Call, request: &FetchRequest) -> Asking {
-    let limit = call.node.config().fetch_max_bytes;
+    let memory_bytes = memory::budgets().answer_bytes();
+    let mut limit = call.node.config().fetch_max_bytes;
+    if call.head.api_version < LEFT_IN_FILES {
+        limit = limit.min(memory_bytes);
+    }
     let max_bytes = match call.head.api_version {
         LIMITED.. => usize::try_from(request.max_bytes).unwrap_or(0).min(limit),
         _ => limit,
@@ -76,7 +107,7 @@ fn asking(call: &Call, request: &FetchRequest) -> Asking {
     let is_sent_on = any_replica && call.node.config().replica_selector == ReplicaSelector::RackAware;
     let rack = is_sent_on.then(|| Arc::from(request.rack_id.as_str()));
     let rights = call.rights.clone();
-    Asking { version: call.head.api_version, reach, max_bytes, any_replica, rack, rights }
+    Asking { version: call.head.api_version, reach, max_bytes, memory_bytes, any_replica, rack, rights }
 }
 
 fn answer(call: &Call, view: &View, answered: Vec<Answered>, session_id: i32) -> FetchAnswer {

@@ -17,6 +17,7 @@ use crate::{
     api,
     auth::{Requester, quotas::Timed},
     broker::Broker,
+    memory,
     metrics::{RequestStage, RequestTimer},
     peers, reports,
     write::{idle, write_bytes, write_frame},
@@ -60,7 +61,13 @@ pub async fn serve(
     broker: Arc<Broker>,
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
-    connection.prepare(&broker.node.config(), broker.node.limits.connections.open())?;
+    let (open, budgets) = (broker.node.limits.connections.open(), memory::budgets());
+    connection.prepare(&broker.node.config(), open)?;
+    if let Some(bytes) =
+        budgets.receive_buffer_bytes(open).filter(|_| broker.node.config().receive_buffer < 0)
+    {
+        connection.limit_receive_buffer(bytes);
+    }
     let mut reader = FrameReader::default();
     // In memory of its own, which is free again once the client has logged in.
     let entering = Box::pin(login::enter(connection, &mut reader, &broker));
@@ -77,7 +84,8 @@ pub async fn serve(
     let mut ends = false;
     while !ends || !client.pipeline.is_empty() {
         let config = client.broker.node.config();
-        let may = FrameLimits { bytes: config.max_frame_bytes, progress: config.request_progress };
+        let bytes = config.max_frame_bytes.min(budgets.request_bytes());
+        let may = FrameLimits { bytes, progress: config.request_progress };
         let next = reader.next(&mut client.connection, &client.broker.node.limits, may);
         let muted_until = client.muted_until;
         let reads = !ends && muted_until.is_none();

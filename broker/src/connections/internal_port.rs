@@ -23,7 +23,8 @@ use crate::{
     write::write_frame,
 };
 
-/// Connections that have not proven anything yet: in all, and from one address. Those from addresses of brokers do not count.
+/// Connections that have not proven anything yet: in all, and from one address. Those from addresses of other brokers do not
+/// count.
 const UNPROVEN_CONNECTION_LIMITS: ConnectionLimits = ConnectionLimits { all: 256, per_ip: 64 };
 /// Out of file descriptors, most likely: then it is tried again after so long.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -55,13 +56,19 @@ pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: 
 
 /// The place of a connection among those that have proven nothing; `None`: there is no place for it.
 fn admit(unproven: &Arc<Connections>, connection: &Connection, broker: &Broker) -> Option<Option<Slot>> {
-    let from = connection.peer().remote.ip().to_canonical();
+    let from = connection.peer().remote.ip();
     let is_brokers = |address: &Arc<str>| address.parse() == Ok(from);
     let image = broker.node.control.image().borrow().clone();
-    if image.brokers.values().any(|broker| broker.pod_ip.as_ref().is_some_and(is_brokers)) {
+    // A sidecar may bring anybody from this pod's own address.
+    let mut others = image.brokers.iter().filter(|(id, _)| **id != broker.node.id);
+    if others.any(|(_, other)| other.pod_ip.as_ref().is_some_and(is_brokers)) {
         return Some(None);
     }
-    match unproven.admit(from, UNPROVEN_CONNECTION_LIMITS) {
+    let mut limits = UNPROVEN_CONNECTION_LIMITS;
+    if broker.node.advertised.is_sidecar(connection.peer()) {
+        limits.per_ip = limits.all;
+    }
+    match unproven.admit(from, limits) {
         Ok(slot) => Some(Some(slot)),
         Err(_) => {
             if unproven.news.is_due() {

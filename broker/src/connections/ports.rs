@@ -156,7 +156,9 @@ fn admit(
 ) {
     let from = connection.peer().remote;
     let config = broker.node.config();
-    let limits = ConnectionLimits { all: config.max_connections, per_ip: config.max_connections_per_ip };
+    let is_sidecar = broker.node.advertised.is_sidecar(connection.peer());
+    let per_ip = if is_sidecar { usize::MAX } else { config.max_connections_per_ip };
+    let limits = ConnectionLimits { all: config.max_connections, per_ip };
     let slot = match broker.node.limits.connections.admit(from.ip(), limits) {
         Ok(slot) => slot,
         Err(full) => {

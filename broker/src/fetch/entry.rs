@@ -41,6 +41,8 @@ pub struct Asking {
     pub reach: Reach,
     /// Most bytes of all partitions together.
     pub max_bytes: usize,
+    /// The answer ends once so many bytes of records are in memory.
+    pub memory_bytes: usize,
     /// Whether a follower may answer, too (KIP-392).
     pub any_replica: bool,
     /// The consumer's rack, which may be empty, where leaders send consumers to a replica in theirs.

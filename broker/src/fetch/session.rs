@@ -188,25 +188,30 @@ impl Session {
         self.sweep();
         let mut round = Round::default();
         let mut left = asking.max_bytes;
-        let mut in_memory = MOST_IN_MEMORY;
+        let mut in_memory = 0;
         for number in self.queue.iter().copied() {
             if left == 0 && round.bytes > 0 && !all {
                 break;
             }
             let Some(entry) = entry_of(&mut self.slots, number) else { break };
+            // An old client with room for a larger batch than the broker's limit would never get past it.
+            let takes_whole =
+                asking.version >= FIRST_BATCH_WHOLE || entry.wanted.max_bytes > asking.max_bytes;
             let limits = ReadLimits {
                 max_bytes: entry.wanted.max_bytes.min(left),
-                whole_batch: round.bytes == 0 && asking.version >= FIRST_BATCH_WHOLE,
-                in_memory,
+                whole_batch: round.bytes == 0 && takes_whole,
+                in_memory: MOST_IN_MEMORY.min(asking.memory_bytes).saturating_sub(in_memory),
             };
             let watch = Watch { mailbox: &self.mailbox, slot: number };
             let outcome = entry.read(view, asking, limits, self.watching.then_some(watch));
             entry.found = outcome.as_ref().map_or(0, |found| found.records.len());
             if outcome.as_ref().is_ok_and(|found| !matches!(found.records, Records::File(_))) {
-                in_memory = in_memory.saturating_sub(entry.found);
+                in_memory += entry.found;
             }
             round.bytes += entry.found;
-            left = left.saturating_sub(entry.found);
+            left = if in_memory < asking.memory_bytes { left.saturating_sub(entry.found) } else { 0 };
+            // To wait would bring no more into this answer.
+            round.is_urgent |= in_memory >= asking.memory_bytes;
             round.is_urgent |= outcome.as_ref().map_or(true, Fetched::is_urgent);
             round.outcomes.push(outcome);
         }

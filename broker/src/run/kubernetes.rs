@@ -17,7 +17,7 @@ use milena_control::ControlPlane as _;
 use milena_control_kubernetes::{Kubernetes, Place, StartError};
 use milena_crds::names;
 use milena_kubeclient::Access;
-use milena_net::Listener;
+use milena_net::{Listener, with_both_families};
 use milena_storage::{LogDirs, Owner};
 use tokio::{
     task::{JoinSet, block_in_place},
@@ -44,7 +44,8 @@ const MAX_SETTINGS: u64 = 1024 * 1024;
 const LEAVING: Duration = Duration::from_millis(1500);
 
 /// Runs until SIGTERM or Ctrl-C.
-pub async fn run(cli: Cli) -> Result<(), String> {
+pub async fn run(mut cli: Cli) -> Result<(), String> {
+    listen_on_both_families(&mut cli);
     let mut signals = StopSignals::install()?;
     let place = Place::from_args(&cli.kubernetes)?;
     let (file, given) = read_settings(&cli)?;
@@ -71,15 +72,9 @@ pub async fn run(cli: Cli) -> Result<(), String> {
         Started::new(file, given, FormerRates::load(dir.path())).in_cluster(&kubernetes.image().borrow());
     let config = Arc::new(BrokerConfig::layered(started.layers(id, &kubernetes.image().borrow())));
     let (control, identity) = (kubernetes.clone(), Identity::new(kubernetes.key())?);
-    let broker = Broker::new(
-        id,
-        Advertised::ForwardedOnLoopback,
-        config,
-        control,
-        dirs.clone(),
-        identity,
-        api::names(),
-    );
+    let advertised =
+        if cli.port_forwards { Advertised::ForwardedOnLoopback } else { Advertised::ProxiedOnLoopback };
+    let broker = Broker::new(id, advertised, config, control, dirs.clone(), identity, api::names());
     let broker = Arc::new(broker);
     let (client, namespace) = kubernetes.api_server();
     let granted = rights::Kubernetes::new(client, namespace, dir.path());
@@ -99,7 +94,6 @@ pub async fn run(cli: Cli) -> Result<(), String> {
     if let Some(listener) = for_zookeeper {
         let serving = broker.node.clone();
         let serving = Arc::new(move || Some(serving.clone()));
-        let advertised = Advertised::ForwardedOnLoopback;
         tokio::spawn(zookeeper::serve(listener, kubernetes.clone(), advertised, serving));
     }
     info!(broker = id, listen = %cli.listen, data = %dir.path().display(), "serving Kafka clients");
@@ -122,6 +116,15 @@ pub async fn run(cli: Cli) -> Result<(), String> {
     running.stop().await;
     kubernetes.release().await;
     outcome
+}
+
+/// The operator's template says 0.0.0.0 in every cluster, whichever families its pods have. The ports of listeners and the
+/// internal one follow `cli.listen`.
+fn listen_on_both_families(cli: &mut Cli) {
+    let optional = [&mut cli.http_listen, &mut cli.zookeeper_listen, &mut cli.kubernetes.internal_listen];
+    for address in optional.into_iter().flatten().chain([&mut cli.listen]) {
+        *address = with_both_families(*address);
+    }
 }
 
 /// Opens the data directories and takes the broker's place in the cluster. Directories that were put back from a copy get

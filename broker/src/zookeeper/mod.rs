@@ -63,7 +63,7 @@ pub async fn serve(
     let room = Arc::new(Room {
         server: Mutex::new(Server::new(
             Picture { image, advertised, control: control.clone() },
-            LIMITS,
+            Limits { bytes: LIMITS.bytes.min(crate::memory::budgets().small_budget_bytes()), ..LIMITS },
             MAX_CLIENTS,
             now,
         )),

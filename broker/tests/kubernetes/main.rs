@@ -6,6 +6,8 @@ mod control_plane;
 mod cut;
 mod deleted;
 mod logins;
+mod networks;
+mod plugins;
 mod process;
 mod scene;
 #[path = "../support/mod.rs"]
@@ -71,6 +73,9 @@ async fn a_process_is_a_broker_as_the_operator_starts_it() {
     let mut scene = Scene::new(&assets).await;
     scene.a_process_serves().await;
     scene.who_is_cut_off_hears_who_leads().await;
+    scene.clients_come_by_both_families_and_through_sidecars().await;
+    scene.milena_logs_in_through_a_plugin();
+    scene.refused_credentials_of_a_plugin_are_replaced().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -29,7 +29,11 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
             table.row([id.into(), address, Cell::maybe(rack), count(&leads), count(&holds)]);
         };
         for broker in brokers {
-            row(broker.id, format!("{}:{}", broker.host, broker.port).into(), broker.rack.as_ref());
+            row(
+                broker.id,
+                milena_admin::host_and_port(&broker.host, broker.port).into(),
+                broker.rack.as_ref(),
+            );
         }
         for id in away.iter().copied() {
             row(id, Cell::styled("away", Style::Bad), None);

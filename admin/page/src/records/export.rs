@@ -20,7 +20,8 @@ const MAX_EXPORT_BYTES: usize = 64 << 20;
 const MAX_EXPORT_RECORDS: usize = 500;
 
 /// Answers `/api/export`: the records at `places`, which is like `0:17.3:5`, in that order.
-pub async fn export(session: &Session, call: &Call) -> Answer {
+pub async fn export(session: &Session, call: &Call, memory_bytes: usize) -> Answer {
+    let most = memory_bytes.min(MAX_EXPORT_BYTES);
     let spans: Option<Vec<Span>> = call.need("places")?.split('.').map(span_of).collect();
     let spans = spans.filter(|spans| spans.len() <= MAX_EXPORT_RECORDS).ok_or_else(|| {
         Refusal::wrong(format!(
@@ -31,7 +32,7 @@ pub async fn export(session: &Session, call: &Call) -> Answer {
     let topic = cluster.topic(call.need("topic")?).await?;
     let (mut lines, mut bytes) = (HashMap::new(), 0);
     let keep = |span: Span, record: &Record| {
-        if bytes <= MAX_EXPORT_BYTES
+        if bytes <= most
             && let Ok(line) = serde_json::to_vec(record)
         {
             bytes += line.len();
@@ -39,10 +40,10 @@ pub async fn export(session: &Session, call: &Call) -> Answer {
         }
     };
     cluster.first_records(&topic, spans.clone(), true, keep).await?;
-    if bytes > MAX_EXPORT_BYTES {
+    if bytes > most {
         let text = format!(
             "these records have more than {} MiB: `milena consume -o json` exports any amount",
-            MAX_EXPORT_BYTES >> 20
+            most >> 20
         );
         return Err(Refusal::wrong(text));
     }

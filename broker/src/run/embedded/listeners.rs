@@ -150,7 +150,7 @@ impl Listeners {
         let host = if self.host.is_empty() { "localhost" } else { &self.host };
         let line = |(listener, port): &(Listener, u16)| {
             let how = if listener.tls { "TLS" } else { "plain text" };
-            format!("Listener {}: {how} on {host}:{port}\n", listener.name)
+            format!("Listener {}: {how} on {}\n", listener.name, milena_admin::host_and_port(host, port))
         };
         let mut lines: String = self.all.iter().map(line).collect();
         if let Some(authority) = self.certificates.authority_file() {

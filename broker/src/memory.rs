@@ -1,0 +1,182 @@
+//! How a broker divides a memory limit, so that all its budgets fit it together. Without a limit the settings alone count.
+
+use std::sync::OnceLock;
+
+use milena_config::BrokerConfig;
+use milena_records::BatchMemory;
+
+/// A lower limit is divided as if it were this one.
+pub const SMALLEST_LIMIT: usize = 32 << 20;
+
+// Each budget is the limit divided by its number. What they leave is for the program, partitions, groups and the page cache.
+/// Requests that are read or answered.
+const REQUESTS: usize = 4;
+/// The decompressed records of one batch; a conversion holds three copies.
+const ONE_BATCH: usize = 16;
+/// Answers that wait for their clients.
+const ANSWERS: usize = 16;
+/// The cleaner's keys.
+const CLEANER: usize = 16;
+/// One export of the page, which is in memory twice.
+const PAGE: usize = 32;
+/// Each of: fetch sessions, logins, nodes of ZooKeeper clients, and the kernel's buffers in either direction.
+const SMALL_BUDGET: usize = 32;
+/// Records in memory of one answer to a consumer or a follower.
+const ONE_ANSWER: usize = 128;
+/// What a thread holds of a compressed batch without waiting for others.
+const SMALL_BATCH: usize = 512;
+
+/// What a fetch session takes for a partition.
+const SESSION_PARTITION_BYTES: usize = 200;
+/// So much of the limit allows one connection, one thread that serves connections, and one thread that waits for a disk.
+const BYTES_PER_CONNECTION: usize = 32 << 10;
+const BYTES_PER_WORKER: usize = 32 << 20;
+const BYTES_PER_BLOCKING_THREAD: usize = 2 << 20;
+/// Linux lets a receive buffer grow so far by default.
+const USUAL_RECEIVE_BUFFER: usize = 6 << 20;
+/// With less a producer would wait for the network all the time.
+const LEAST_RECEIVE_BUFFER: usize = 64 << 10;
+/// An eighth of what all answers may take by default.
+const LARGEST_ANSWER: usize = 8 << 20;
+/// No conversion takes a larger batch anyway.
+const LARGEST_BATCH: usize = 128 << 20;
+
+static OF_EACH_BROKER: OnceLock<Budgets> = OnceLock::new();
+
+/// The shares of a memory limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Budgets {
+    limit: Option<usize>,
+}
+
+/// Divides the limit of the container, or the one that is `given`, among the brokers of this process. To be called before the
+/// first other thread begins.
+pub fn respect_limit(given: Option<usize>, brokers: u16) {
+    let Some(limit) = given.into_iter().chain(milena_system::memory_limit()).min() else { return };
+    milena_system::fit_heaps(limit);
+    milena_records::limit_batch_memory(batch_memory(limit.max(SMALLEST_LIMIT)));
+    OF_EACH_BROKER.get_or_init(|| Budgets::within(limit / usize::from(brokers.max(1))));
+}
+
+/// Those of a broker of this process.
+pub fn budgets() -> Budgets {
+    OF_EACH_BROKER.get().copied().unwrap_or_default()
+}
+
+fn batch_memory(limit: usize) -> BatchMemory {
+    let largest_bytes = (limit / ONE_BATCH).min(LARGEST_BATCH);
+    BatchMemory {
+        small_bytes: (limit / SMALL_BATCH).min(4 << 20),
+        largest_bytes,
+        turns: limit / ONE_BATCH / largest_bytes,
+    }
+}
+
+impl Budgets {
+    fn within(limit: usize) -> Budgets {
+        Budgets { limit: Some(limit.max(SMALLEST_LIMIT)) }
+    }
+
+    /// Bytes that the broker may use.
+    pub fn limit(self) -> Option<usize> {
+        self.limit
+    }
+
+    fn share(self, divisor: usize) -> usize {
+        self.limit.map_or(usize::MAX, |limit| limit / divisor)
+    }
+
+    /// The settings, each lowered to its share. Clients are still shown what was set.
+    pub fn fit(self, mut config: BrokerConfig) -> BrokerConfig {
+        for (setting, divisor) in [
+            (&mut config.queued_request_bytes, REQUESTS),
+            (&mut config.queued_response_bytes, ANSWERS),
+            (&mut config.queued_unsent_bytes, SMALL_BUDGET),
+            (&mut config.cleaner_dedupe_bytes, CLEANER),
+            (&mut config.cleaner_io_bytes, ONE_ANSWER),
+            (&mut config.replica_response_bytes, ONE_ANSWER),
+            (&mut config.fetch_session_partitions, SMALL_BUDGET * SESSION_PARTITION_BYTES),
+            (&mut config.max_connections, BYTES_PER_CONNECTION),
+        ] {
+            *setting = self.share(divisor).min(*setting);
+        }
+        config
+    }
+
+    /// The longest request of a client.
+    pub fn request_bytes(self) -> usize {
+        self.share(REQUESTS)
+    }
+
+    /// Records that one answer to a fetch brings into memory.
+    pub fn answer_bytes(self) -> usize {
+        self.limit.map_or(usize::MAX, |limit| (limit / ONE_ANSWER).min(LARGEST_ANSWER))
+    }
+
+    /// One answer of the page.
+    pub fn page_bytes(self) -> usize {
+        self.share(PAGE)
+    }
+
+    /// All messages of clients that have not logged in, or all nodes of ZooKeeper clients.
+    pub fn small_budget_bytes(self) -> usize {
+        self.share(SMALL_BUDGET)
+    }
+
+    /// The receive buffer of a new connection, where `open` are open; none where the kernel may choose. Control groups of
+    /// version 2 count these buffers, which are full while producers wait for memory.
+    pub fn receive_buffer_bytes(self, open: usize) -> Option<usize> {
+        let part = self.share(SMALL_BUDGET) / open.max(1);
+        (part < USUAL_RECEIVE_BUFFER).then(|| part.max(LEAST_RECEIVE_BUFFER))
+    }
+
+    /// Most threads that serve connections, and most that wait for disks: each keeps buffers of its own.
+    pub fn threads(self) -> Option<(usize, usize)> {
+        self.limit
+            .map(|limit| ((limit / BYTES_PER_WORKER).max(2), (limit / BYTES_PER_BLOCKING_THREAD).min(512)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_config::Values;
+
+    use super::*;
+
+    #[test]
+    fn all_budgets_fit_the_limit_together() {
+        let huge = [
+            "queued.max.request.bytes",
+            "milena.queued.max.response.bytes",
+            "log.cleaner.dedupe.buffer.size",
+        ];
+        let huge = huge.map(|name| (name.to_owned(), "1000000000000".into()));
+        for limit in [128 << 20, 256 << 20, 1 << 30, 16 << 30] {
+            let (budgets, batches) = (Budgets::within(limit), batch_memory(limit));
+            let config = budgets.fit(BrokerConfig::new(Values::new(huge.clone().into()).unwrap()));
+            let all = config.queued_request_bytes
+                + config.queued_response_bytes
+                + config.queued_unsent_bytes
+                + config.cleaner_dedupe_bytes
+                + config.cleaner_io_bytes
+                + config.fetch_session_partitions * SESSION_PARTITION_BYTES
+                + 3 * batches.turns * batches.largest_bytes
+                + 3 * budgets.small_budget_bytes()
+                + 2 * budgets.page_bytes();
+            assert!(batches.turns > 0 && all + (24 << 20) <= limit, "{all} of {limit}");
+        }
+    }
+
+    #[test]
+    fn without_a_limit_the_settings_count() {
+        let (budgets, config) = (Budgets::default(), BrokerConfig::new(Values::default()));
+        assert_eq!(format!("{:?}", budgets.fit(config.clone())), format!("{config:?}"));
+        assert_eq!((budgets.receive_buffer_bytes(100_000), budgets.threads()), (None, None));
+    }
+
+    #[test]
+    fn the_more_connections_the_smaller_their_buffers() {
+        let buffer = |open| Budgets::within(1 << 30).receive_buffer_bytes(open);
+        assert_eq!([buffer(1), buffer(32), buffer(5000)], [None, Some(1 << 20), Some(64 << 10)]);
+    }
+}

@@ -1,0 +1,147 @@
+//! A broker with a memory limit stays within it when every budget is used at once.
+
+use std::{io::Write as _, thread};
+
+use bytes::Bytes;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        CreateTopicsRequest, ProduceRequest, ProduceResponse,
+        create_topics_request::{CreatableTopic, CreatableTopicConfig},
+        produce_request::{PartitionProduceData, TopicProduceData},
+    },
+    protocol::{Decodable as _, StrBytes},
+};
+use milena_records::{BatchBuilder, Compression};
+use uuid::Uuid;
+
+use super::{
+    everything, fill, legacy_fetch, read_answer,
+    support::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, name, until},
+};
+
+const LIMIT_KIB: u64 = 128 * 1024;
+
+fn start() -> Process {
+    let patient = format!("milena.request.progress.ms={TEST_TIMEOUT_MS}");
+    let settings = ["--config", "log.cleaner.backoff.ms=100", "--config", &patient];
+    Process::start_with(&settings, &[("MILENA_MEMORY_LIMIT", "128Mi")])
+}
+
+fn create_with(client: &mut Client, topic: &str, settings: &[(&'static str, &'static str)]) -> Uuid {
+    let setting = |(name, value): &(&'static str, &'static str)| {
+        CreatableTopicConfig::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_value(Some(StrBytes::from_static_str(value)))
+    };
+    let asked =
+        CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1);
+    let asked = asked.with_configs(settings.iter().map(setting).collect());
+    let answer = client
+        .ask(7, &CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS));
+    assert_eq!(answer.topics[0].error_code, 0);
+    answer.topics[0].topic_id
+}
+
+/// A small batch that decompresses to so many megabytes.
+fn compressed(codec: Compression, megabytes: u32) -> Bytes {
+    let (mut builder, value) = (BatchBuilder::new(0).compression(codec), vec![b'x'; 100_000]);
+    for key in 0..megabytes * 10 {
+        builder.append(1_000, Some(&key.to_be_bytes()), Some(&value), &[]).unwrap();
+    }
+    builder.build().unwrap()
+}
+
+/// The frame of a request that has the batch so many times.
+fn request(topic: Uuid, batch: &Bytes, times: usize) -> Vec<u8> {
+    let data = vec![PartitionProduceData::default().with_records(Some(batch.clone())); times];
+    let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(data);
+    frame(
+        13,
+        1,
+        &ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]),
+    )
+}
+
+/// Error and message of the first partition; none where the broker hangs up.
+fn send(broker: &Process, request: &[u8]) -> Option<(i16, String)> {
+    let mut client = broker.connect();
+    client.stream.write_all(request).ok()?;
+    let answer = ProduceResponse::decode(&mut client.receive()?.slice(5..), 13).unwrap();
+    let first = &answer.responses[0].partition_responses[0];
+    Some((first.error_code, first.error_message.as_deref().unwrap_or_default().to_owned()))
+}
+
+fn peak_kib(broker: &Process) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse().unwrap()
+}
+
+#[test]
+fn producers_fetchers_conversions_and_the_cleaner_fit_together() {
+    let broker = start();
+    let mut client = broker.connect();
+    let read = create(&mut client, "t", 1);
+    fill(&mut client, read, 20);
+    let plain = create(&mut client, "plain", 1);
+    let recompressed = create_with(&mut client, "recompressed", &[("compression.type", "lz4")]);
+    let compacted = create_with(
+        &mut client,
+        "compacted",
+        &[("cleanup.policy", "compact"), ("segment.ms", "1"), ("max.compaction.lag.ms", "1")],
+    );
+    let large = compressed(Compression::Zstd, 8);
+    let produces = [
+        (request(plain, &batch(1_000_000), 8), 20),
+        (request(recompressed, &large, 1), 10),
+        (request(compacted, &large, 1), 10),
+    ];
+    let fetches = [(legacy_fetch(), 40), (frame(16, 1, &everything(read, None)), 10)];
+    let broker = &broker;
+    thread::scope(|threads| {
+        for request in produces.iter().flat_map(|(request, clients)| vec![request; *clients]) {
+            threads.spawn(move || assert_eq!(send(broker, request), Some((0, String::new()))));
+        }
+        for request in fetches.iter().flat_map(|(request, clients)| vec![request; *clients]) {
+            // A reader that this machine holds up for seconds is disconnected, and comes again.
+            threads.spawn(move || {
+                until("records arrive", || {
+                    let mut stream = broker.connect().stream;
+                    stream.write_all(request).is_ok()
+                        && read_answer(&mut stream).is_ok_and(|bytes| bytes > 1_000_000)
+                });
+            });
+        }
+    });
+    until("the log is compacted", || broker.metric("milena_cleaner_read_bytes_total") > 0);
+    println!("{} KiB at most, of {LIMIT_KIB}", peak_kib(broker));
+    assert!(peak_kib(broker) < LIMIT_KIB);
+}
+
+#[test]
+fn what_cannot_fit_is_refused() {
+    let broker = start();
+    let mut client = broker.connect();
+    let plain = create(&mut client, "plain", 1);
+    let huge = compressed(Compression::Zstd, 90);
+    assert_eq!(
+        send(&broker, &request(plain, &huge, 1)),
+        Some((0, String::new())),
+        "it is checked piece by piece"
+    );
+    for (topic, setting) in
+        [("gzip", ("compression.type", "gzip")), ("compacted", ("cleanup.policy", "compact"))]
+    {
+        let topic = create_with(&mut client, topic, &[setting]);
+        let (code, message) = send(&broker, &request(topic, &huge, 1)).unwrap();
+        assert_eq!(code, ResponseError::MessageTooLarge.code());
+        assert!(message.contains("memory limit"), "{message}");
+    }
+    assert_eq!(
+        send(&broker, &request(plain, &batch(1_000_000), 40)),
+        None,
+        "more than a quarter of the limit"
+    );
+    assert!(peak_kib(&broker) < LIMIT_KIB);
+}

@@ -214,7 +214,8 @@ fn host_names(cluster: &Resolved, material: &Material<'_>) -> BTreeSet<String> {
         let found = outside.flat_map(|outside| outside.bootstrap.iter().chain(outside.brokers.values()));
         all.extend(found.filter_map(|found| found.host.clone()));
     }
-    all
+    // As a certificate gives them back: another spelling of an IPv6 address would have one signed in every round.
+    all.into_iter().map(|name| name.parse::<std::net::IpAddr>().map_or(name, |ip| ip.to_string())).collect()
 }
 
 /// The certificate that the user brings.

@@ -142,8 +142,9 @@ fn another_broker_or_name_makes_another_certificate_and_fewer_do_not() {
     assert_ne!(second.served.listeners[0].tls, first.served.listeners[0].tls);
     world.cluster.pools.pods = (0..3).map(|id| (id, format!("demo-{id}"))).collect();
     assert_eq!(world.plan().served.listeners[0].tls, second.served.listeners[0].tls);
-    world.cluster = cluster(listeners(json!(["kafka.example", "203.0.113.9"])));
-    world.plan();
+    world.cluster = cluster(listeners(json!(["kafka.example", "203.0.113.9", "2001:DB8:0::9"])));
+    let signed = world.plan().served.listeners;
+    assert_eq!(world.plan().served.listeners[0].tls, signed[0].tls, "however an address is spelled");
     let shown = names(&world.shown("a"));
     assert!(["kafka.example", "203.0.113.9"].iter().all(|name| shown.iter().any(|has| has == name)));
     let before = world.shown("a");

@@ -71,6 +71,9 @@ monitoring:
     enabled: false
     # What your Prometheus selects them by, for example {release: prometheus}.
     labels: {}
+  # Metrics name their KafkaCluster in the label `kafka_cluster`, and in `cluster`, too. Set this where `cluster` is to name
+  # the Kubernetes cluster, by an external label or a relabelling of yours.
+  dropClusterLabel: false
   # Rules for what should wake somebody, and what should not.
   alerts:
     enabled: false

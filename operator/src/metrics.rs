@@ -55,8 +55,16 @@ pub struct Election {
 pub struct Cluster {
     /// Namespace of the KafkaCluster.
     pub namespace: String,
-    /// Its name.
+    /// Its name under the label of earlier releases. Many give that label to their Kubernetes clusters.
     pub cluster: String,
+    /// Its name.
+    pub kafka_cluster: String,
+}
+
+impl Cluster {
+    fn named(namespace: &str, name: &str) -> Self {
+        Self { namespace: namespace.to_owned(), cluster: name.to_owned(), kafka_cluster: name.to_owned() }
+    }
 }
 
 /// How the partitions of each cluster stand, as its status tells.
@@ -121,7 +129,7 @@ impl Metrics {
 
     /// Shows how the partitions of a cluster stand; `None` once there is no such cluster any more.
     pub fn show_partitions(&self, namespace: &str, cluster: &str, counts: Option<[i32; 3]>) {
-        let labels = Cluster { namespace: namespace.to_owned(), cluster: cluster.to_owned() };
+        let labels = Cluster::named(namespace, cluster);
         let Partitions { all, offline, under_replicated, held, moving, to_move, bytes_to_move } =
             &self.partitions;
         let Some(counts) = counts else {
@@ -137,13 +145,13 @@ impl Metrics {
 
     /// Shows how many partitions of a cluster are held since etcd was restored.
     pub fn show_held(&self, namespace: &str, cluster: &str, held: i32) {
-        let labels = Cluster { namespace: namespace.to_owned(), cluster: cluster.to_owned() };
+        let labels = Cluster::named(namespace, cluster);
         self.partitions.held.get_or_create(&labels).set(i64::from(held));
     }
 
     /// Shows how many partitions of a cluster move, how many replicas are still to, and how many bytes the former lack.
     pub fn show_moves(&self, namespace: &str, cluster: &str, counts: [i64; 3]) {
-        let labels = Cluster { namespace: namespace.to_owned(), cluster: cluster.to_owned() };
+        let labels = Cluster::named(namespace, cluster);
         let Partitions { moving, to_move, bytes_to_move, .. } = &self.partitions;
         for (family, count) in [moving, to_move, bytes_to_move].into_iter().zip(counts) {
             family.get_or_create(&labels).set(count);
@@ -242,11 +250,11 @@ mod tests {
             r#"milena_operator_reconciles_total{controller="cluster",result="ok"} 1"#,
             r#"milena_operator_api_writes_total{method="PATCH",resource="kafkatopics/status"} 1"#,
             r#"milena_operator_leader_elections_total{reason="LeadersElected"} 3"#,
-            r#"milena_operator_offline_partitions{namespace="default",cluster="demo"} 1"#,
-            r#"milena_operator_under_replicated_partitions{namespace="default",cluster="demo"} 2"#,
-            r#"milena_operator_restoring_partitions{namespace="default",cluster="demo"} 4"#,
-            r#"milena_operator_replicas_to_move{namespace="default",cluster="demo"} 5"#,
-            r#"milena_operator_reassigning_bytes{namespace="default",cluster="demo"} 700"#,
+            r#"milena_operator_offline_partitions{namespace="default",cluster="demo",kafka_cluster="demo"} 1"#,
+            r#"milena_operator_under_replicated_partitions{namespace="default",cluster="demo",kafka_cluster="demo"} 2"#,
+            r#"milena_operator_restoring_partitions{namespace="default",cluster="demo",kafka_cluster="demo"} 4"#,
+            r#"milena_operator_replicas_to_move{namespace="default",cluster="demo",kafka_cluster="demo"} 5"#,
+            r#"milena_operator_reassigning_bytes{namespace="default",cluster="demo",kafka_cluster="demo"} 700"#,
             r#"milena_operator_watch_events_total{resource="kafkatopics"} 1"#,
             r#"milena_operator_notes_total{reason="LeadersElected"} 1"#,
             "milena_operator_leader 1",

@@ -10,11 +10,21 @@ from harness.people import milena
 from harness.wait import Refused, until
 
 
-def monitoring():
-    """The objects that are made where they are asked for, by kind."""
+def monitoring(*values):
+    """The objects that are made where they are asked for, by kind. Of the PodMonitors it is that of brokers."""
     kinds = [f"monitoring.{one}.enabled=true" for one in ("podMonitors", "alerts", "dashboard")]
-    text = helm("template", "milena", CHART, "--set", ",".join(kinds), "-s", "templates/monitoring.yaml")
+    text = helm("template", "milena", CHART, "--set", ",".join([*kinds, *values]), "-s", "templates/monitoring.yaml")
     return {one["kind"]: one for one in yaml.safe_load_all(text)}
+
+
+def test_the_label_cluster_can_be_left_to_prometheus():
+    def labels(*values):
+        endpoint, = monitoring(*values)["PodMonitor"]["spec"]["podMetricsEndpoints"]
+        return [rule["targetLabel"] for rule in endpoint["relabelings"]]
+
+    assert labels() == ["kafka_cluster", "cluster"]
+    assert labels("monitoring.dropClusterLabel=true") == ["kafka_cluster"]
+    assert not re.search(r"\bcluster(=|\)|}})", monitoring()["ConfigMap"]["data"]["milena.json"])
 
 
 def test_every_query_finds_what_it_is_about(demo, operator):
@@ -25,7 +35,7 @@ def test_every_query_finds_what_it_is_about(demo, operator):
     prometheus.engine()
     panels = json.loads(objects["ConfigMap"]["data"]["milena.json"])["panels"]
     shown = [target["expr"] for panel in panels for target in panel["targets"]]
-    shown = [re.sub(r"\$(namespace|cluster)", ".*", query).replace("$__rate_interval", "1m") for query in shown]
+    shown = [query.replace("$namespace", ".*").replace("$cluster", "demo").replace("$__rate_interval", "1m") for query in shown]
     rules = [rule["expr"] for group in objects["PrometheusRule"]["spec"]["groups"] for rule in group["rules"]]
     # An alert finds nothing while all is well; what it looks at is there all the same.
     figures = sorted({name for rule in rules for name in re.findall(r"milena_\w+", rule)})

@@ -1,14 +1,15 @@
 # Alerts for Prometheus, with the rules in the order in which to look at them. The chart has them as a PrometheusRule with
 # `monitoring.alerts.enabled=true`. What the metrics mean: docs/operations.md.
+# `kafka_cluster` names the KafkaCluster. Sums keep `cluster`, whatever it names, for the routes of Alertmanager.
 groups:
   - name: milena
     rules:
       - alert: MilenaPartitionsOffline
-        expr: sum by (namespace, cluster) (milena_operator_offline_partitions) > 0
+        expr: sum by (cluster, namespace, kafka_cluster) (milena_operator_offline_partitions) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.cluster }} have no leader"
+          summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} have no leader"
           description: "Nobody can write to them or read them. kubectl get kafkatopics shows which, and its conditions why."
       - alert: MilenaPossibleLoss
         expr: increase(milena_operator_leader_elections_total{reason=~"PossibleLoss|UncleanElection"}[10m]) > 0
@@ -24,21 +25,23 @@ groups:
           summary: "No operator works"
           description: "Brokers go on serving, but nobody replaces one that fails: kubectl -n milena-system get pods."
       - alert: MilenaUnderMinIsr
-        expr: sum by (namespace) (milena_under_min_isr_partitions) > 0
+        expr: sum by (cluster, namespace, kafka_cluster) (milena_under_min_isr_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions refuse acks=all: too few replicas are in sync"
           description: "Bring the brokers back that are away: kubectl get pods -l milena.dev/cluster."
       - alert: MilenaUnderReplicated
-        expr: sum by (namespace, cluster) (milena_operator_under_replicated_partitions) > 0
+        expr: sum by (cluster, namespace, kafka_cluster) (milena_operator_under_replicated_partitions) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.cluster }} lack an in-sync replica"
+          summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} lack an in-sync replica"
           description: "Nobody notices yet. A broker is away, or does not keep up: see milena_replication_lag_records."
       - alert: MilenaRestoring
-        expr: sum by (namespace, cluster) (milena_operator_restoring_partitions) > 0 or sum(milena_older_states) > 0
+        expr: >-
+          sum by (cluster, namespace, kafka_cluster) (milena_operator_restoring_partitions) > 0
+          or sum by (cluster, namespace, kafka_cluster) (milena_older_states) > 0
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -16,8 +16,15 @@ spec:
     matchLabels:
       {{- include "milena.selector" $ | nindent 6 }}
   podMetricsEndpoints:
-  # The operator says of which namespace and cluster its figures are.
-  - {port: http, path: /metrics, honorLabels: true}
+  # The operator says of which namespace and KafkaCluster its figures are.
+  - port: http
+    path: /metrics
+    honorLabels: true
+    {{- if $.Values.monitoring.dropClusterLabel }}
+    metricRelabelings:
+    # Empties `cluster` where the operator has set it, which is beside `kafka_cluster`.
+    - {sourceLabels: [kafka_cluster], regex: ".+()", targetLabel: cluster, replacement: "$1"}
+    {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -45,7 +52,10 @@ spec:
   - port: http
     path: /metrics
     relabelings:
+    - {sourceLabels: [__meta_kubernetes_pod_label_milena_dev_cluster], targetLabel: kafka_cluster}
+    {{- if not $.Values.monitoring.dropClusterLabel }}
     - {sourceLabels: [__meta_kubernetes_pod_label_milena_dev_cluster], targetLabel: cluster}
+    {{- end }}
 {{- end }}
 {{- end }}
 {{- with .Values.monitoring.alerts }}

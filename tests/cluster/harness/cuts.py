@@ -16,12 +16,16 @@ def nft(*arguments, **options):
     return machine.inside("nft", *arguments, **options)
 
 
+def family(address):
+    return "ip6" if ":" in address else "ip"
+
+
 @contextlib.contextmanager
 def between(address, others):
     """Nothing passes between the address and the others; connections that are open feel it, too."""
     rules = []
     for other in others:
-        rules += [f"add rule inet faults forward ip saddr {one} ip daddr {two} drop"
+        rules += [f"add rule inet faults forward {family(one)} saddr {one} {family(two)} daddr {two} drop"
                   for one, two in ((address, other), (other, address))]
     with applied(rules):
         yield
@@ -30,15 +34,15 @@ def between(address, others):
 @contextlib.contextmanager
 def from_api_server(address):
     """The API server is a process of the nodes' own network: pods reach it at 6443 of any address there."""
-    with applied([f"add rule inet faults input ip saddr {address} tcp dport 6443 drop",
-                  f"add rule inet faults output ip daddr {address} tcp sport 6443 drop"]):
+    with applied([f"add rule inet faults input {family(address)} saddr {address} tcp dport 6443 drop",
+                  f"add rule inet faults output {family(address)} daddr {address} tcp sport 6443 drop"]):
         yield
 
 
 @contextlib.contextmanager
 def from_everything(address):
     """Nothing reaches the address, and nothing comes from it."""
-    with applied([f"add rule inet faults {chain} ip {side} {address} drop"
+    with applied([f"add rule inet faults {chain} {family(address)} {side} {address} drop"
                   for chain in ("forward", "input", "output") for side in ("saddr", "daddr")]):
         yield
 

@@ -47,6 +47,15 @@ def start_inside(*command, security=None):
     )
 
 
+def host_and_port(address, port):
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def http_get(address, port, path, check=True):
+    """What a pod at that address answers."""
+    return inside("/bin/busybox", "wget", "-q", "-O", "-", f"http://{host_and_port(address, port)}/{path}", check=check)
+
+
 def python(driver, *arguments):
     """The command line of one of the drivers, in the environment of this test run."""
     return [sys.executable, str(Path(__file__).parent.parent / "drivers" / driver), *map(str, arguments)]
@@ -75,7 +84,7 @@ def connections(pid, port):
     for descriptor in Path(f"/proc/{pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
             mine.add(os.readlink(descriptor))
-    lines = [line.split() for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines()[1:]]
+    lines = [line.split() for table in Path(f"/proc/{pid}/net").glob("tcp*") for line in table.read_text().splitlines()[1:]]
     connected = [line[9] for line in lines if line[2].endswith(f":{port:04X}") and line[3] == "01"]
     return {socket for socket in connected if f"socket:[{socket}]" in mine}
 

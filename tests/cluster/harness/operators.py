@@ -71,7 +71,7 @@ def busy_nodes(operator):
 
 def figures(pod):
     """What an operator's pod counts, by name and labels."""
-    text = machine.inside("/bin/busybox", "wget", "-q", "-O", "-", f"http://{pod['status']['podIP']}:8080/metrics")
+    text = machine.http_get(pod["status"]["podIP"], 8080, "metrics")
     return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1]) for line in text.splitlines() if not line.startswith("#")}
 
 

@@ -25,16 +25,16 @@ def engine():
 
 
 def read(pod, port):
-    address = f"http://{pod['status']['podIP']}:{port}/metrics"
-    return machine.inside("/bin/busybox", "wget", "-q", "-O", "-", address)
+    return machine.http_get(pod["status"]["podIP"], port, "metrics")
 
 
 def scrape(space, operator, cluster):
-    """What Prometheus would read of the operator's and the cluster's pods."""
+    """What Prometheus would read of the operator's and the cluster's pods, where `cluster` names the Kubernetes cluster."""
     of_operator = [{"labels": {"namespace": operator.name, "pod": pod["metadata"]["name"]}, "honorLabels": True,
                     "text": read(pod, 8080)} for pod in operators.pods(operator)]
     brokers = space.list("pods", f"milena.dev/cluster={cluster}")
-    return of_operator + [{"labels": {"namespace": space.name, "pod": pod["metadata"]["name"], "cluster": cluster},
+    return of_operator + [{"labels": {"namespace": space.name, "pod": pod["metadata"]["name"], "kafka_cluster": cluster,
+                                      "cluster": "production"},
                            "honorLabels": False, "text": read(pod, 9404)} for pod in brokers]
 
 

@@ -74,7 +74,7 @@ def test_no_writes_and_no_reconciles(demo, operator):
 def test_endpoints(operator, demo):
     for pod, port in ((operators.working(operator), 8080), (demo.get("pod", "demo-0"), 9404)):
         for path in ("livez", "readyz", "metrics"):
-            machine.inside("/bin/busybox", "wget", "-q", "-O", "-", f"http://{pod['status']['podIP']}:{port}/{path}")
+            machine.http_get(pod["status"]["podIP"], port, path)
 
 
 @pytest.mark.long

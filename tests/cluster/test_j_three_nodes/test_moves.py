@@ -87,7 +87,7 @@ def test_a_broker_is_ready_once_it_is_in_sync(scene, load):
         return any(0 not in state.isr for state in replicas.of_topic(scene.space, scene.topic).values())
 
     def says(page):
-        return machine.inside("/bin/busybox", "wget", "-q", "-O", "-", f"http://{scene.address(0)}:9404/{page}", check=False)
+        return machine.http_get(scene.address(0), 9404, page, check=False)
 
     until("it serves, and is out of sync", lambda: says("livez") and lacks())
     assert not says("readyz") and lacks()

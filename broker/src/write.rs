@@ -42,9 +42,10 @@ pub async fn write_frame(
     share: &mut FairShare,
 ) -> io::Result<()> {
     let mut waits = None;
-    // While others go on its memory counts, until the client has taken it.
-    let mut holds = |frame: &ResponseFrame| {
-        let bytes = frame.memory().saturating_add(connection.unsent());
+    // While others go on its memory counts, all of it until the client has taken the end: a part that is sent frees nothing.
+    let memory = frame.memory();
+    let mut holds = || {
+        let bytes = memory.saturating_add(connection.unsent());
         waits.get_or_insert_with(|| node.limits.responses.waiting()).holds(bytes);
     };
     // What is before and behind records in files goes into the same packets.
@@ -53,12 +54,12 @@ pub async fn write_frame(
         match connection.try_send(&mut frame) {
             Ok(written) => {
                 if share.is_used_up_by(written) {
-                    holds(&frame);
+                    holds();
                     yield_now().await;
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                holds(&frame);
+                holds();
                 until_writable(connection, node).await?;
             }
             Err(error) => {

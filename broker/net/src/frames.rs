@@ -19,7 +19,7 @@ use super::{Connection, Limits};
 const FIRST_READ: usize = 4 * 1024;
 /// First read of a connection whose last request was larger, at most: what a producer sends is about as long each time.
 const LARGEST_FIRST_READ: usize = 64 * 1024;
-/// Reserved at once for a frame whose length is known; a longer one makes the buffer double as it arrives.
+/// Reserved at once for a frame whose length is known; the rest of a longer one, when this much has arrived.
 const TRUSTED: usize = 2 * 1024 * 1024;
 
 /// So many bytes of a request that has begun, or its rest, have to arrive within `milena.request.progress.ms`: while it
@@ -157,7 +157,8 @@ impl FrameReader {
     /// Reads what has arrived; none where nothing has. Where that is less than there is room for, the socket is not
     /// asked again before more arrives.
     async fn fill(&mut self, connection: &mut Connection, wanted: usize) -> Option<io::Result<usize>> {
-        self.buffer.reserve(wanted.min(TRUSTED.max(self.buffer.len())));
+        let trusted = TRUSTED.saturating_sub(self.buffer.len());
+        self.buffer.reserve(if trusted > 0 { wanted.min(trusted) } else { wanted });
         // The beginning of the next request would keep all memory of a large one, uncounted, while it waits for its share.
         let is_large = self.buffer.len().saturating_add(wanted) > LARGEST_FIRST_READ;
         let mut room = (&mut self.buffer).limit(if is_large { wanted } else { usize::MAX });

@@ -39,13 +39,13 @@ pub fn fit_heaps(limit: usize) {
         let number = |value: usize| i32::try_from(value).unwrap_or(i32::MAX);
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let heaps = (processors / PROCESSORS).min(limit >> 29).max(1);
-        // Usual requests, of up to a megabyte, stay in the heap: a mapping costs a fault for each page.
-        let mapped_from = (limit / 64).clamp(2 << 20, 32 << 20);
+        // A mapping costs a fault for each page, but leaves no hole in the heap. With a gigabyte usual requests do without.
+        let mapped_from = (limit / 512).clamp(128 << 10, 32 << 20);
         // SAFETY: it sets numbers of the allocator, and no other thread runs yet.
         unsafe {
             libc::mallopt(libc::M_ARENA_MAX, number(heaps));
             libc::mallopt(libc::M_MMAP_THRESHOLD, number(mapped_from));
-            libc::mallopt(libc::M_TRIM_THRESHOLD, number(2 * mapped_from));
+            libc::mallopt(libc::M_TRIM_THRESHOLD, number((limit / 64).min(64 << 20)));
         }
     }
 }

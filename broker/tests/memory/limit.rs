@@ -72,10 +72,14 @@ fn send(broker: &Process, request: &[u8]) -> Option<(i16, String)> {
     Some((first.error_code, first.error_message.as_deref().unwrap_or_default().to_owned()))
 }
 
+/// The most that the broker has held, without its program's file: that is large where it is not optimised, and can be dropped.
 fn peak_kib(broker: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse().unwrap()
+    let kib = |name: &str| -> u64 {
+        let line = status.lines().find(|line| line.starts_with(name)).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    kib("VmHWM:").saturating_sub(kib("RssFile:"))
 }
 
 #[test]

@@ -110,7 +110,13 @@ async fn serve(listener: TcpListener, tls: TlsAcceptor, asked: Arc<Mutex<Vec<Str
                 let mut asked = asked.lock().unwrap();
                 asked.push(line.clone());
                 let busy = asked.len() == 1 && line.contains("busy");
-                let status = if busy { 429 } else { 200 };
+                let status = if busy {
+                    429
+                } else if line.contains("/later Bearer stale") {
+                    401
+                } else {
+                    200
+                };
                 let answer = Response::builder().status(status).header(RETRY_AFTER, "0");
                 let slow = request.uri().path().ends_with("slow");
                 let body = stream::once(async move {
@@ -275,4 +281,28 @@ async fn a_plugin_gives_a_certificate_and_another_when_that_has_expired() {
     ask(&client, "/api").await.unwrap();
     fs::write(&file, "it is not asked again").unwrap();
     ask(&client, "/api").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_token_of_a_plugin_that_is_refused_is_replaced_unnoticed() {
+    let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let version = "client.authentication.k8s.io/v1beta1";
+    let gives = |token: &str| {
+        fs::write(
+            &file,
+            serde_json::json!({ "apiVersion": version, "status": { "token": token } }).to_string(),
+        )
+        .unwrap();
+    };
+    let plugin = serde_json::json!({ "apiVersion": version, "command": "cat", "args": [file.path()] });
+    let client =
+        connect(&Access { plugin: serde_json::from_value(plugin).unwrap(), ..server.access.clone() });
+    gives("stale");
+    assert!(ask(&client, "/later").await.is_err());
+    assert_eq!(server.asked().len(), 1, "a token that was just made is not made again");
+    ask(&client, "/first").await.unwrap();
+    gives("fresh");
+    assert!(ask(&client, "/first").await.unwrap().contains("Bearer stale"), "it is kept");
+    assert!(ask(&client, "/later").await.unwrap().contains("Bearer fresh"));
 }

@@ -3,7 +3,7 @@
 
 use std::{io, pin::pin, task::Poll, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::poll;
 use milena_protocol::{frame::LENGTH_BYTES, split_frame};
 use tokio::{
@@ -19,7 +19,7 @@ use super::{Connection, Limits};
 const FIRST_READ: usize = 4 * 1024;
 /// First read of a connection whose last request was larger, at most: what a producer sends is about as long each time.
 const LARGEST_FIRST_READ: usize = 64 * 1024;
-/// Reserved at once for a frame whose length is known; a longer one makes the buffer double as it arrives.
+/// Reserved at once for a frame whose length is known; the rest of a longer one, when this much has arrived.
 const TRUSTED: usize = 2 * 1024 * 1024;
 
 /// So many bytes of a request that has begun, or its rest, have to arrive within `milena.request.progress.ms`: while it
@@ -79,7 +79,7 @@ impl FrameReader {
                 (self.buffer, self.memory, self.counted) = (BytesMut::new(), None, 0);
                 self.readable(connection, 0).await?;
             }
-            let wanted = self.wanted();
+            let wanted = self.wanted(limits);
             self.reserve_memory(wanted, limits).await;
             self.set_due(wanted, may.progress);
             match self.fill(connection, wanted).await {
@@ -113,12 +113,14 @@ impl FrameReader {
     }
 
     /// How many bytes are missing from the frame that has begun.
-    fn wanted(&self) -> usize {
+    fn wanted(&self, limits: &Limits) -> usize {
         match self.buffer.first_chunk::<4>() {
             Some(length) => {
                 let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
                 (length + 4).saturating_sub(self.buffer.len()).max(1)
             }
+            // What is read first is not counted while the request waits for its share.
+            None if limits.is_short_of_request_memory() => FIRST_READ,
             None => (self.last + LENGTH_BYTES).next_multiple_of(FIRST_READ).min(LARGEST_FIRST_READ),
         }
     }
@@ -155,9 +157,13 @@ impl FrameReader {
     /// Reads what has arrived; none where nothing has. Where that is less than there is room for, the socket is not
     /// asked again before more arrives.
     async fn fill(&mut self, connection: &mut Connection, wanted: usize) -> Option<io::Result<usize>> {
-        self.buffer.reserve(wanted.min(TRUSTED.max(self.buffer.len())));
+        let trusted = TRUSTED.saturating_sub(self.buffer.len());
+        self.buffer.reserve(if trusted > 0 { wanted.min(trusted) } else { wanted });
+        // The beginning of the next request would keep all memory of a large one, uncounted, while it waits for its share.
+        let is_large = self.buffer.len().saturating_add(wanted) > LARGEST_FIRST_READ;
+        let mut room = (&mut self.buffer).limit(if is_large { wanted } else { usize::MAX });
         // Without tokio's own count of turns, which would say that nothing is there: see `FairShare`.
-        let read = pin!(unconstrained(connection.read_buf(&mut self.buffer)));
+        let read = pin!(unconstrained(connection.read_buf(&mut room)));
         match poll!(read) {
             Poll::Ready(read) => Some(read),
             Poll::Pending => None,

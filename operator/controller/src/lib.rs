@@ -8,6 +8,7 @@ mod balance;
 pub mod broker;
 mod by_load;
 pub mod chunks;
+mod claims;
 mod cluster;
 mod controller;
 mod deleted;
@@ -41,6 +42,7 @@ mod tests;
 
 pub use broker::{Broker, Brokers, Liveness};
 pub use by_load::{BalanceStanding, MOVE_REASONS};
+pub use claims::TopicIdUse;
 pub use cluster::Cluster;
 pub use controller::{Controller, Removal};
 pub use plan::{Answer, ChunkWrite, Note, Plan, StatusWrite, Summary};

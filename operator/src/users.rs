@@ -33,6 +33,8 @@ use crate::world::Handle;
 use decide::{Step, Trouble};
 use entries::Entries;
 
+pub use password::jaas_config;
+
 /// Users that are looked after side by side.
 const CONCURRENT_USERS: usize = 16;
 /// So many users log in before the next ones are begun with.

@@ -93,7 +93,7 @@ async fn brought(secrets: &Secrets<'_>, source: &SecretKey) -> Result<Result<Str
 }
 
 /// What Java's clients take for `sasl.jaas.config`.
-fn jaas_config(user: &str, password: &str) -> String {
+pub fn jaas_config(user: &str, password: &str) -> String {
     let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
     format!(
         "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{}\" password=\"{}\";",

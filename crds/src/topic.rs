@@ -30,7 +30,7 @@ pub const MAX_PARTITIONS: i32 = 10_000;
     namespaced,
     status = "KafkaTopicStatus",
     derive = "PartialEq",
-    doc = "A topic of a KafkaCluster in the same namespace. Topics that Kafka clients create appear here too.",
+    doc = "A topic of a KafkaCluster. Topics that Kafka clients create appear here too.",
     selectable = ".spec.cluster",
     printcolumn(
         name = "Cluster",
@@ -93,7 +93,8 @@ pub const MAX_PARTITIONS: i32 = 10_000;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaTopicSpec {
-    /// Name of the KafkaCluster, in the same namespace. A topic that has partitions stays in its cluster.
+    /// Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
+    /// A topic that has partitions stays in its cluster.
     #[schemars(length(min = 1, max = 253))]
     pub cluster: String,
     /// Kafka's name of the topic, where it is not the name of this object (`Orders.v1`). A topic that has

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
     namespaced,
     status = "KafkaUserStatus",
     derive = "PartialEq",
-    doc = "A user of a KafkaCluster in the same namespace: how they log in, what they may do, how much they may use. What kafka-acls.sh and kafka-configs.sh set for users appears here too.",
+    doc = "A user of a KafkaCluster: how they log in, what they may do, how much they may use. What kafka-acls.sh and kafka-configs.sh set for users appears here too.",
     selectable = ".spec.cluster",
     printcolumn(
         name = "Cluster",
@@ -45,8 +45,8 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaUserSpec {
-    /// Name of the KafkaCluster, in the same namespace. A user who is there stays in that cluster: for another one make a
-    /// new KafkaUser.
+    /// Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
+    /// A user who is there stays in that cluster: for another one make a new KafkaUser.
     #[schemars(length(min = 1, max = 253))]
     pub cluster: String,
     /// Kafka's name of the user, where it is not the name of this object: `system:serviceaccount:shop:orders`, `CN=alice`, or

@@ -18,6 +18,7 @@ mod leader;
 mod liveness;
 mod logging;
 mod metrics;
+mod namespaces;
 mod partitions;
 mod requests;
 mod secrets;

@@ -50,6 +50,7 @@ pub fn start(context: &Context, synced: Sender<bool>, users_synced: Sender<bool>
         tokio::spawn(partitions::run(handle, begin.clone(), clock));
     }));
     tokio::spawn(watch_secrets(context.clone(), Arc::clone(&world), new_namespaces, listed));
+    tokio::spawn(crate::namespaces::run(Arc::clone(&world), context.clone()));
     tokio::spawn(cluster::sweep(context.clone()));
     start_late_ones(context, &world, users_synced, ended);
     let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: false, ended };

@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use crate::clock::Clock;
 use crate::copies::Ledger;
 use crate::liveness::Brokers;
+use crate::namespaces::Register;
 use crate::partitions::Objects;
 use crate::secrets::{Component, Known};
 use crate::watch::{Change, ObjectName, name_of};
@@ -130,6 +131,8 @@ impl Handle {
 
 /// All clusters.
 pub struct World {
+    /// Topics and users that are in other namespaces than their clusters.
+    pub register: Register,
     clusters: Mutex<HashMap<ObjectName, Arc<Handle>>>,
     clock: Clock,
     begin: Box<dyn Fn(Arc<Handle>) + Send + Sync>,
@@ -150,7 +153,12 @@ enum Wake {
 impl World {
     /// An empty world; `begin` is called for each cluster that is heard of for the first time.
     pub fn new(clock: Clock, begin: impl Fn(Arc<Handle>) + Send + Sync + 'static) -> Self {
-        Self { clusters: Mutex::default(), clock, begin: Box::new(begin) }
+        Self { register: Register::default(), clusters: Mutex::default(), clock, begin: Box::new(begin) }
+    }
+
+    /// A cluster, if anything is known of it.
+    pub fn find(&self, name: &ObjectName) -> Option<Arc<Handle>> {
+        self.clusters.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
     /// Changes what is known of a cluster, which is made if it is new and forgotten if nothing is left of it, and wakes
@@ -186,6 +194,9 @@ impl World {
         }
         if empty || matches!(wake, Wake::Users | Wake::ObjectsAndUsers | Wake::All) {
             handle.wake_users.notify_one();
+        }
+        if wake != Wake::Neither {
+            self.register.wake(name);
         }
         if empty {
             clusters.remove(name);
@@ -229,6 +240,7 @@ impl World {
 
     /// A change of a KafkaUser.
     pub fn user(&self, change: Change<KafkaUser>) {
+        let Some(change) = self.register.sort_out(change) else { return };
         let Some((cluster, name, user)) = sort(change, |user| Some(user.cluster_name().to_owned())) else {
             return;
         };
@@ -264,6 +276,7 @@ impl World {
 
     /// A change of a KafkaTopic.
     pub fn topic(&self, change: Change<KafkaTopic>) {
+        let Some(change) = self.register.sort_out(change) else { return };
         let removal =
             if matches!(change, Change::Deleted(_)) { Removal::Seen } else { Removal::FoundMissing };
         let Some((cluster, name, topic)) = sort(change, |topic| Some(topic.cluster_name().to_owned())) else {

@@ -6,6 +6,7 @@ mod backup;
 mod control_plane;
 mod definitions;
 mod installed;
+mod namespaces;
 mod operator;
 mod paused;
 mod restore;

@@ -1,0 +1,198 @@
+//! KafkaTopics and KafkaUsers in the namespaces of applications, which say `spec.cluster: NAMESPACE/NAME`.
+//!
+//! Brokers never see such an *original*. The operator keeps a *delegate* for it in the cluster's namespace, an object like any
+//! other there, and shows the delegate's status on the original. Nothing runs and nothing is watched for this until there is an
+//! original or a delegate.
+
+mod connection;
+mod delegate;
+mod labels;
+mod permit;
+mod plan;
+mod register;
+mod rights;
+mod secret;
+mod topics;
+mod user_names;
+mod users;
+mod write;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use milena_controller::TopicIdUse;
+use milena_crds::credentials::UserCredentials;
+use milena_crds::{KafkaTopic, KafkaUser, names};
+use tokio::time::sleep;
+
+use crate::api::within;
+use crate::context::Context;
+use crate::error::Error;
+use crate::world::{Handle, World};
+use labels::LabelWatch;
+use permit::{Permit, Policy};
+use plan::Scene;
+use register::Books;
+use secret::Handouts;
+use write::{Outcome, Writer};
+
+pub use register::Register;
+
+/// A round looks at every original of a cluster: what comes within this time is looked at together.
+const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(100);
+/// Wait after something failed.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How soon it is looked whether a wait for a Secret, or after a refusal, is over.
+const IDLE: Duration = Duration::from_secs(5);
+
+/// Starts a task for each cluster that has originals or delegates.
+pub async fn run(world: Arc<World>, context: Context) {
+    let labels = Arc::new(LabelWatch::default());
+    loop {
+        for books in world.register.opened().await {
+            let task = Task {
+                handouts: Handouts::new(Arc::clone(&books)),
+                writer: Writer::default(),
+                passwords: None,
+                world: Arc::clone(&world),
+                context: context.clone(),
+                labels: Arc::clone(&labels),
+                books,
+            };
+            tokio::spawn(task.run());
+        }
+    }
+}
+
+/// Looks after the originals of one cluster.
+struct Task {
+    world: Arc<World>,
+    context: Context,
+    books: Arc<Books>,
+    labels: Arc<LabelWatch>,
+    handouts: Handouts,
+    writer: Writer,
+    /// Users whose passwords were set with Kafka's tools, and the version of the Secret that said so.
+    passwords: Option<(Option<String>, HashSet<String>)>,
+}
+
+impl Task {
+    async fn run(mut self) {
+        let mut namespaces = self.labels.subscribe();
+        while self.context.working().await && !self.world.register.close_if_empty(&self.books) {
+            let knew_users = *self.context.users_synced.borrow();
+            let is_done = self.round(knew_users).await;
+            sleep(MIN_ROUND_INTERVAL).await;
+            loop {
+                tokio::select! {
+                    () = self.books.wake.notified() => break,
+                    Ok(()) = namespaces.changed() => break,
+                    true = self.context.knows_users(), if !knew_users => break,
+                    () = sleep(if is_done { IDLE } else { RETRY_DELAY }) => {}
+                }
+                if !is_done || self.handouts.is_due() || self.writer.is_due() {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Writes what is to be written. `false`: something is to be tried again.
+    async fn round(&mut self, knows_users: bool) -> bool {
+        let handle = self.world.find(&self.books.cluster);
+        let cluster = handle.as_ref().and_then(|handle| handle.state().cluster.clone());
+        let cluster = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
+        let policy = Policy::new(self.books.cluster.clone(), cluster, self.context.scope.clone());
+        if policy.has_selector() {
+            self.labels.start(&self.context);
+        }
+        let Some(namespaces) = self.labels.now(policy.has_selector()) else { return true };
+        let now = Timestamp::now();
+        // To the second, as the API server keeps times.
+        let now = Time(Timestamp::from_second(now.as_second()).unwrap_or(now));
+        let claims = |topic: &str| {
+            handle.as_ref().map(|it| it.state().controller.claims_of(topic)).unwrap_or_default()
+        };
+        let scene = Scene { policy: &policy, namespaces: &namespaces, now, claims: &claims };
+        let topics = self.books.shelf::<KafkaTopic>();
+        self.writer.end_waits();
+
+        // Users first: a topic's name passes to another namespace only once the users of the former have lost their rights.
+        let mut outcome = Outcome::Done;
+        if knows_users {
+            outcome = self.look_after_users(&scene, handle.as_deref(), &topics).await;
+        }
+        if outcome == Outcome::DelegateBehind {
+            return false;
+        }
+        let use_of = |id| handle.as_ref().map_or(TopicIdUse::Unknown, |it| it.state().controller.use_of(id));
+        let jobs = topics::plan(&scene, &topics, &use_of);
+        let shell = write::Shell { context: &self.context, books: &self.books, scene: &scene };
+        outcome.max(self.writer.carry_out(&shell, &self.handouts, jobs).await) == Outcome::Done
+    }
+
+    async fn look_after_users(
+        &mut self,
+        scene: &Scene<'_>,
+        handle: Option<&Handle>,
+        topics: &register::Shelf<KafkaTopic>,
+    ) -> Outcome {
+        let shelf = self.books.shelf::<KafkaUser>();
+        let allowed = shelf.originals.keys().filter(|name| scene.permit(&name.0) == Permit::Allowed);
+        self.handouts.refresh(&self.context, allowed);
+        if shelf.is_empty() {
+            return Outcome::Done;
+        }
+        let (all, secrets) = handle.map_or_else(Default::default, |handle| {
+            let state = handle.state();
+            let versions = state.secrets.iter().map(|(name, known)| (name.clone(), known.version.clone()));
+            (state.users.values().cloned().collect::<Vec<_>>(), versions.collect::<BTreeMap<_, _>>())
+        });
+        if scene.policy.cluster.is_some()
+            && let Err(error) = self.read_passwords(&secrets).await
+        {
+            tracing::warn!(%error, "it is not known which users have passwords; trying again");
+            return Outcome::DelegateBehind;
+        }
+        let none = HashSet::new();
+        let known = users::Known {
+            topics,
+            all: &all,
+            passwords: self.passwords.as_ref().map_or(&none, |(_, users)| users),
+            secrets: &secrets,
+            given: &self.handouts.given(),
+        };
+        let jobs = users::plan(scene, &shelf, &known);
+        let shell = write::Shell { context: &self.context, books: &self.books, scene };
+        self.writer.carry_out(&shell, &self.handouts, jobs).await
+    }
+
+    /// Such users need no KafkaUser, and their names are taken all the same.
+    async fn read_passwords(&mut self, versions: &BTreeMap<String, String>) -> Result<(), Error> {
+        let (namespace, cluster) = &self.books.cluster;
+        let name = names::credentials_secret(cluster);
+        let version = versions.get(&name).cloned();
+        if self.passwords.as_ref().is_some_and(|(read, _)| *read == version) {
+            return Ok(());
+        }
+        let api: Api<Secret> = Api::namespaced(self.context.client.clone(), namespace);
+        let entries = match within(api.get(&name)).await {
+            Ok(secret) => secret.data.unwrap_or_default(),
+            Err(Error::NotFound | Error::Refused(_)) => BTreeMap::new(),
+            Err(error) => return Err(error),
+        };
+        let entries =
+            entries.values().filter_map(|text| serde_json::from_slice::<UserCredentials>(&text.0).ok());
+        let users = entries.filter(|entry| entry.secret.is_none()).map(|entry| user_names::fold(&entry.user));
+        self.passwords = Some((version, users.collect()));
+        Ok(())
+    }
+}

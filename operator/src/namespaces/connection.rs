@@ -1,0 +1,66 @@
+//! Where and how a user connects: the keys of its Secret beside what it logs in with. Pure.
+
+use milena_crds::listeners::{AuthenticationType, Listener, ListenerType};
+use milena_crds::user::UserAuthenticationType;
+use milena_crds::{KafkaCluster, KafkaUser};
+
+use super::plan::Refusal;
+
+/// Keys of a Secret with their texts.
+pub type Settings = Vec<(&'static str, String)>;
+
+/// The settings for the listener that suits a user best; only its name where none takes its login.
+pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Refusal> {
+    let mut settings = vec![("username", user.user_name())];
+    let listener = match &cluster.spec.listeners {
+        None => None,
+        Some(listeners) => match choose(listeners, user) {
+            None => return Ok(settings),
+            chosen => chosen,
+        },
+    };
+    let mut told = cluster.status.iter().flat_map(|status| &status.listeners);
+    let Some(told) = told.find(|told| listener.is_none_or(|listener| listener.name == told.name)) else {
+        let message = "the KafkaCluster does not say yet where clients connect: its conditions tell why";
+        return Err(Refusal::new("AddressUnknown", message.to_owned()));
+    };
+    let mechanism = match listener.and_then(login) {
+        Some(AuthenticationType::ScramSha512) => Some("SCRAM-SHA-512"),
+        Some(AuthenticationType::ScramSha256) => Some("SCRAM-SHA-256"),
+        Some(AuthenticationType::Plain) => Some("PLAIN"),
+        Some(AuthenticationType::ServiceAccount | AuthenticationType::OAuth) => Some("OAUTHBEARER"),
+        Some(AuthenticationType::Tls) | None => None,
+    };
+    let transport = if listener.is_some_and(|listener| listener.tls) { "SSL" } else { "PLAINTEXT" };
+    let sasl = if mechanism.is_some() { "SASL_" } else { "" };
+    settings.push(("bootstrap.servers", told.bootstrap_servers.clone()));
+    settings.push(("security.protocol", format!("{sasl}{transport}")));
+    settings.extend(mechanism.map(|mechanism| ("sasl.mechanism", mechanism.to_owned())));
+    settings.extend(told.token_endpoint.clone().map(|url| ("sasl.oauthbearer.token.endpoint.url", url)));
+    settings.extend((!told.certificates.is_empty()).then(|| ("ca.crt", told.certificates.concat())));
+    Ok(settings)
+}
+
+fn login(listener: &Listener) -> Option<AuthenticationType> {
+    listener.authentication.as_ref().map(|how| how.kind)
+}
+
+/// Of the listeners that take the user's login, one inside Kubernetes; else one that asks for no login.
+fn choose<'a>(listeners: &'a [Listener], user: &KafkaUser) -> Option<&'a Listener> {
+    use AuthenticationType::{OAuth, Plain, ScramSha256, ScramSha512, ServiceAccount, Tls};
+    let ways: &[AuthenticationType] = match user.spec.authentication.as_ref().map(|how| how.kind) {
+        Some(UserAuthenticationType::ScramSha512) => &[ScramSha512, ScramSha256, Plain],
+        Some(UserAuthenticationType::ScramSha256) => &[ScramSha256, ScramSha512, Plain],
+        Some(UserAuthenticationType::Tls | UserAuthenticationType::TlsExternal) => &[Tls],
+        None if user.user_name().starts_with("system:serviceaccount:") => &[ServiceAccount],
+        None => &[OAuth],
+    };
+    let ranked = listeners.iter().filter_map(|listener| {
+        let way = match login(listener) {
+            Some(kind) => Some(ways.iter().position(|way| *way == kind)?),
+            None => None,
+        };
+        Some(((way.is_none(), listener.kind != ListenerType::Internal, way, !listener.tls), listener))
+    });
+    ranked.min_by_key(|(rank, _)| *rank).map(|(_, listener)| listener)
+}

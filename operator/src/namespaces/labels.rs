@@ -1,0 +1,89 @@
+//! The labels of namespaces, watched from the moment when a selector is first needed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::ListParams;
+use kube::core::PartialObjectMeta;
+use kube::runtime::watcher::Config;
+use kube::{Api, ResourceExt as _};
+use tokio::sync::watch::{Receiver, Sender};
+
+use super::permit::{Labelled, Namespaces};
+use crate::api::within;
+use crate::context::Context;
+use crate::error::Error;
+use crate::watch::{Change, Watch, deliver};
+
+/// Wait before it is asked again whether the operator may read namespaces.
+const REFUSED_DELAY: Duration = Duration::from_secs(10);
+
+/// One watch for all clusters.
+#[derive(Default)]
+pub struct LabelWatch {
+    /// None until the first list is complete.
+    known: Sender<Option<Arc<Namespaces>>>,
+    is_started: AtomicBool,
+}
+
+impl LabelWatch {
+    /// Tells of each change.
+    pub fn subscribe(&self) -> Receiver<Option<Arc<Namespaces>>> {
+        self.known.subscribe()
+    }
+
+    /// The namespaces; none while they are `needed` and not known yet.
+    pub fn now(&self, needed: bool) -> Option<Arc<Namespaces>> {
+        self.known.borrow().clone().or_else(|| (!needed).then(Arc::default))
+    }
+
+    /// Starts the watch, unless it runs.
+    pub fn start(&self, context: &Context) {
+        if !self.is_started.swap(true, Ordering::Relaxed) {
+            tokio::spawn(watch(context.clone(), self.known.clone()));
+        }
+    }
+}
+
+async fn watch(context: Context, known: Sender<Option<Arc<Namespaces>>>) {
+    let api: Api<Namespace> = Api::all(context.client.clone());
+    while let Err(error) = within(api.list_metadata(&ListParams::default().limit(1))).await {
+        let mut delay = super::RETRY_DELAY;
+        if matches!(error, Error::Refused(_)) {
+            if known.borrow().is_none() {
+                tracing::warn!(%error, "spec.namespaces of KafkaClusters is not followed");
+                known.send_replace(Some(Arc::new(Namespaces { are_hidden: true, ..Namespaces::default() })));
+            }
+            delay = REFUSED_DELAY;
+        }
+        tokio::time::sleep(delay).await;
+    }
+    let watch: Watch<PartialObjectMeta<Namespace>> = Watch {
+        api: Api::all(context.client.clone()),
+        config: Config::default(),
+        resource: "namespaces".to_owned(),
+        cluster_of: |_| Some(String::new()),
+        may_be_refused: true,
+        definition: None,
+    };
+    let (mut namespaces, mut is_listed) = (Namespaces::default(), false);
+    deliver(watch, context.metrics.clone(), move |change| {
+        let is_news = match change {
+            Change::Applied(one) | Change::Found(one) => {
+                let new = Labelled { uid: one.uid().unwrap_or_default(), labels: one.labels().clone() };
+                let new = Arc::new(new);
+                namespaces.all.insert(one.name_any(), Arc::clone(&new)) != Some(new)
+            }
+            Change::Deleted(one) => namespaces.all.remove(&one.name_any()).is_some(),
+            Change::Missing { name, .. } => namespaces.all.remove(&name.1).is_some(),
+            Change::Listed => !std::mem::replace(&mut is_listed, true),
+            Change::Broken => false,
+        };
+        if is_news && is_listed {
+            known.send_replace(Some(Arc::new(namespaces.clone())));
+        }
+    })
+    .await;
+}

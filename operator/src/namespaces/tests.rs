@@ -1,0 +1,173 @@
+//! The decisions, without an API server.
+
+mod topics;
+mod users;
+
+use std::sync::Arc;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use milena_crds::namespaces::{DELEGATE_OF, ORIGINAL};
+use milena_crds::{KafkaCluster, KafkaTopic};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::Register;
+use super::delegate::{Delegate, Kind, Record};
+use super::permit::{Labelled, Namespaces, Permit, Policy};
+use super::plan::{Job, Scene, Write};
+use super::register::Shelf;
+use crate::api::Scope;
+use crate::watch::Change;
+
+fn yaml(text: &str) -> Value {
+    serde_yaml::from_str(text).unwrap()
+}
+
+/// An object at `NAMESPACE/NAME`, whose uid is that, too; `rest` is its spec and more.
+fn object<K: DeserializeOwned + Kind>(at: &str, rest: &str) -> K {
+    let (mut object, (namespace, name)) = (yaml(rest), at.split_once('/').unwrap());
+    for (field, value) in [("namespace", namespace), ("name", name), ("uid", at)] {
+        object["metadata"][field] = json!(value);
+    }
+    object["apiVersion"] = json!(K::api_version(&()));
+    object["kind"] = json!(K::kind(&()));
+    serde_json::from_value(object).unwrap()
+}
+
+/// The delegate `kafka/NAMESPACE.NAME` of an original, bound to it unless `edit` says otherwise.
+fn delegate<K: Kind>(of: &str, rest: &str, edit: impl FnOnce(&mut Record)) -> Arc<Delegate<K>> {
+    let mut object: K = object(&format!("kafka/{}", of.replace('/', ".")), rest);
+    let (namespace, name) = of.split_once('/').unwrap();
+    let mut record = Record {
+        of: (namespace.to_owned(), name.to_owned()),
+        uid: of.to_owned(),
+        delegate_uid: object.uid(),
+        ..Record::default()
+    };
+    edit(&mut record);
+    object
+        .annotations_mut()
+        .extend([(DELEGATE_OF.to_owned(), of.to_owned()), (ORIGINAL.to_owned(), record.text())]);
+    Delegate::read(&object).unwrap()
+}
+
+fn shelf<K: Kind>(originals: Vec<K>, delegates: Vec<Arc<Delegate<K>>>) -> Shelf<K> {
+    let mut shelf = Shelf::default();
+    originals.into_iter().for_each(|original| shelf.put_original(original));
+    delegates.into_iter().for_each(|delegate| shelf.put_delegate(delegate));
+    shelf
+}
+
+const SELECTOR: &str = "namespaces: {selector: {matchLabels: {kafka: demo}}}";
+
+/// That of `kafka/demo` with these fields.
+fn policy(fields: &str, scope: Scope) -> Policy {
+    let cluster = KafkaCluster::new(
+        "demo",
+        serde_yaml::from_str(&format!("{{storage: {{size: 1Gi}}, {fields}}}")).unwrap(),
+    );
+    Policy::new(("kafka".to_owned(), "demo".to_owned()), Some(Arc::new(cluster)), scope)
+}
+
+/// `shop` and `billing` have the label, `other` has not.
+fn namespaces() -> Namespaces {
+    let one = |(name, value): (&str, &str)| {
+        let labels = [("kafka".to_owned(), value.to_owned())].into();
+        (name.to_owned(), Arc::new(Labelled { labels, ..Labelled::default() }))
+    };
+    Namespaces {
+        all: [("shop", "demo"), ("billing", "demo"), ("other", "no")].map(one).into(),
+        are_hidden: false,
+    }
+}
+
+/// Decides in a cluster with these fields, whose own KafkaTopic `own` has the topic `own`.
+fn in_scene<T>(fields: &str, decide: impl FnOnce(&Scene<'_>) -> T) -> T {
+    let claims = |topic: &str| if topic == "own" { vec!["own".to_owned()] } else { Vec::new() };
+    let (policy, namespaces) = (policy(fields, Scope::All), namespaces());
+    decide(&Scene {
+        policy: &policy,
+        namespaces: &namespaces,
+        now: Time(Timestamp::UNIX_EPOCH),
+        claims: &claims,
+    })
+}
+
+/// Each write in a word; a status by the reason of its first condition.
+fn words<K>(jobs: &[Job<K>]) -> Vec<&str> {
+    jobs.iter().flat_map(|job| &job.writes).map(word).collect()
+}
+
+fn word(write: &Write) -> &str {
+    match write {
+        Write::Create(..) => "create",
+        Write::PatchDelegate(..) => "patch",
+        Write::Delete(..) => "delete",
+        Write::Dispose(_) => "dispose",
+        Write::PatchOriginal(_) => "write back",
+        Write::TakeOut(..) => "take out",
+        Write::Status(status) => status["conditions"][0]["reason"].as_str().unwrap(),
+        Write::GiveSecret(_) => "secret",
+    }
+}
+
+/// What the first write of a delegate says.
+fn written<K>(jobs: &[Job<K>]) -> &Value {
+    let mut writes = jobs.iter().flat_map(|job| &job.writes);
+    let found = writes.find_map(|write| match write {
+        Write::Create(body, _) | Write::PatchDelegate(_, body) => Some(body),
+        _ => None,
+    });
+    found.unwrap()
+}
+
+#[test]
+fn a_namespace_is_allowed_by_the_selector_alone() {
+    let only = |all: &[&str]| Scope::Only(all.iter().map(|one| (*one).to_owned()).collect());
+    let wrong = "namespaces: {selector: {matchExpressions: [{key: a, operator: Near}]}}";
+    for (fields, scope, namespace, are_hidden, said) in [
+        (SELECTOR, Scope::All, "shop", false, "allowed"),
+        (SELECTOR, Scope::All, "other", false, "denied NamespaceNotAllowed"),
+        (SELECTOR, Scope::All, "gone", false, "no namespace"),
+        (SELECTOR, Scope::All, "shop", true, "unknown NoRightToNamespaces"),
+        ("namespaces: {selector: {}}", Scope::All, "other", false, "allowed"),
+        ("", Scope::All, "shop", true, "denied NamespaceNotAllowed"),
+        ("", Scope::All, "kafka", true, "allowed"),
+        (wrong, Scope::All, "shop", false, "unknown InvalidSelector"),
+        (SELECTOR, only(&["kafka", "shop"]), "shop", false, "allowed"),
+        (SELECTOR, only(&["kafka"]), "shop", false, "denied NamespaceNotWatched"),
+        (SELECTOR, only(&["shop"]), "shop", false, "unknown NamespaceNotWatched"),
+    ] {
+        let permit = match policy(fields, scope).permit(namespace, &Namespaces { are_hidden, ..namespaces() })
+        {
+            Permit::Allowed => "allowed".to_owned(),
+            Permit::NoNamespace => "no namespace".to_owned(),
+            Permit::Denied(why) => format!("denied {}", why.reason),
+            Permit::Unknown(why) | Permit::NoCluster(why) => format!("unknown {}", why.reason),
+        };
+        assert_eq!(permit, said, "{fields} {namespace}");
+    }
+}
+
+#[tokio::test]
+async fn only_originals_and_delegates_are_kept() {
+    let register = Register::default();
+    let plain: KafkaTopic = object("kafka/plain", "spec: {cluster: plain}");
+    assert!(register.sort_out(Change::Applied(plain)).is_some());
+    let original: KafkaTopic = object("shop/a", "spec: {cluster: kafka/demo}");
+    assert!(register.sort_out(Change::Applied(original.clone())).is_none());
+    let [books] = &register.opened().await[..] else { panic!("one cluster has books") };
+
+    let of_version = |version: u32| {
+        let rest = format!("{{metadata: {{resourceVersion: '{version}'}}, spec: {{cluster: demo}}}}");
+        delegate::<KafkaTopic>("shop/a", &rest, |_| {}).object.clone()
+    };
+    assert!(register.sort_out(Change::Applied(of_version(5))).is_some(), "the controller has delegates, too");
+    register.sort_out(Change::Deleted(of_version(7)));
+    books.put_answer(of_version(6));
+    assert!(!register.close_if_empty(books));
+    register.sort_out(Change::Deleted(original));
+    assert!(register.close_if_empty(books), "a late answer brings nothing back");
+}

@@ -1,0 +1,146 @@
+//! Decisions for topics.
+
+use milena_controller::TopicIdUse;
+use milena_crds::names;
+
+use super::super::delegate::delegate_name;
+use super::super::plan::Refusal;
+use super::super::topics::{dispose, plan};
+use super::*;
+
+const ID: &str = "11111111-2222-3333-4444-555555555555";
+const NEW: &str = "spec: {cluster: kafka/demo}";
+
+fn naming_id() -> String {
+    format!("{{metadata: {{annotations: {{{}: {ID}}}}}, {NEW}}}", names::TOPIC_ID)
+}
+
+/// The delegate of the topic `a`, which has partitions.
+fn served(of: &str, fields: &str, edit: impl FnOnce(&mut Record)) -> Arc<Delegate<KafkaTopic>> {
+    let status = format!("{{cluster: demo, topicName: a, partitions: 1, topicId: {ID}}}");
+    delegate(of, &format!("{{spec: {{cluster: demo, topicName: a, {fields}}}, status: {status}}}"), edit)
+}
+
+fn decide(originals: Vec<KafkaTopic>, delegates: Vec<Arc<Delegate<KafkaTopic>>>) -> Vec<Job<KafkaTopic>> {
+    in_scene(SELECTOR, |scene| plan(scene, &shelf(originals, delegates), &|_| TopicIdUse::Unknown))
+}
+
+#[test]
+fn one_original_gets_a_name() {
+    let at = |time: &str| format!("{{metadata: {{creationTimestamp: '2026-01-{time}T00:00:00Z'}}, {NEW}}}");
+    let jobs = decide(vec![object("billing/a", &at("02")), object("shop/a", &at("01"))], Vec::new());
+    assert_eq!(words(&jobs), ["create", "NameTaken"]);
+    assert_eq!(written(&jobs)["metadata"]["annotations"][DELEGATE_OF], "shop/a");
+
+    // A client has deleted the topic: it is not the turn of one that has waited for longer.
+    let mut had_it: KafkaTopic = object("shop/a", &at("02"));
+    had_it.status = serde_yaml::from_str("{cluster: kafka/demo, topicName: a, partitions: 1}").unwrap();
+    let jobs = decide(vec![object("billing/a", &at("01")), had_it], Vec::new());
+    assert_eq!(written(&jobs)["metadata"]["annotations"][DELEGATE_OF], "shop/a");
+
+    let released = served("other/a", "", |record| record.delegate_uid = None);
+    assert_eq!(words(&decide(vec![object("shop/a", NEW)], vec![released])), ["NameTaken"]);
+    assert_eq!(words(&decide(vec![object("shop/own", NEW)], Vec::new())), ["NameTaken"]);
+    assert_eq!(words(&decide(vec![object("other/b", NEW)], Vec::new())), ["NamespaceNotAllowed"]);
+}
+
+#[test]
+fn an_id_is_passed_on_where_it_was_the_originals_own() {
+    let deleted = |namespace: &str| TopicIdUse::Restorable {
+        object: delegate_name("demo", &(namespace.to_owned(), "a".to_owned()), "a"),
+        topic: "a".to_owned(),
+    };
+    let had_it = format!("{{{NEW}, status: {{partitions: 1, topicId: {ID}}}}}");
+    for (rest, use_of, said, is_passed) in [
+        (naming_id(), deleted("shop"), &["create"][..], true),
+        (naming_id(), deleted("billing"), &["create"], false),
+        (naming_id(), TopicIdUse::Taken, &["create"], false),
+        (naming_id(), TopicIdUse::Unknown, &["create"], false),
+        (naming_id(), TopicIdUse::Missing, &["TopicIdNotGiven"], false),
+        (naming_id(), TopicIdUse::Going, &[], false),
+        (had_it.clone(), TopicIdUse::Missing, &["create"], true),
+        (had_it.clone(), TopicIdUse::Going, &["create"], false),
+        (had_it, deleted("shop"), &["create"], false),
+    ] {
+        let shelf = shelf(vec![object("shop/a", &rest)], Vec::new());
+        let jobs = in_scene(SELECTOR, |scene| plan(scene, &shelf, &|_| use_of.clone()));
+        assert_eq!(words(&jobs), said, "{rest} {use_of:?}");
+        let passed = said == ["create"] && written(&jobs)["metadata"]["annotations"][names::TOPIC_ID] == ID;
+        assert_eq!(passed, is_passed, "{rest} {use_of:?}");
+    }
+}
+
+#[test]
+fn only_a_delegate_that_has_seen_its_original_goes_with_it() {
+    let alone = |edit: fn(&mut Record)| decide(Vec::new(), vec![served("shop/a", "", edit)]);
+    assert_eq!(words(&alone(|_| {})), ["dispose"]);
+    assert!(alone(|record| record.delegate_uid = None).is_empty(), "its namespace was not allowed");
+    assert!(
+        alone(|record| record.delegate_uid = Some("before".to_owned())).is_empty(),
+        "it is from a backup"
+    );
+    assert!(alone(|record| record.of.0 = "billing".to_owned()).is_empty(), "it was handed over");
+
+    let replaced = |rest: &str| {
+        decide(
+            vec![object("shop/a", rest)],
+            vec![served("shop/a", "", |record| record.uid = "before".to_owned())],
+        )
+    };
+    assert_eq!(words(&replaced(NEW)), ["dispose"]);
+    assert_eq!(words(&replaced(&naming_id())), ["patch"]);
+}
+
+#[test]
+fn records_go_only_where_that_was_wished() {
+    let why = || Refusal::new("Why", String::new());
+    let anew = |rest: &str| {
+        let mut topic: KafkaTopic = object("shop/a", rest);
+        topic.metadata.uid = Some("another".to_owned());
+        Some(topic)
+    };
+    for (found, permit, said) in [
+        (None, Permit::Allowed, Some("delete")),
+        (None, Permit::NoNamespace, Some("delete")),
+        (None, Permit::Denied(why()), Some("patch")),
+        (None, Permit::Unknown(why()), None),
+        (Some(object("shop/a", "spec: {cluster: kafka/other}")), Permit::Allowed, Some("patch")),
+        (anew(NEW), Permit::Allowed, Some("delete")),
+        (anew(&naming_id()), Permit::Allowed, Some("patch")),
+    ] {
+        let write = dispose(&served("shop/a", "", |_| {}), found.as_ref(), &permit);
+        assert_eq!(write.as_ref().map(word), said, "{found:?} {permit:?}");
+    }
+}
+
+#[test]
+fn changes_of_both_sides_are_kept() {
+    let agreed = "{cluster: demo, topicName: a, partitions: 1, config: {a: 1, b: 1, c: 1, d: 1}}";
+    let by_client = served("shop/a", "partitions: 2, config: {a: 2, b: 1, c: 2, e: 2}", |record| {
+        record.agreed = serde_yaml::from_str(agreed).unwrap();
+    });
+    let by_team = naming_id().replace("kafka/demo", "kafka/demo, replicas: 3, config: {a: 1, c: 3, d: 1}");
+    let jobs = decide(vec![object("shop/a", &by_team)], vec![by_client]);
+    assert_eq!(words(&jobs), ["write back", "patch"]);
+    let merged = "{cluster: demo, topicName: a, partitions: 2, replicas: 3, config: {a: '2', b: null, c: '3', e: '2'}}";
+    assert_eq!(written(&jobs)["spec"], yaml(merged));
+}
+
+#[test]
+fn requests_move_one_at_a_time_and_not_while_paused() {
+    let asking = |annotations: &str, pending: Option<&str>| {
+        let original = object(
+            "shop/a",
+            &naming_id().replace("annotations: {", &format!("annotations: {{{annotations}, ")),
+        );
+        let agreed = serde_yaml::from_str("{cluster: demo, topicName: a}").unwrap();
+        let mut topic = served("shop/a", "", |record| record.agreed = agreed).object.clone();
+        topic.annotations_mut().extend(pending.map(|text| (names::REASSIGN.to_owned(), text.to_owned())));
+        decide(vec![original], vec![Delegate::read(&topic).unwrap()])
+    };
+    let request = "milena.dev/reassign: '0=1'";
+    assert_eq!(words(&asking(request, None)), ["patch", "take out"]);
+    assert_eq!(words(&asking(request, Some("0=1"))), ["take out"]);
+    assert!(asking(request, Some("0=2")).is_empty());
+    assert!(asking(&format!("{request}, milena.dev/paused: 'true'"), None).is_empty());
+}

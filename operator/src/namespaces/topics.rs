@@ -1,0 +1,332 @@
+//! What is to be written for topics. Pure.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use kube::ResourceExt as _;
+use milena_controller::TopicIdUse;
+use milena_crds::namespaces::DELEGATE_OF;
+use milena_crds::topic::requests::keep_open;
+use milena_crds::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus, names};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::delegate::{Delegate, Kind as _, Record, delegate_name};
+use super::permit::Permit;
+use super::plan::{self, Job, NAME_TAKEN, READY, Refusal, SPEC_APPLIED, Scene, Write};
+use super::register::Shelf;
+use crate::watch::{ObjectName, name_of};
+
+/// Annotations that ask for something once: they move to the delegate.
+const REQUESTS: [&str; 3] = [names::ELECT_LEADERS, names::REASSIGN, names::ASSIGN];
+
+/// What is to be written for the topics of one cluster. `use_of` tells what has become of a topic id there.
+pub fn plan(
+    scene: &Scene<'_>,
+    shelf: &Shelf<KafkaTopic>,
+    use_of: &dyn Fn(Uuid) -> TopicIdUse,
+) -> Vec<Job<KafkaTopic>> {
+    let (pairs, single) = plan::pair(shelf, has_partitions);
+    let mut jobs: Vec<Job<KafkaTopic>> = Vec::new();
+    for delegate in single {
+        jobs.push(Job { original: None, writes: part(scene, delegate).into_iter().collect() });
+    }
+    let claiming = shelf.delegates.values().filter(|delegate| !is_outclaimed(&delegate.object));
+    let mut holders: HashMap<String, ObjectName> =
+        claiming.map(|delegate| (delegate.object.kafka_name(), delegate.of.clone())).collect();
+    for (original, delegate) in pairs {
+        let writes = match (scene.permit(&name_of(&**original).0), delegate) {
+            (Permit::NoNamespace, _) => Vec::new(),
+            (Permit::Allowed, Some(delegate)) => follow(scene, original, delegate),
+            (Permit::Allowed, None) if original.is_left_alone() => Vec::new(),
+            (Permit::Allowed, None) => match claim(scene, original, &mut holders, use_of) {
+                Ok(write) => write.into_iter().collect(),
+                Err(refusal) => refuse(scene, original, refusal).into_iter().collect(),
+            },
+            (Permit::Denied(refusal), _) => {
+                // From now on nothing that happens in the namespace deletes the topic.
+                let unbind = delegate.and_then(|one| plan::change(one, &one.unbound(), None, Vec::new()));
+                unbind.into_iter().chain(refuse(scene, original, refusal)).collect()
+            }
+            (Permit::NoCluster(refusal) | Permit::Unknown(refusal), _) => {
+                refuse(scene, original, refusal).into_iter().collect()
+            }
+        };
+        jobs.push(Job { original: Some(Arc::clone(original)), writes });
+    }
+    jobs.retain(|job| !job.writes.is_empty());
+    jobs
+}
+
+/// Kafka's names of the topics of each namespace.
+pub fn by_namespace<'a>(
+    scene: &Scene<'_>,
+    shelf: &'a Shelf<KafkaTopic>,
+) -> HashMap<&'a str, BTreeSet<&'a str>> {
+    let mut all: HashMap<&str, BTreeSet<&str>> = HashMap::new();
+    for delegate in shelf.delegates.values().filter(|delegate| !is_outclaimed(&delegate.object)) {
+        let topic = &delegate.object;
+        // One that was made again has no status for a while, and its clients go on.
+        if has_partitions(topic) || (scene.claims)(topic.topic_name()) == [topic.name_any()] {
+            all.entry(&delegate.of.0).or_default().insert(topic.topic_name());
+        }
+    }
+    all
+}
+
+fn has_partitions(topic: &KafkaTopic) -> bool {
+    topic.status.as_ref().is_some_and(|status| status.partitions > 0)
+}
+
+/// Whether the controller has given the name to another KafkaTopic.
+fn is_outclaimed(topic: &KafkaTopic) -> bool {
+    topic.conditions().iter().any(|condition| condition.reason == NAME_TAKEN)
+}
+
+fn may_have_records(topic: &KafkaTopic) -> bool {
+    has_partitions(topic) || topic.annotations().contains_key(names::TOPIC_ID)
+}
+
+fn named_id(topic: &KafkaTopic) -> Option<Uuid> {
+    topic.annotations().get(names::TOPIC_ID).and_then(|text| text.parse().ok())
+}
+
+/// What becomes of a delegate whose original is not there any more.
+fn part(scene: &Scene<'_>, delegate: &Arc<Delegate<KafkaTopic>>) -> Option<Write> {
+    let is_open = matches!(scene.permit(&delegate.of.0), Permit::Unknown(_));
+    (delegate.is_bound() && !is_open).then(|| Write::Dispose(Arc::clone(delegate)))
+}
+
+/// The same, by what the API server says past every cache: `found` is what has the original's name now.
+pub fn dispose(
+    delegate: &Delegate<KafkaTopic>,
+    found: Option<&KafkaTopic>,
+    permit: &Permit,
+) -> Option<Write> {
+    let keep = || plan::change(delegate, &delegate.unbound(), None, Vec::new());
+    let is_there = found.is_some_and(|found| found.uid().as_ref() == Some(&delegate.record.uid));
+    let is_restored = found.and_then(named_id).is_some_and(|id| Some(id) == delegate.object.topic_id());
+    match permit {
+        Permit::Unknown(_) => None,
+        Permit::Denied(_) => keep(),
+        // It asks for another name or cluster now, or is back from a backup: nobody wished to delete records.
+        _ if (is_there || is_restored) && may_have_records(&delegate.object) => keep(),
+        _ => Some(plan::delete(delegate)),
+    }
+}
+
+/// Makes the delegate of an original, if its name is free.
+fn claim(
+    scene: &Scene<'_>,
+    original: &KafkaTopic,
+    holders: &mut HashMap<String, ObjectName>,
+    use_of: &dyn Fn(Uuid) -> TopicIdUse,
+) -> Result<Option<Write>, Refusal> {
+    let (name, topic) = (name_of(original), original.topic_name());
+    if topic.starts_with("__") {
+        let message =
+            format!("names that begin with __, as {topic} does, are the cluster's own: take another");
+        return Err(Refusal::new("NameReserved", message));
+    }
+    if let Some((namespace, holder)) = holders.get(topic) {
+        let message =
+            format!("the topic {topic} belongs to the KafkaTopic {namespace}/{holder}: take another name");
+        return Err(Refusal::new(NAME_TAKEN, message));
+    }
+    let (claims, own) = ((scene.claims)(topic), scene.delegate_name(original));
+    if claims.contains(&own) {
+        holders.insert(topic.to_owned(), name.clone());
+        return Ok(Some(plan::adopt(own, &name)));
+    }
+    if let Some(holder) = claims.first() {
+        let message = format!(
+            "the topic {topic} belongs to the KafkaTopic {}/{holder}: take another name, or have that object handed over by \
+             the annotation {DELEGATE_OF}={}/{}",
+            scene.policy.name.0, name.0, name.1
+        );
+        return Err(Refusal::new(NAME_TAKEN, message));
+    }
+    let records = earlier_records(scene, original, use_of)?;
+    holders.insert(topic.to_owned(), name);
+    let mut annotations = open_requests(original, None);
+    match records {
+        Records::Undecided => return Ok(None),
+        Records::Of(id) => annotations.push((names::TOPIC_ID, id.to_string())),
+        Records::None => {}
+    }
+    let spec = for_delegate(scene, original, original.spec.clone());
+    let record = Record { agreed: Some(spec.clone()), ..Record::of(original) };
+    Ok(Some(scene.create(original, &spec, record, annotations)))
+}
+
+/// With which records a new delegate begins.
+enum Records {
+    None,
+    Of(Uuid),
+    /// The deletion of the topic is about to be recorded.
+    Undecided,
+}
+
+/// An id is passed on only where it was this original's: everybody who may write the object can name any id in its annotation.
+fn earlier_records(
+    scene: &Scene<'_>,
+    original: &KafkaTopic,
+    use_of: &dyn Fn(Uuid) -> TopicIdUse,
+) -> Result<Records, Refusal> {
+    let status = original.status.as_ref().filter(|_| has_partitions(original));
+    if let Some(id) = status.and_then(|status| status.topic_id.as_ref()?.parse().ok()) {
+        // It had a delegate: that was deleted, or lost with the cluster's namespace.
+        let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);
+        return Ok(if is_lost { Records::Of(id) } else { Records::None });
+    }
+    let Some(id) = named_id(original) else { return Ok(Records::None) };
+    let name = name_of(original);
+    match use_of(id) {
+        TopicIdUse::Restorable { object, topic }
+            if object == delegate_name(&scene.policy.name.1, &name, &topic) =>
+        {
+            Ok(Records::Of(id))
+        }
+        TopicIdUse::Going => Ok(Records::Undecided),
+        TopicIdUse::Missing => {
+            let message = format!(
+                "it is not known whose the records of topic id {id} are: take the annotation {} out for an empty topic, or \
+                 have a KafkaTopic made in the namespace {} with that annotation and {DELEGATE_OF}={}/{}",
+                names::TOPIC_ID,
+                scene.policy.name.0,
+                name.0,
+                name.1
+            );
+            Err(Refusal::new("TopicIdNotGiven", message))
+        }
+        _ => Ok(Records::None),
+    }
+}
+
+fn for_delegate(scene: &Scene<'_>, original: &KafkaTopic, spec: KafkaTopicSpec) -> KafkaTopicSpec {
+    KafkaTopicSpec { cluster: scene.policy.name.1.clone(), topic_name: Some(original.kafka_name()), ..spec }
+}
+
+/// Keeps an original and its delegate the same.
+fn follow(scene: &Scene<'_>, original: &KafkaTopic, delegate: &Arc<Delegate<KafkaTopic>>) -> Vec<Write> {
+    let (topic, uid) = (&delegate.object, original.uid().unwrap_or_default());
+    let is_same = delegate.record.uid == uid;
+    if !is_same && delegate.is_bound() && named_id(original) != topic.topic_id() {
+        // Deleted and made anew, it is another topic.
+        return vec![Write::Dispose(Arc::clone(delegate))];
+    }
+    if is_outclaimed(topic) && !may_have_records(topic) {
+        return vec![plan::delete(delegate)];
+    }
+    let mut writes = Vec::new();
+    if !original.is_left_alone() {
+        let agreed = delegate.record.agreed.as_ref().filter(|_| is_same);
+        let merged =
+            agreed.map_or(original.spec.clone(), |agreed| merge(agreed, &original.spec, &topic.spec));
+        if let Some(spec) = plan::difference(&original.spec, &merged) {
+            let version = json!({ "resourceVersion": original.resource_version() });
+            writes.push(Write::PatchOriginal(json!({ "metadata": version, "spec": spec })));
+        }
+        let spec = for_delegate(scene, original, merged);
+        let changed = plan::difference(&topic.spec, &spec);
+        let record = Record { delegate_uid: topic.uid(), agreed: Some(spec), ..Record::of(original) };
+        let (moved, new) = movable_requests(original, topic);
+        writes.extend(plan::change(delegate, &record, changed, new));
+        writes.extend(moved);
+        let id = topic.topic_id().filter(|id| has_partitions(topic) && named_id(original) != Some(*id));
+        writes.extend(id.map(|id| {
+            let metadata =
+                json!({ "uid": original.uid(), "annotations": { names::TOPIC_ID: id.to_string() } });
+            Write::PatchOriginal(json!({ "metadata": metadata }))
+        }));
+    }
+    if writes.is_empty() {
+        writes.extend(mirror(scene, original, topic));
+    }
+    writes
+}
+
+/// The original's spec with what Kafka's clients have changed in the delegate since both `agreed`. Where both have changed one
+/// field, the original counts.
+fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTopicSpec) -> KafkaTopicSpec {
+    fn newer<T: PartialEq>(agreed: T, original: T, delegate: T) -> T {
+        if original == agreed { delegate } else { original }
+    }
+    let config = original.config.keys().chain(delegate.config.keys()).filter_map(|name| {
+        let value = newer(agreed.config.get(name), original.config.get(name), delegate.config.get(name))?;
+        Some((name.clone(), value.clone()))
+    });
+    KafkaTopicSpec {
+        partitions: newer(agreed.partitions, original.partitions, delegate.partitions),
+        replicas: newer(agreed.replicas, original.replicas, delegate.replicas),
+        config: config.collect(),
+        ..original.clone()
+    }
+}
+
+/// The requests in an object's annotations, without those that the delegate has carried out.
+fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'static str, String)> {
+    let asked = |name: &&str| Some(((*name).to_owned(), object.annotations().get(*name)?.clone()));
+    let mut open: BTreeMap<String, String> = REQUESTS.iter().filter_map(asked).collect();
+    if let Some(status) = delegate.and_then(|delegate| delegate.status.as_ref()) {
+        keep_open(&mut open, &status.carried_out);
+    }
+    REQUESTS.into_iter().filter_map(|name| Some((name, open.remove(name)?))).collect()
+}
+
+/// Requests that leave the original, and those of them that the delegate does not have yet. One waits while the delegate has
+/// another of its kind.
+fn movable_requests(
+    original: &KafkaTopic,
+    delegate: &KafkaTopic,
+) -> (Vec<Write>, Vec<(&'static str, String)>) {
+    let pending = open_requests(delegate, Some(delegate));
+    let (mut moved, mut new) = (Vec::new(), Vec::new());
+    for (name, text) in open_requests(original, Some(delegate)) {
+        match pending.iter().find(|(other, _)| *other == name) {
+            Some((_, other)) if *other != text => continue,
+            Some(_) => {}
+            None => new.push((name, text)),
+        }
+        moved.extend(original.annotations().get(name).map(|whole| Write::TakeOut(name, whole.clone())));
+    }
+    (moved, new)
+}
+
+/// Shows the delegate's status on the original, once it speaks of what the delegate says now.
+fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
+    let (ready, there) = (delegate.ready()?, delegate.status.clone()?);
+    let status = KafkaTopicStatus {
+        conditions: vec![scene.condition(
+            original,
+            READY,
+            ready.status == "True",
+            &ready.reason,
+            ready.message.clone(),
+        )],
+        observed_generation: original.metadata.generation,
+        cluster: there.cluster.as_ref().map(|_| scene.policy.reference()),
+        ..there
+    };
+    let partitions = status.partitions;
+    let shown =
+        KafkaTopic { metadata: original.metadata.clone(), spec: original.spec.clone(), status: Some(status) };
+    let differs = shown.not_followed(partitions);
+    let mut status = shown.status?;
+    status
+        .conditions
+        .extend(differs.map(|(reason, why)| scene.condition(original, SPEC_APPLIED, false, reason, why)));
+    plan::status(&original.status, status)
+}
+
+/// Says why the original is not followed. What the status knows of its topic stays, for the original stays with that.
+fn refuse(scene: &Scene<'_>, original: &KafkaTopic, refusal: Refusal) -> Option<Write> {
+    let has_lost_it = refusal.reason == NAME_TAKEN;
+    let known = original.status.clone().filter(|_| has_partitions(original) && !has_lost_it);
+    let status = KafkaTopicStatus {
+        conditions: vec![scene.condition(original, READY, false, refusal.reason, refusal.message)],
+        observed_generation: original.metadata.generation,
+        ..known.unwrap_or_default()
+    };
+    plan::status(&original.status, status)
+}

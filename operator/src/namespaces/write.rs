@@ -1,0 +1,245 @@
+//! Carries out plans against the API server.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::{StreamExt as _, stream};
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::{Api, ResourceExt as _};
+use milena_crds::KafkaTopic;
+use milena_crds::namespaces::ORIGINAL;
+use milena_kubeclient::Annotation;
+use serde_json::{Value, json};
+
+use super::delegate::{Delegate, Kind, Record, original_of};
+use super::permit::{Labelled, Namespaces, Permit};
+use super::plan::{Job, READY, Scene, Write};
+use super::register::Books;
+use super::secret::Handouts;
+use super::topics;
+use crate::api::{MANAGER, within};
+use crate::context::Context;
+use crate::error::Error;
+use crate::watch::name_of;
+
+/// Objects that are written side by side.
+const CONCURRENT_JOBS: usize = 16;
+/// Wait before a write is tried again that the API server has refused, as admission policies and quotas do.
+const REFUSED_DELAY: Duration = Duration::from_secs(15);
+
+/// How a plan went, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    /// All is written, or refused.
+    Done,
+    /// Something is to be tried again.
+    Failed,
+    /// A delegate still says what it should no longer.
+    DelegateBehind,
+}
+
+/// What writes need.
+pub struct Shell<'a> {
+    /// The API server.
+    pub context: &'a Context,
+    /// Where answers go.
+    pub books: &'a Books,
+    /// What the plan was made on.
+    pub scene: &'a Scene<'a>,
+}
+
+/// An original as it is now: its uid and generation.
+type Version = (Option<String>, Option<i64>);
+
+/// Carries out the plans of one cluster.
+#[derive(Default)]
+pub struct Writer {
+    /// Until when nothing is made for originals whose writes were refused. None: a delegate without an original.
+    refused: HashMap<Option<Version>, Instant>,
+}
+
+impl Writer {
+    /// Whether something that was refused is to be tried again.
+    pub fn is_due(&self) -> bool {
+        self.refused.values().any(|until| *until <= Instant::now())
+    }
+
+    /// Forgets the refusals whose wait is over.
+    pub fn end_waits(&mut self) {
+        self.refused.retain(|_, until| *until > Instant::now());
+    }
+
+    /// Carries out jobs side by side. One that fails holds up no other.
+    pub async fn carry_out<K: Kind>(
+        &mut self,
+        shell: &Shell<'_>,
+        handouts: &Handouts,
+        mut jobs: Vec<Job<K>>,
+    ) -> Outcome {
+        let version = |job: &Job<K>| job.original.as_ref().map(|it| (it.uid(), it.meta().generation));
+        // What takes rights away never waits.
+        let changes_delegate =
+            |job: &Job<K>| matches!(job.writes.first(), Some(Write::PatchDelegate(..) | Write::Delete(..)));
+        jobs.retain(|job| changes_delegate(job) || !self.refused.contains_key(&version(job)));
+        let under_way: Vec<_> = jobs.iter().map(|job| shell.run(handouts, job)).collect();
+        let results: Vec<Result<(), Error>> =
+            stream::iter(under_way).buffered(CONCURRENT_JOBS).collect().await;
+        let mut outcome = Outcome::Done;
+        for (job, result) in jobs.iter().zip(results) {
+            let Err(error) = result else { continue };
+            if !error.is_harmless() {
+                let (original, cluster) =
+                    (job.original.as_deref().map(name_of), shell.scene.policy.reference());
+                tracing::warn!(cluster, kind = %K::kind(&()), ?original, %error, "a write failed; trying again");
+            }
+            outcome = outcome.max(match error {
+                Error::Refused(_) => {
+                    self.refused.entry(version(job)).or_insert(Instant::now() + REFUSED_DELAY);
+                    Outcome::Done
+                }
+                _ if changes_delegate(job) => Outcome::DelegateBehind,
+                _ => Outcome::Failed,
+            });
+        }
+        outcome
+    }
+}
+
+fn patching() -> PatchParams {
+    PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
+}
+
+impl Shell<'_> {
+    async fn run<K: Kind>(&self, handouts: &Handouts, job: &Job<K>) -> Result<(), Error> {
+        for write in &job.writes {
+            self.context.may_write()?;
+            let done = match (write, job.original.as_deref()) {
+                (Write::GiveSecret(order), _) => handouts.give(self, order).await,
+                (Write::Dispose(delegate), _) => self.dispose(delegate).await,
+                (Write::Create(..) | Write::PatchDelegate(..) | Write::Delete(..), _) => {
+                    self.write_delegate::<K>(write).await
+                }
+                (_, Some(original)) => self.write_original(original, write).await,
+                (_, None) => Ok(()),
+            };
+            if let (Err(Error::Refused(why)), Some(original)) = (&done, job.original.as_deref()) {
+                let message =
+                    format!("the API server refuses what the operator writes for this object: {why}");
+                let ready = self.scene.condition(original, READY, false, "WriteRefused", message);
+                if original.conditions() != std::slice::from_ref(&ready) {
+                    let status =
+                        json!({ "conditions": [ready], "observedGeneration": original.meta().generation });
+                    self.write_original(original, &Write::Status(status)).await?;
+                }
+            }
+            done?;
+        }
+        Ok(())
+    }
+
+    async fn write_original<K: Kind>(&self, original: &K, write: &Write) -> Result<(), Error> {
+        let ((namespace, name), uid) = (name_of(original), original.uid());
+        let api: Api<K> = Api::namespaced(self.context.client.clone(), &namespace);
+        let answer = match write {
+            Write::PatchOriginal(patch) => {
+                within(api.patch(&name, &patching(), &Patch::Merge(patch))).await?
+            }
+            Write::Status(status) => {
+                // An object made anew under the name is another one.
+                let patch = json!({ "metadata": { "uid": uid }, "status": status });
+                within(api.patch_status(&name, &patching(), &Patch::Merge(patch))).await.map_err(other_uid)?
+            }
+            Write::TakeOut(annotation, value) => {
+                let request = Annotation { object: &name, uid: uid.as_deref(), name: annotation, value };
+                // The API server calls a request that has changed meanwhile invalid.
+                let taken = within(request.replace(&api, MANAGER, None)).await;
+                taken.map_err(
+                    |error| if matches!(error, Error::Refused(_)) { Error::Conflict } else { error },
+                )?
+            }
+            _ => return Ok(()),
+        };
+        self.books.put_answer(answer);
+        Ok(())
+    }
+
+    async fn write_delegate<K: Kind>(&self, write: &Write) -> Result<(), Error> {
+        let api: Api<K> = Api::namespaced(self.context.client.clone(), &self.books.cluster.0);
+        match write {
+            Write::Create(object, record) => self.create(&api, object, record).await?,
+            Write::PatchDelegate(name, patch) => {
+                self.books.put_answer(within(api.patch(name, &patching(), &Patch::Merge(patch))).await?);
+            }
+            Write::Delete(name, uid, version) => {
+                let same = Preconditions { uid: uid.clone(), resource_version: version.clone() };
+                match within(api.delete(name, &DeleteParams::default().preconditions(same))).await {
+                    Ok(_) => tracing::info!(namespace = self.books.cluster.0, name, "a delegate is deleted"),
+                    Err(Error::NotFound) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn create<K: Kind>(&self, api: &Api<K>, object: &Value, record: &Record) -> Result<(), Error> {
+        let object: K = serde_json::from_value(object.clone())?;
+        let name = object.name_any();
+        let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+        let made = match within(api.create(&parameters, &object)).await {
+            Err(Error::Conflict) => {
+                let other = within(api.get(&name)).await?;
+                if original_of(&other) == original_of(&object) || other.kafka_name() == object.kafka_name() {
+                    // The watch is about to bring it.
+                    return Err(Error::Conflict);
+                }
+                let namespace = &self.books.cluster.0;
+                return Err(Error::Refused(format!(
+                    "{namespace}/{name} is another's: give this object another name"
+                )));
+            }
+            made => made?,
+        };
+        // At once, for the original may be deleted before the next round.
+        let record = Record { delegate_uid: made.uid(), ..record.clone() };
+        let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
+        self.books.put_answer(made);
+        let bound = within(api.patch(&name, &patching(), &Patch::Merge(patch))).await.map_err(other_uid)?;
+        self.books.put_answer(bound);
+        Ok(())
+    }
+
+    /// Watches are in no order among each other: a label may have been taken off the namespace before the original went.
+    async fn dispose(&self, delegate: &Delegate<KafkaTopic>) -> Result<(), Error> {
+        let ((namespace, name), client) = (&delegate.of, &self.context.client);
+        let mut permit = self.scene.permit(namespace);
+        let mut found = None;
+        if !matches!(permit, Permit::Denied(_)) {
+            found = within(Api::<KafkaTopic>::namespaced(client.clone(), namespace).get_opt(name)).await?;
+            if self.scene.policy.has_selector() && *namespace != self.books.cluster.0 {
+                let now = within(Api::<Namespace>::all(client.clone()).get_metadata_opt(namespace)).await?;
+                let labelled =
+                    now.map(|now| Labelled { labels: now.labels().clone(), ..Labelled::default() });
+                let all =
+                    labelled.map(|labelled| (namespace.clone(), Arc::new(labelled))).into_iter().collect();
+                permit = self.scene.policy.permit(namespace, &Namespaces { all, are_hidden: false });
+            }
+        }
+        self.context.may_write()?;
+        match topics::dispose(delegate, found.as_ref(), &permit) {
+            Some(write) => self.write_delegate::<KafkaTopic>(&write).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// The API server calls a patch with the uid of an earlier object invalid.
+fn other_uid(error: Error) -> Error {
+    match error {
+        Error::Refused(why) if why.contains("metadata.uid") => Error::Conflict,
+        error => error,
+    }
+}

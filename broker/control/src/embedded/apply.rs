@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_auth::scram::{Decoys, is_password, user_credentials};
 use milena_crds::{
-    KafkaCluster, KafkaTopic, KafkaUser,
+    KafkaCluster, KafkaTopic, KafkaUser, namespaces,
     settings::Config,
     user::{SecretKey, UserAuthenticationType},
 };
@@ -62,7 +62,9 @@ fn check_cluster_name(store: &Store, manifests: &[Manifest], given: &str) -> Res
         Manifest::Topic(_) | Manifest::User(_) | Manifest::Secret(_) => None,
     });
     let own = store.is_applied().then(|| store.cluster().metadata.name.clone()).flatten();
-    match applied.or(own).filter(|cluster| cluster != given) {
+    // There are no namespaces here.
+    let name = namespaces::split(given).map_or(given, |(_, name)| name);
+    match applied.or(own).filter(|cluster| cluster != name) {
         Some(cluster) => Err(format!("spec.cluster is '{given}'; allowed here: '{cluster}'")),
         None => Ok(()),
     }

@@ -203,6 +203,14 @@ fn applying_twice_changes_nothing() {
     assert!(error.contains("cannot shrink from 2 to 1"), "{error}");
     std::fs::write(&file, text.replace("partitions: 2", "partitions: 3")).unwrap();
     assert_eq!(embedded.apply(&manifest::read(&file).unwrap()).unwrap(), ["kafkatopic/sample configured"]);
+    // As an application's namespace names the cluster.
+    let of = |cluster: &str| {
+        std::fs::write(&file, text.replace("demo, partitions: 2", &format!("{cluster}, partitions: 3")))
+            .unwrap();
+        embedded.apply(&manifest::read(&file).unwrap())
+    };
+    assert!(of("kafka/demo").unwrap().is_empty());
+    assert!(of("kafka/other").unwrap_err().contains("allowed here: 'demo'"));
 }
 
 #[test]

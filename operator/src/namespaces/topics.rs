@@ -173,7 +173,8 @@ fn earlier_records(
     original: &KafkaTopic,
     use_of: &dyn Fn(Uuid) -> TopicIdUse,
 ) -> Result<Records, Refusal> {
-    let status = original.status.as_ref().filter(|_| has_partitions(original));
+    let here = Some(scene.policy.reference());
+    let status = original.status.as_ref().filter(|status| status.partitions > 0 && status.cluster == here);
     if let Some(id) = status.and_then(|status| status.topic_id.as_ref()?.parse().ok()) {
         // It had a delegate: that was deleted, or lost with the cluster's namespace.
         let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);

@@ -1,208 +1,19 @@
 //! Topics and users in the namespaces of applications, under an operator that has the chart's roles and no more. There is no broker
 //! but its Lease, and no garbage collector.
 
-use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
+mod world;
 
-use k8s_openapi::api::authentication::v1::TokenRequest;
-use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
-use kube::core::GroupVersionKind;
-use kube::{Api, Client};
-use milena_auth::scram::{Decoys, is_password};
-use milena_crds::credentials::{UserCredentials, entry_key};
+use kube::Api;
+use kube::api::DeleteParams;
 use milena_crds::namespaces::DELEGATE_OF;
 use milena_crds::{names, rules};
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::control_plane::{self, ControlPlane};
-use crate::operator::{Operator, text, until};
-
-const TOPIC: &str = "KafkaTopic";
-const USER: &str = "KafkaUser";
-
-/// Objects are named as `NAMESPACE/NAME`.
-#[derive(Clone)]
-struct World {
-    client: Client,
-}
-
-impl World {
-    fn api<'a>(&self, kind: &str, at: &'a str) -> (Api<DynamicObject>, &'a str) {
-        let (group, version) = match kind {
-            "Namespace" | "Secret" | "ServiceAccount" => ("", "v1"),
-            "Lease" => ("coordination.k8s.io", "v1"),
-            _ if kind.contains("Role") => ("rbac.authorization.k8s.io", "v1"),
-            _ => (milena_crds::GROUP, milena_crds::VERSION),
-        };
-        let mut resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
-        resource.plural = resource.plural.replace("partitionses", "partitions");
-        match at.split_once('/') {
-            Some((namespace, name)) => {
-                (Api::namespaced_with(self.client.clone(), namespace, &resource), name)
-            }
-            None => (Api::all_with(self.client.clone(), &resource), at),
-        }
-    }
-
-    /// Makes an object of `body`, which is all of it but its kind and name.
-    async fn make(&self, kind: &str, at: &str, mut body: Value) {
-        let (api, name) = self.api(kind, at);
-        let path = api.resource_url();
-        let version = path.trim_start_matches("/apis/").trim_start_matches("/api/");
-        let parts = if path.starts_with("/apis/") { 2 } else { 1 };
-        body["apiVersion"] = json!(version.split('/').take(parts).collect::<Vec<_>>().join("/"));
-        body["kind"] = json!(kind);
-        body["metadata"]["name"] = json!(name);
-        api.create(&PostParams::default(), &serde_json::from_value(body).unwrap()).await.unwrap();
-    }
-
-    async fn patch(&self, kind: &str, at: &str, patch: Value) {
-        let (api, name) = self.api(kind, at);
-        api.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
-    }
-
-    async fn delete(&self, kind: &str, at: &str) {
-        let (api, name) = self.api(kind, at);
-        api.delete(name, &DeleteParams::default()).await.unwrap();
-    }
-
-    /// The object; null where there is none.
-    async fn get(&self, kind: &str, at: &str) -> Value {
-        let (api, name) = self.api(kind, at);
-        json!(api.get_opt(name).await.unwrap())
-    }
-
-    /// The object, once it is so.
-    async fn once(&self, kind: &str, at: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-        until(&format!("{kind} {at}: {what}"), async || Some(self.get(kind, at).await).filter(&is_so)).await
-    }
-
-    /// The object, once a condition has that reason for the spec as it is.
-    async fn told(&self, kind: &str, at: &str, reason: &str) -> Value {
-        self.once(kind, at, reason, |object| message(object, reason).is_some()).await
-    }
-
-    /// The delegate of an object; null where it has none.
-    async fn delegate(&self, kind: &str, of: &str) -> Value {
-        let all = self.api(kind, "kafka/").0.list(&ListParams::default()).await.unwrap();
-        let mut all = all.iter().map(|one| json!(one));
-        all.find(|one| one["metadata"]["annotations"][DELEGATE_OF] == of).unwrap_or_default()
-    }
-
-    async fn delegate_once(&self, kind: &str, of: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-        until(&format!("delegate of {of}: {what}"), async || {
-            Some(self.delegate(kind, of).await).filter(&is_so)
-        })
-        .await
-    }
-
-    async fn topic(&self, at: &str, annotations: Value) {
-        let spec = json!({ "cluster": "kafka/demo", "partitions": 2 });
-        self.make(TOPIC, at, json!({ "metadata": { "annotations": annotations }, "spec": spec })).await;
-    }
-
-    /// The id of a topic, once it is ready.
-    async fn id(&self, at: &str) -> Value {
-        self.told(TOPIC, at, "Ready").await["status"]["topicId"].clone()
-    }
-
-    async fn user(&self, at: &str, mut spec: Value) {
-        spec["cluster"] = json!("kafka/demo");
-        self.make(USER, at, json!({ "spec": spec })).await;
-    }
-
-    async fn secret(&self, at: &str, key: &str) -> Option<String> {
-        let secret: Option<Secret> = serde_json::from_value(self.get("Secret", at).await).unwrap();
-        text(&secret?, key)
-    }
-
-    /// Waits until brokers would, or would not, let a user in with that password.
-    async fn lets_in(&self, user: &str, password: &str, wanted: bool) {
-        until(&format!("{user} may log in: {wanted}"), async || {
-            let entry = self.secret("kafka/demo-credentials", &entry_key(user).unwrap()).await;
-            let entry: Option<UserCredentials> = entry.map(|entry| serde_json::from_str(&entry).unwrap());
-            (is_password(entry.as_ref(), user, password, &Decoys::new(b"test")) == wanted).then_some(())
-        })
-        .await;
-    }
-
-    async fn label(&self, namespace: &str, value: Option<&str>) {
-        self.patch("Namespace", namespace, json!({ "metadata": { "labels": { "kafka": value } } })).await;
-    }
-
-    /// Waits until the operator has acted on all that was written of topics so far.
-    async fn settle(&self) {
-        self.topic("shop/marker", json!({})).await;
-        self.id("shop/marker").await;
-        self.delete(TOPIC, "shop/marker").await;
-        self.delegate_once(TOPIC, "shop/marker", "gone", Value::is_null).await;
-    }
-
-    /// Installs the accounts and roles of the chart's templates.
-    async fn install_roles(&self, helm: &Path, templates: &[&str]) {
-        let mut command = Command::new(helm);
-        command.args(["template", "milena", concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena")]);
-        command.args(["--namespace=default", "--kube-version=1.34.0"]);
-        command.args(templates.iter().map(|name| format!("--show-only=templates/{name}.yaml")));
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let documents = serde_yaml::Deserializer::from_slice(&output.stdout);
-        let objects: Vec<Value> = documents.map(|one| Value::deserialize(one).unwrap()).collect();
-        for object in objects {
-            let (kind, name) =
-                (object["kind"].as_str().unwrap(), object["metadata"]["name"].as_str().unwrap());
-            let at = if kind.starts_with("Cluster") { name.to_owned() } else { format!("default/{name}") };
-            self.make(kind, &at, object.clone()).await;
-        }
-    }
-
-    /// Renews the Lease of a broker, so that topics get partitions.
-    async fn be_broker(self) {
-        let metadata = json!({ "labels": { names::CLUSTER: "demo" }, "annotations": { names::LOG_GENERATION: "0000abcd-0" } });
-        let spec = json!({ "holderIdentity": "demo-0", "leaseTransitions": 1, "leaseDurationSeconds": 3600 });
-        self.make("Lease", "kafka/demo-0", json!({ "metadata": metadata, "spec": spec })).await;
-        loop {
-            self.patch(
-                "Lease",
-                "kafka/demo-0",
-                json!({ "spec": { "renewTime": format!("{:.6}", Timestamp::now()) } }),
-            )
-            .await;
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
-    }
-}
-
-/// What the condition of that reason says of the spec as it is.
-fn message<'a>(object: &'a Value, reason: &str) -> Option<&'a str> {
-    let is_it = |one: &&Value| {
-        one["reason"] == reason && one["observedGeneration"] == object["metadata"]["generation"]
-    };
-    object["status"]["conditions"].as_array()?.iter().find(is_it)?["message"].as_str()
-}
-
-fn place(delegate: &Value) -> String {
-    format!("kafka/{}", delegate["metadata"]["name"].as_str().unwrap())
-}
-
-fn scram() -> Value {
-    json!({ "type": "scram-sha-512" })
-}
-
-async fn kubeconfig_of_chart(plane: &ControlPlane) -> String {
-    let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());
-    let request: TokenRequest =
-        serde_json::from_value(json!({ "metadata": {}, "spec": { "audiences": [] } })).unwrap();
-    let token = accounts.create_token_request("milena", &PostParams::default(), &request).await.unwrap();
-    let mut kubeconfig: Value = serde_json::from_str(&plane.kubeconfig()).unwrap();
-    kubeconfig["users"][0]["user"]["token"] = json!(token.status.unwrap().token);
-    kubeconfig.to_string()
-}
+use crate::operator::{Operator, until};
+use world::{TOPIC, USER, World, kubeconfig_of_chart, message, place, scram};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topics_and_users_of_other_namespaces() {
@@ -246,10 +57,16 @@ async fn topics_and_users_of_other_namespaces() {
     a_namespace_that_is_no_longer_allowed_keeps_its_records(&world, &password).await;
 
     // What is deleted while no operator runs is deleted.
+    world.make("Namespace", "preview", json!({ "metadata": { "labels": { "kafka": "demo" } } })).await;
+    world.topic("preview/brief", json!({})).await;
+    world.id("preview/brief").await;
     drop(operator);
+    world.delete(TOPIC, "preview/brief").await;
+    world.delete_namespace("preview").await;
     world.delete(TOPIC, "shop/legacy").await;
     world.delete(USER, "billing/brought").await;
     let _operator = Operator::start(&kubeconfig, "one");
+    world.delegate_once(TOPIC, "preview/brief", "gone", Value::is_null).await;
     world.delegate_once(TOPIC, "shop/legacy", "gone", Value::is_null).await;
     world.lets_in("brought", "open sesame", false).await;
 

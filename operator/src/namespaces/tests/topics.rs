@@ -50,7 +50,7 @@ fn an_id_is_passed_on_where_it_was_the_originals_own() {
         object: delegate_name("demo", &(namespace.to_owned(), "a".to_owned()), "a"),
         topic: "a".to_owned(),
     };
-    let had_it = format!("{{{NEW}, status: {{partitions: 1, topicId: {ID}}}}}");
+    let had_it = format!("{{{NEW}, status: {{cluster: kafka/demo, partitions: 1, topicId: {ID}}}}}");
     for (rest, use_of, said, is_passed) in [
         (naming_id(), deleted("shop"), &["create"][..], true),
         (naming_id(), deleted("billing"), &["create"], false),
@@ -59,6 +59,7 @@ fn an_id_is_passed_on_where_it_was_the_originals_own() {
         (naming_id(), TopicIdUse::Missing, &["TopicIdNotGiven"], false),
         (naming_id(), TopicIdUse::Going, &[], false),
         (had_it.clone(), TopicIdUse::Missing, &["create"], true),
+        (had_it.replace("kafka/demo, p", "elsewhere, p"), TopicIdUse::Missing, &["create"], false),
         (had_it.clone(), TopicIdUse::Going, &["create"], false),
         (had_it, deleted("shop"), &["create"], false),
     ] {

@@ -1,0 +1,221 @@
+//! What the tests of namespaces ask of the API server.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use k8s_openapi::api::authentication::v1::TokenRequest;
+use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
+use kube::core::GroupVersionKind;
+use kube::{Api, Client};
+use milena_auth::scram::{Decoys, is_password};
+use milena_crds::credentials::{UserCredentials, entry_key};
+use milena_crds::names;
+use milena_crds::namespaces::DELEGATE_OF;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use crate::control_plane::ControlPlane;
+use crate::operator::{text, until};
+
+pub const TOPIC: &str = "KafkaTopic";
+pub const USER: &str = "KafkaUser";
+
+/// Objects are named as `NAMESPACE/NAME`.
+#[derive(Clone)]
+pub struct World {
+    pub client: Client,
+}
+
+impl World {
+    pub fn api<'a>(&self, kind: &str, at: &'a str) -> (Api<DynamicObject>, &'a str) {
+        let (group, version) = match kind {
+            "Namespace" | "Secret" | "ServiceAccount" => ("", "v1"),
+            "Lease" => ("coordination.k8s.io", "v1"),
+            _ if kind.contains("Role") => ("rbac.authorization.k8s.io", "v1"),
+            _ => (milena_crds::GROUP, milena_crds::VERSION),
+        };
+        let mut resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+        resource.plural = resource.plural.replace("partitionses", "partitions");
+        match at.split_once('/') {
+            Some((namespace, name)) => {
+                (Api::namespaced_with(self.client.clone(), namespace, &resource), name)
+            }
+            None => (Api::all_with(self.client.clone(), &resource), at),
+        }
+    }
+
+    /// Makes an object of `body`, which is all of it but its kind and name.
+    pub async fn make(&self, kind: &str, at: &str, mut body: Value) {
+        let (api, name) = self.api(kind, at);
+        let path = api.resource_url();
+        let version = path.trim_start_matches("/apis/").trim_start_matches("/api/");
+        let parts = if path.starts_with("/apis/") { 2 } else { 1 };
+        body["apiVersion"] = json!(version.split('/').take(parts).collect::<Vec<_>>().join("/"));
+        body["kind"] = json!(kind);
+        body["metadata"]["name"] = json!(name);
+        api.create(&PostParams::default(), &serde_json::from_value(body).unwrap()).await.unwrap();
+    }
+
+    pub async fn patch(&self, kind: &str, at: &str, patch: Value) {
+        let (api, name) = self.api(kind, at);
+        api.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
+    }
+
+    pub async fn delete(&self, kind: &str, at: &str) {
+        let (api, name) = self.api(kind, at);
+        api.delete(name, &DeleteParams::default()).await.unwrap();
+    }
+
+    /// The object; null where there is none.
+    pub async fn get(&self, kind: &str, at: &str) -> Value {
+        let (api, name) = self.api(kind, at);
+        json!(api.get_opt(name).await.unwrap())
+    }
+
+    /// The object, once it is so.
+    pub async fn once(&self, kind: &str, at: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+        until(&format!("{kind} {at}: {what}"), async || Some(self.get(kind, at).await).filter(&is_so)).await
+    }
+
+    /// The object, once a condition has that reason for the spec as it is.
+    pub async fn told(&self, kind: &str, at: &str, reason: &str) -> Value {
+        self.once(kind, at, reason, |object| message(object, reason).is_some()).await
+    }
+
+    /// The delegate of an object; null where it has none.
+    pub async fn delegate(&self, kind: &str, of: &str) -> Value {
+        let all = self.api(kind, "kafka/").0.list(&ListParams::default()).await.unwrap();
+        let mut all = all.iter().map(|one| json!(one));
+        all.find(|one| one["metadata"]["annotations"][DELEGATE_OF] == of).unwrap_or_default()
+    }
+
+    pub async fn delegate_once(
+        &self,
+        kind: &str,
+        of: &str,
+        what: &str,
+        is_so: impl Fn(&Value) -> bool,
+    ) -> Value {
+        until(&format!("delegate of {of}: {what}"), async || {
+            Some(self.delegate(kind, of).await).filter(&is_so)
+        })
+        .await
+    }
+
+    pub async fn topic(&self, at: &str, annotations: Value) {
+        let spec = json!({ "cluster": "kafka/demo", "partitions": 2 });
+        self.make(TOPIC, at, json!({ "metadata": { "annotations": annotations }, "spec": spec })).await;
+    }
+
+    /// The id of a topic, once it is ready.
+    pub async fn id(&self, at: &str) -> Value {
+        self.told(TOPIC, at, "Ready").await["status"]["topicId"].clone()
+    }
+
+    pub async fn user(&self, at: &str, mut spec: Value) {
+        spec["cluster"] = json!("kafka/demo");
+        self.make(USER, at, json!({ "spec": spec })).await;
+    }
+
+    pub async fn secret(&self, at: &str, key: &str) -> Option<String> {
+        let secret: Option<Secret> = serde_json::from_value(self.get("Secret", at).await).unwrap();
+        text(&secret?, key)
+    }
+
+    /// Waits until brokers would, or would not, let a user in with that password.
+    pub async fn lets_in(&self, user: &str, password: &str, wanted: bool) {
+        until(&format!("{user} may log in: {wanted}"), async || {
+            let entry = self.secret("kafka/demo-credentials", &entry_key(user).unwrap()).await;
+            let entry: Option<UserCredentials> = entry.map(|entry| serde_json::from_str(&entry).unwrap());
+            (is_password(entry.as_ref(), user, password, &Decoys::new(b"test")) == wanted).then_some(())
+        })
+        .await;
+    }
+
+    pub async fn label(&self, namespace: &str, value: Option<&str>) {
+        self.patch("Namespace", namespace, json!({ "metadata": { "labels": { "kafka": value } } })).await;
+    }
+
+    /// Deletes a namespace that is empty, as Kubernetes' controller would.
+    pub async fn delete_namespace(&self, name: &str) {
+        self.delete("Namespace", name).await;
+        let mut namespace = self.get("Namespace", name).await;
+        namespace["spec"]["finalizers"] = json!([]);
+        let request = kube::core::Request::new("/api/v1/namespaces");
+        let body = namespace.to_string().into_bytes();
+        let request = request.replace_subresource("finalize", name, &PostParams::default(), body).unwrap();
+        self.client.request_text(request).await.unwrap();
+        self.once("Namespace", name, "gone", Value::is_null).await;
+    }
+
+    /// Waits until the operator has acted on all that was written of topics so far.
+    pub async fn settle(&self) {
+        self.topic("shop/marker", json!({})).await;
+        self.id("shop/marker").await;
+        self.delete(TOPIC, "shop/marker").await;
+        self.delegate_once(TOPIC, "shop/marker", "gone", Value::is_null).await;
+    }
+
+    /// Installs the accounts and roles of the chart's templates.
+    pub async fn install_roles(&self, helm: &Path, templates: &[&str]) {
+        let mut command = Command::new(helm);
+        command.args(["template", "milena", concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena")]);
+        command.args(["--namespace=default", "--kube-version=1.34.0"]);
+        command.args(templates.iter().map(|name| format!("--show-only=templates/{name}.yaml")));
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let documents = serde_yaml::Deserializer::from_slice(&output.stdout);
+        let objects: Vec<Value> = documents.map(|one| Value::deserialize(one).unwrap()).collect();
+        for object in objects {
+            let (kind, name) =
+                (object["kind"].as_str().unwrap(), object["metadata"]["name"].as_str().unwrap());
+            let at = if kind.starts_with("Cluster") { name.to_owned() } else { format!("default/{name}") };
+            self.make(kind, &at, object.clone()).await;
+        }
+    }
+
+    /// Renews the Lease of a broker, so that topics get partitions.
+    pub async fn be_broker(self) {
+        let metadata = json!({ "labels": { names::CLUSTER: "demo" }, "annotations": { names::LOG_GENERATION: "0000abcd-0" } });
+        let spec = json!({ "holderIdentity": "demo-0", "leaseTransitions": 1, "leaseDurationSeconds": 3600 });
+        self.make("Lease", "kafka/demo-0", json!({ "metadata": metadata, "spec": spec })).await;
+        loop {
+            self.patch(
+                "Lease",
+                "kafka/demo-0",
+                json!({ "spec": { "renewTime": format!("{:.6}", Timestamp::now()) } }),
+            )
+            .await;
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+}
+
+/// What the condition of that reason says of the spec as it is.
+pub fn message<'a>(object: &'a Value, reason: &str) -> Option<&'a str> {
+    let is_it = |one: &&Value| {
+        one["reason"] == reason && one["observedGeneration"] == object["metadata"]["generation"]
+    };
+    object["status"]["conditions"].as_array()?.iter().find(is_it)?["message"].as_str()
+}
+
+pub fn place(delegate: &Value) -> String {
+    format!("kafka/{}", delegate["metadata"]["name"].as_str().unwrap())
+}
+
+pub fn scram() -> Value {
+    json!({ "type": "scram-sha-512" })
+}
+
+pub async fn kubeconfig_of_chart(plane: &ControlPlane) -> String {
+    let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());
+    let request: TokenRequest =
+        serde_json::from_value(json!({ "metadata": {}, "spec": { "audiences": [] } })).unwrap();
+    let token = accounts.create_token_request("milena", &PostParams::default(), &request).await.unwrap();
+    let mut kubeconfig: Value = serde_json::from_str(&plane.kubeconfig()).unwrap();
+    kubeconfig["users"][0]["user"]["token"] = json!(token.status.unwrap().token);
+    kubeconfig.to_string()
+}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kube::ResourceExt as _;
 use milena_controller::TopicIdUse;
 use milena_crds::namespaces::DELEGATE_OF;
-use milena_crds::topic::requests::keep_open;
+use milena_crds::topic::requests::{keep_open, remember};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus, names};
 use serde_json::json;
 use uuid::Uuid;
@@ -265,11 +265,11 @@ fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTop
     }
 }
 
-/// The requests in an object's annotations, without those that the delegate has carried out.
+/// The requests in an object's annotations, without those that its status or the delegate's calls carried out.
 fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'static str, String)> {
     let asked = |name: &&str| Some(((*name).to_owned(), object.annotations().get(*name)?.clone()));
     let mut open: BTreeMap<String, String> = REQUESTS.iter().filter_map(asked).collect();
-    if let Some(status) = delegate.and_then(|delegate| delegate.status.as_ref()) {
+    for status in delegate.into_iter().chain([object]).filter_map(|topic| topic.status.as_ref()) {
         keep_open(&mut open, &status.carried_out);
     }
     REQUESTS.into_iter().filter_map(|name| Some((name, open.remove(name)?))).collect()
@@ -281,7 +281,7 @@ fn movable_requests(
     original: &KafkaTopic,
     delegate: &KafkaTopic,
 ) -> (Vec<Write>, Vec<(&'static str, String)>) {
-    let pending = open_requests(delegate, Some(delegate));
+    let pending = open_requests(delegate, None);
     let (mut moved, mut new) = (Vec::new(), Vec::new());
     for (name, text) in open_requests(original, Some(delegate)) {
         match pending.iter().find(|(other, _)| *other == name) {
@@ -296,7 +296,12 @@ fn movable_requests(
 
 /// Shows the delegate's status on the original, once it speaks of what the delegate says now.
 fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
-    let (ready, there) = (delegate.ready()?, delegate.status.clone()?);
+    let (ready, mut there) = (delegate.ready()?, delegate.status.clone()?);
+    // A delegate that was made anew does not know what was carried out before it.
+    let before = original.status.as_ref().map(|status| status.carried_out.clone()).unwrap_or_default();
+    for (annotation, requests) in std::mem::replace(&mut there.carried_out, before) {
+        remember(&mut there.carried_out, &annotation, &requests.join(","));
+    }
     let status = KafkaTopicStatus {
         conditions: vec![scene.condition(
             original,

@@ -145,3 +145,11 @@ fn requests_move_one_at_a_time_and_not_while_paused() {
     assert!(asking(request, Some("0=2")).is_empty());
     assert!(asking(&format!("{request}, milena.dev/paused: 'true'"), None).is_empty());
 }
+
+#[test]
+fn a_new_delegate_is_not_asked_for_what_was_carried_out() {
+    let asked = "metadata: {annotations: {milena.dev/elect-leaders: 'unclean:0,unclean:1'}}";
+    let done = "status: {carriedOut: {milena.dev/elect-leaders: ['unclean:0']}}";
+    let jobs = decide(vec![object("shop/a", &format!("{{{asked}, {NEW}, {done}}}"))], Vec::new());
+    assert_eq!(written(&jobs)["metadata"]["annotations"][names::ELECT_LEADERS], "unclean:1");
+}

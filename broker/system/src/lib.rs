@@ -2,6 +2,7 @@
 //! `portable` has the same functions for other systems, slower or without effect. The feature `portable` takes those on
 //! Linux, too, so that they are tried there.
 
+mod each_file;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]

@@ -1,13 +1,15 @@
 //! The calls of Linux, each as it is.
 
 mod cgroup;
+mod file_systems;
 mod files;
 mod process;
 mod sockets;
 
+pub use file_systems::{lock_file, subvolume_id, sync_file_system, syncs_tell_of_lost_writes};
 pub use files::{
     DirEntry, allocate, boot_id, drop_cache, is_in_memory, list_dir, mount_id, path_of, read_ahead,
-    start_write_back, sync_file_system, syncs_tell_of_lost_writes, wait_for_write_back,
+    start_write_back, wait_for_write_back,
 };
 pub use process::{Thread, available_memory, fit_heaps, memory_limit, share_heaps};
 pub use sockets::{

@@ -2,13 +2,18 @@
 
 use std::{
     fs::{self, File},
-    io::{self, ErrorKind, IoSlice},
+    io::{self, IoSlice},
     os::{fd::AsFd, unix::fs::FileExt as _},
     path::{Path, PathBuf},
     process::Command,
 };
 
-use rustix::io::Errno;
+use rustix::{
+    fs::{FlockOperation, fcntl_lock, flock},
+    io::Errno,
+};
+
+use crate::each_file::sync_below;
 
 /// Most bytes of a file that are copied for a socket at a time.
 const PIECE: usize = 64 * 1024;
@@ -88,26 +93,28 @@ pub fn sync_file_system(_: &File, path: &Path) -> io::Result<()> {
     sync_below(path)
 }
 
-fn sync_below(path: &Path) -> io::Result<()> {
-    for found in fs::read_dir(path)? {
-        let found = found?;
-        let kind = found.file_type()?;
-        let synced = if kind.is_dir() {
-            sync_below(&found.path())
-        } else if kind.is_file() {
-            File::open(found.path()).and_then(|file| file.sync_all())
-        } else {
-            Ok(())
-        };
-        // Logs and segments that are deleted go meanwhile.
-        synced.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-    }
-    File::open(path)?.sync_all()
+/// Whether [`sync_file_system`] tells of writes that were lost: not of those before it opened the file.
+pub fn syncs_tell_of_lost_writes(_: &File) -> bool {
+    false
 }
 
-/// Whether [`sync_file_system`] tells of writes that were lost: not of those before it opened the file.
-pub fn syncs_tell_of_lost_writes() -> bool {
-    false
+/// The system does not tell a subvolume from its snapshots.
+pub fn subvolume_id(_: &File) -> u64 {
+    0
+}
+
+/// Locks a file until it is closed, against Java's locks and against this call, also in this process.
+///
+/// # Errors
+/// `WOULDBLOCK` or `ACCESS` where another has the lock; what the file system says.
+pub fn lock_file(file: &File) -> Result<(), Errno> {
+    flock(file, FlockOperation::NonBlockingLockExclusive)?;
+    // Java takes the other kind. Linux alone keeps the two apart: elsewhere the second would be refused for the first.
+    if cfg!(target_os = "linux") {
+        fcntl_lock(file, FlockOperation::NonBlockingLockExclusive)
+    } else {
+        Ok(())
+    }
 }
 
 /// Leaves it to the system when it writes.

@@ -16,7 +16,7 @@ use libc::{SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WRITE, c_uint, off64_t};
 use rustix::{
     fs::{
         Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags, RawDir, RawDirEntry, Stat, fadvise,
-        fallocate, major, minor, open, statat, syncfs,
+        fallocate, major, minor, open, statat,
     },
     io::{Errno, ReadWriteFlags, preadv2},
 };
@@ -106,26 +106,6 @@ pub fn drop_cache(file: &File) -> Result<(), Errno> {
     fadvise(file, 0, None, Advice::DontNeed)
 }
 
-/// Makes everything durable on the file system on which an open directory lies. The path is for systems that can only sync
-/// one file after another.
-///
-/// # Errors
-/// That of a write at any time since the directory was opened.
-pub fn sync_file_system(dir: &File, _path: &Path) -> io::Result<()> {
-    Ok(syncfs(dir)?)
-}
-
-/// Whether [`sync_file_system`] tells of writes that were lost; before Linux 5.8 it did not.
-pub fn syncs_tell_of_lost_writes() -> bool {
-    is_since_5_8(&rustix::system::uname().release().to_string_lossy())
-}
-
-fn is_since_5_8(release: &str) -> bool {
-    let mut numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
-    let (Some(major), Some(minor)) = (numbers.next(), numbers.next()) else { return false };
-    (major, minor) >= (5, 8)
-}
-
 /// Starts to write the dirty pages of a part of a file to the disk, and does not wait for them.
 ///
 /// # Errors
@@ -183,18 +163,4 @@ pub fn mount_id(dir: &File) -> String {
 /// Where an open file lies; none where the system does not say, or it is there no more.
 pub fn path_of(file: &File) -> Option<PathBuf> {
     fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn old_kernels_are_known_by_their_release() {
-        for (release, safe) in
-            [("6.18.44-fc", true), ("5.8.0", true), ("5.4.0-150-generic", false), ("5", false), ("", false)]
-        {
-            assert_eq!(is_since_5_8(release), safe, "{release}");
-        }
-    }
 }

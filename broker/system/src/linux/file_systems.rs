@@ -1,0 +1,115 @@
+//! What differs between kinds of file systems: locks, and what one call can sync.
+
+use std::{fs::File, io, os::fd::AsRawFd as _, path::Path};
+
+use rustix::{
+    fs::{FlockOperation, flock, fstatfs, fstatvfs, syncfs},
+    io::Errno,
+};
+
+use crate::each_file::sync_below;
+
+/// Kinds of file systems, as `statfs` numbers them.
+const EXT4: u32 = 0xef53;
+const XFS: u32 = 0x5846_5342;
+const BTRFS: u32 = 0x9123_683e;
+const F2FS: u32 = 0xf2f5_2010;
+const TMPFS: u32 = 0x0102_1994;
+const OVERLAY: u32 = 0x794c_7630;
+const ZFS: u32 = 0x2fc1_2fc1;
+
+fn kind_of(dir: &File) -> Option<u32> {
+    u32::try_from(i128::from(fstatfs(dir).ok()?.f_type) & 0xffff_ffff).ok()
+}
+
+/// Whether `syncfs` is known to reach the disk. FUSE and 9p answer it without a word to their server.
+fn syncs_as_a_whole(dir: &File) -> bool {
+    matches!(kind_of(dir), Some(EXT4 | XFS | BTRFS | F2FS | TMPFS | OVERLAY))
+}
+
+/// Makes everything durable below an open directory, which lies at `path`: with one call where the file system can do that.
+///
+/// # Errors
+/// What the file system says; of the one call, that of a write at any time since the directory was opened.
+pub fn sync_file_system(dir: &File, path: &Path) -> io::Result<()> {
+    if syncs_as_a_whole(dir) { Ok(syncfs(dir)?) } else { sync_below(path) }
+}
+
+/// Whether [`sync_file_system`] is one call there, which tells of writes that were lost; before Linux 5.8 it did not.
+pub fn syncs_tell_of_lost_writes(dir: &File) -> bool {
+    syncs_as_a_whole(dir) && is_since_5_8(&rustix::system::uname().release().to_string_lossy())
+}
+
+fn is_since_5_8(release: &str) -> bool {
+    let mut numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
+    let (Some(major), Some(minor)) = (numbers.next(), numbers.next()) else { return false };
+    (major, minor) >= (5, 8)
+}
+
+/// By what a subvolume of btrfs or a dataset of ZFS is told from its snapshots and clones, whose files have the same inodes;
+/// 0 on other file systems.
+pub fn subvolume_id(dir: &File) -> u64 {
+    match kind_of(dir) {
+        Some(BTRFS | ZFS) => fstatvfs(dir).map_or(0, |stat| stat.f_fsid),
+        _ => 0,
+    }
+}
+
+/// Locks a file until it is closed, against Java's locks and against this call, also in this process. It is one lock: NFS,
+/// SMB and 9p make the same kind of `flock` and `fcntl`, and a process that takes both is in its own way.
+///
+/// # Errors
+/// `WOULDBLOCK` or `ACCESS` where another has the lock; what the file system says.
+// No safe crate has locks of open files.
+#[allow(unsafe_code)]
+pub fn lock_file(file: &File) -> Result<(), Errno> {
+    // SAFETY: the structure has nothing but numbers. Zeros say "from the first byte on, however long the file is".
+    let mut lock: libc::flock = unsafe { std::mem::zeroed() };
+    lock.l_type = libc::F_WRLCK.try_into().map_err(|_| Errno::INVAL)?;
+    // SAFETY: the descriptor is open as long as `file` is borrowed, and the structure outlives the call.
+    if unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const lock) } == 0 {
+        return Ok(());
+    }
+    match Errno::from_io_error(&io::Error::last_os_error()) {
+        // A sandbox that does not know the call.
+        Some(Errno::INVAL) | None => flock(file, FlockOperation::NonBlockingLockExclusive),
+        Some(errno) => Err(errno),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use rustix::fs::fcntl_lock;
+
+    use super::*;
+
+    #[test]
+    fn old_kernels_are_known_by_their_release() {
+        for (release, safe) in
+            [("6.18.44-fc", true), ("5.8.0", true), ("5.4.0-150-generic", false), ("5", false), ("", false)]
+        {
+            assert_eq!(is_since_5_8(release), safe, "{release}");
+        }
+    }
+
+    #[test]
+    fn a_file_system_that_is_not_known_is_not_synced_as_a_whole() {
+        assert!(!syncs_tell_of_lost_writes(&File::open("/proc").unwrap()));
+    }
+
+    #[test]
+    fn one_lock_keeps_java_and_other_brokers_out() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        lock_file(file.as_file()).unwrap();
+        let other = file.reopen().unwrap();
+        assert_eq!(lock_file(&other), Err(Errno::WOULDBLOCK));
+        assert_eq!(fcntl_lock(&other, FlockOperation::NonBlockingLockExclusive), Err(Errno::WOULDBLOCK));
+        let info = format!("/proc/self/fdinfo/{}", file.as_raw_fd());
+        let info = std::fs::read_to_string(info).unwrap();
+        let inode = format!(":{} ", other.metadata().unwrap().ino());
+        let locks = info.lines().filter(|line| line.starts_with("lock:") && line.contains(&inode));
+        assert_eq!(locks.count(), 1, "NFS would refuse the second one: {info}");
+    }
+}

@@ -177,7 +177,7 @@ fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: Costs) {
     logs.iter().for_each(|log| log.flush.taken());
     let tasks: Vec<FlushTask> = logs.iter().filter_map(FlushTask::of).collect();
     let files = tasks.iter().map(FlushTask::files).sum();
-    let way = costs.way(files);
+    let way = costs.way(files, disk.syncs_as_a_whole());
     let begun = Instant::now();
     match way {
         Way::EachFile => each_file(tasks),

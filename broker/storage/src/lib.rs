@@ -8,6 +8,7 @@
 
 mod checkpoint;
 mod cleaner;
+pub mod clock;
 mod config;
 mod dir;
 mod epochs;
@@ -30,7 +31,10 @@ mod writeback;
 
 pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Pace, Throttle};
 pub use config::LogConfig;
-pub use dir::{Bounds, Generation, LogDir, LogDirs, Owner, PartitionDir, Space, TopicPartition, node_id};
+pub use dir::{
+    Bounds, Generation, LastLife, LogDir, LogDirs, Owner, PartitionDir, PutBack, Space, TopicPartition,
+    Whereabouts, node_id,
+};
 pub use epochs::{EpochEnd, EpochEntry};
 pub use error::StorageError;
 pub use garbage::Garbage;

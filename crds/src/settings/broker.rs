@@ -269,7 +269,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "-1",
         "Milena's own: what is kept free in each log directory for committed offsets, checkpoints and compaction. \
          Records of clients that would need it are refused (KAFKA_STORAGE_ERROR, which clients retry) until there is \
-         more room. -1 stands for 5 % of the file system, at most 1 GiB.",
+         more room. -1 stands for 5 % of the file system, at most 1 GiB; on the file system of a Kubernetes node, for that \
+         beyond the 10 % or 15 % at which the kubelet evicts pods.",
     ),
     default_of!("log.flush.interval.messages", "flush.messages").high(),
     default_of!("log.flush.interval.ms", "flush.ms").high().unset(),
@@ -448,7 +449,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.reassignment.max.bytes.per.second",
         long(1),
         "52428800",
-        "What one broker sends at most to replicas that are added, because partitions move, and are not in sync yet. \
+        "What one broker sends at most to replicas that copy a whole log, because partitions move or a broker began on \
+         an empty disk. What producers write meanwhile is sent on top, so that each catches up. \
          Moves by hand may have a limit of their own (kafka-reassign-partitions.sh --throttle).",
     ),
     setting(

@@ -138,7 +138,7 @@ impl Log {
         let first_dirty = self.first_dirty_offset();
         let bound = self.shared.last_stable_offset(high_watermark);
         let lag_ms = self.config.min_compaction_lag_ms;
-        let youngest = now_ms.saturating_sub(lag_ms);
+        let youngest = crate::clock::believed(now_ms).saturating_sub(lag_ms);
         let segments = self.shared.segments();
         let mut sources =
             Sources { segments: Vec::new(), end: first_dirty, clean_bytes: 0, dirty_bytes: 0, first_dirty };

@@ -54,6 +54,8 @@ pub(super) struct Filter<'a> {
     /// Where the new segment ends, and the next one begins.
     pub(super) upper_bound: i64,
     pub(super) now_ms: i64,
+    /// What time it is at least, for the clock may be ahead.
+    pub(super) believed_ms: i64,
     pub(super) delete_retention_ms: i64,
     /// None until the log has shown a transaction.
     pub(super) aborted: Option<Aborted>,
@@ -151,7 +153,7 @@ impl Filter<'_> {
     }
 
     fn horizon_has_passed(&self, header: &BatchHeader) -> bool {
-        header.delete_horizon().is_some_and(|horizon| horizon <= self.now_ms)
+        header.delete_horizon().is_some_and(|horizon| horizon <= self.believed_ms)
     }
 
     fn new_horizon(&self) -> i64 {

@@ -100,6 +100,7 @@ impl CleanTask {
             end,
             upper_bound: self.sources_end,
             now_ms: self.now_ms,
+            believed_ms: crate::clock::believed(self.now_ms),
             delete_retention_ms: self.config.delete_retention_ms,
             aborted,
             last_records: &self.last_records,

@@ -4,7 +4,10 @@ use std::{
     fmt,
     fs::File,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -29,6 +32,9 @@ pub(crate) struct Disk {
     flusher: Flusher,
     write_back: WriteBack,
     room: Room,
+    syncs_as_a_whole: bool,
+    /// Records were written since that was last asked.
+    written: AtomicBool,
 }
 
 impl Disk {
@@ -37,6 +43,8 @@ impl Disk {
         let path = path.to_path_buf();
         Ok(Arc::new(Disk {
             path,
+            syncs_as_a_whole: milena_system::syncs_tell_of_lost_writes(&root),
+            written: AtomicBool::new(false),
             root,
             opened: Instant::now(),
             failure: OnceLock::new(),
@@ -149,10 +157,10 @@ impl Disk {
             return;
         }
         let (free, reserved) = self.room.numbers();
-        let directory = self.path.display();
+        let (directory, for_kubelet) = (self.path.display(), self.room.for_kubelet());
         if self.room.is_full() {
             tracing::error!(
-                %directory, free, reserved,
+                %directory, free, reserved, for_kubelet,
                 "DISK FULL: records of clients are refused until more than log.dir.reserved.bytes are free; delete \
                  topics or records, shorten retention, or add space"
             );
@@ -163,16 +171,49 @@ impl Disk {
 
     /// An error where a client's batch would need what is reserved.
     pub(crate) fn check_room(&self, bytes: usize) -> Result<(), StorageError> {
-        if self.room.has(bytes) {
-            return Ok(());
-        }
+        if self.room.has(bytes) { Ok(()) } else { Err(self.reserved()) }
+    }
+
+    /// An error where what a follower copies would bring the kubelet to evict pods.
+    pub(crate) fn check_room_for_copy(&self, bytes: usize) -> Result<(), StorageError> {
+        if self.room.has_for_copy(bytes) { Ok(()) } else { Err(self.reserved()) }
+    }
+
+    fn reserved(&self) -> StorageError {
         let (free, reserved) = self.room.numbers();
-        Err(StorageError::Reserved { path: self.path.clone(), free, reserved })
+        StorageError::Reserved { path: self.path.clone(), free, reserved }
     }
 
     /// Notes bytes that were written.
     pub(crate) fn subtract_free_space(&self, bytes: u64) {
         self.room.subtract(bytes);
+        if !self.has_written() {
+            self.written.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether records were written since [`Disk::forget_written`].
+    pub(super) fn has_written(&self) -> bool {
+        self.written.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn forget_written(&self) {
+        self.written.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether one call syncs the file system, and tells of writes that were lost.
+    pub(crate) fn syncs_as_a_whole(&self) -> bool {
+        self.syncs_as_a_whole
+    }
+
+    /// By what the subvolume is told from its snapshots; 0 where the file system has none.
+    pub(super) fn subvolume_id(&self) -> u64 {
+        milena_system::subvolume_id(&self.root)
+    }
+
+    /// The kubelet evicts pods where less than so many percent of this file system are free.
+    pub(super) fn evicts_below(&self, percent: u64) {
+        self.room.evicts_below(percent);
     }
 
     /// How many bytes a log may take ahead of what is written.
@@ -190,8 +231,8 @@ impl Disk {
         self.room.is_short()
     }
 
-    /// Makes everything on the file system durable with one system call, which is cheaper than one for each of many
-    /// files. An error is that of any file of the file system since the last call.
+    /// Makes everything in the directory durable, with one system call where the file system can do that. An error may be
+    /// that of any file of the file system since the last call.
     pub(crate) fn sync_all(&self) -> Result<(), StorageError> {
         fs::sync_fs(&self.root, &self.path)
     }

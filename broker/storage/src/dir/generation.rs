@@ -46,6 +46,9 @@ pub(super) struct Boot {
     directories: BTreeSet<Uuid>,
     /// Ids of directories in which a write or a sync failed since they were last opened.
     failed: BTreeSet<Uuid>,
+    /// The data was put back from a snapshot: the next start counts more unclean starts than this, for lives that the data
+    /// knows nothing of may have counted so many.
+    put_back_above: Option<u32>,
     /// The file's own inode, by which a copy of the directory is told from it.
     inode: Inode,
 }
@@ -97,6 +100,8 @@ pub(super) struct Started {
     pub(super) boots: Vec<Boot>,
     /// Directories in which this broker had data, and that are not there.
     pub(super) lost: BTreeSet<Uuid>,
+    /// The start before this one found that the data was put back from a snapshot.
+    pub(super) put_back: bool,
 }
 
 /// The state for this start. All directories of a broker have one generation, for that is what ISR entries name. It
@@ -118,7 +123,9 @@ pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
         })
     };
     let doubt = u32::from(seen.iter().any(is_doubtful));
-    let generation = Generation { disk_id, unclean_starts: unclean_starts.saturating_add(doubt) };
+    let above = stored().filter_map(|boot| boot.put_back_above).max();
+    let unclean_starts = unclean_starts.max(above.unwrap_or(0)).saturating_add(doubt);
+    let generation = Generation { disk_id, unclean_starts };
     let present: BTreeSet<Uuid> = seen.iter().map(|one| one.directory_id).collect();
     let known: BTreeSet<Uuid> =
         stored().flat_map(|boot| &boot.directories).copied().chain(present.iter().copied()).collect();
@@ -141,11 +148,12 @@ pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
                 recovered_boot_id: trusted.map(|boot| boot.recovered_boot_id).unwrap_or_default(),
                 directories: directories.clone(),
                 failed: still_failed.clone(),
+                put_back_above: None,
                 inode: Inode::default(),
             }
         })
         .collect();
-    Started { boots, lost }
+    Started { boots, lost, put_back: above.is_some() }
 }
 
 impl Boot {
@@ -195,6 +203,7 @@ impl Boot {
             mount_id: properties::get(&text, "mount.id").unwrap_or_default().to_owned(),
             by_kafka: properties::get(&text, "kafka").is_some_and(|kafka| kafka == "true"),
             kafka_epoch: properties::get(&text, "kafka.broker.epoch").and_then(|epoch| epoch.parse().ok()),
+            put_back_above: properties::get(&text, "put.back.above").and_then(|count| count.parse().ok()),
             directories: id_set(&text, "directories").ok_or_else(|| bad("directories"))?,
             failed: id_set(&text, "failed.directories").ok_or_else(|| bad("failed.directories"))?,
         }))
@@ -221,6 +230,9 @@ impl Boot {
         }
         if let Some(epoch) = self.kafka_epoch {
             content.extend(properties::format(&[("kafka.broker.epoch", &epoch.to_string())]));
+        }
+        if let Some(count) = self.put_back_above {
+            content.extend(properties::format(&[("put.back.above", &count.to_string())]));
         }
         for (name, set) in [("directories", &self.directories), ("failed.directories", &self.failed)] {
             if !set.is_empty() {
@@ -256,6 +268,15 @@ impl Boot {
     /// A write or a sync in that directory failed: what it acknowledged may be lost, and the next start is to know.
     pub(super) fn note_failure(&mut self, directory: Uuid) {
         self.failed.insert(directory);
+    }
+
+    /// The data was put back from a snapshot, and lives since may have counted so many unclean starts.
+    pub(super) fn note_put_back(&mut self, unclean_starts: u32) {
+        self.put_back_above = Some(unclean_starts);
+    }
+
+    pub(super) fn boot_id(&self) -> &str {
+        &self.boot_id
     }
 
     /// Whether logs may have been compacted by Kafka.

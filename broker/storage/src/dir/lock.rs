@@ -1,11 +1,8 @@
-//! One broker per data directory, be it Milena or Apache Kafka: the one takes the lock of the other's kind, too.
+//! One broker per data directory, be it Milena or Apache Kafka.
 
 use std::{fs::File, path::Path};
 
-use rustix::{
-    fs::{FlockOperation, fcntl_lock, flock},
-    io::Errno,
-};
+use rustix::io::Errno;
 
 use crate::{error::StorageError, fs::open_or_create};
 
@@ -19,13 +16,21 @@ impl DirLock {
     pub(super) fn acquire(dir: &Path) -> Result<DirLock, StorageError> {
         let refused = |source| StorageError::DirNotWritable { path: dir.to_path_buf(), source };
         let file = open_or_create(&dir.join(".lock")).map_err(refused)?;
-        let taken = flock(&file, FlockOperation::NonBlockingLockExclusive)
-            // Java's locks are of the other kind, which a process does not hold against itself.
-            .and_then(|()| fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive));
-        match taken {
+        match milena_system::lock_file(&file) {
             Ok(()) => Ok(DirLock { _file: file }),
             Err(Errno::WOULDBLOCK | Errno::ACCESS) => Err(StorageError::DirInUse { path: dir.to_path_buf() }),
+            Err(Errno::NOLCK | Errno::OPNOTSUPP | Errno::NOSYS) => Err(StorageError::BadFile {
+                path: dir.join(".lock"),
+                reason: "the file system has no locks, which keep two brokers apart; with NFS 3 start rpc.statd, or mount \
+                         with nfsvers=4"
+                    .to_owned(),
+            }),
             Err(errno) => Err(StorageError::io("lock", dir.join(".lock"), errno.into())),
         }
     }
+}
+
+/// Whether the file system takes `Orders` and `orders` for one name in a directory that is locked.
+pub(super) fn ignores_case(dir: &Path) -> bool {
+    dir.join(".LOCK").exists()
 }

@@ -8,7 +8,9 @@ mod disk;
 mod generation;
 mod home;
 mod kafka;
+mod kubelet;
 mod lock;
+mod mark;
 mod meta;
 mod partitions;
 mod properties;
@@ -23,9 +25,10 @@ pub(crate) use home::Home;
 pub use away::Bounds;
 pub use generation::Generation;
 pub use kafka::node_id;
+pub use mark::{LastLife, Whereabouts};
 pub use partitions::{PartitionDir, TopicPartition};
 pub use room::Space;
-pub use set::LogDirs;
+pub use set::{LogDirs, PutBack};
 
 use std::{
     io,
@@ -42,6 +45,7 @@ use crate::{error::StorageError, fs, log::OpenMode};
 use checkpoints::Checkpoints;
 use generation::{Boot, Seen};
 use lock::DirLock;
+use mark::Mark;
 use meta::Meta;
 
 /// Whose data directory it is to be.
@@ -62,6 +66,8 @@ pub struct LogDir {
     boot: Mutex<Boot>,
     /// In which it was served last before this start; 0 where that is not known.
     last_epoch: i32,
+    mark: Mark,
+    ignores_case: bool,
     mode: OpenMode,
     checkpoints: Arc<Checkpoints>,
     /// Notes beside logs that were put away and are open again.
@@ -137,6 +143,7 @@ impl Claimed {
     fn open(self, boot: Boot) -> Result<LogDir, StorageError> {
         let Claimed { path, meta, clean, checkpoints, disk, lock } = self;
         let last_epoch = broker_epoch::read(&path)?;
+        let (mark, ignores_case) = (Mark::read(&path, &disk, boot.boot_id())?, lock::ignores_case(&path));
         let mode = match (clean, boot.is_recovered()) {
             (true, _) => OpenMode::Clean,
             (false, true) => OpenMode::SameBoot,
@@ -152,7 +159,19 @@ impl Claimed {
             checkpoints.forget_high_watermarks()?;
         }
         let (boot, returned) = (Mutex::new(boot), Mutex::default());
-        Ok(LogDir { path, meta, boot, last_epoch, mode, checkpoints, returned, disk, _lock: lock })
+        Ok(LogDir {
+            path,
+            meta,
+            boot,
+            last_epoch,
+            mark,
+            ignores_case,
+            mode,
+            checkpoints,
+            returned,
+            disk,
+            _lock: lock,
+        })
     }
 }
 
@@ -203,12 +222,18 @@ impl LogDir {
         self.last_epoch
     }
 
+    /// Whether its file system takes `Orders` and `orders` for one name.
+    pub fn ignores_case(&self) -> bool {
+        self.ignores_case
+    }
+
     /// The broker serves it in this broker epoch from now on.
     ///
     /// # Errors
     /// The file cannot be written.
     pub fn note_broker_epoch(&self, epoch: i32) -> Result<(), StorageError> {
-        broker_epoch::write(&self.path, epoch)
+        broker_epoch::write(&self.path, epoch)?;
+        self.keep_mark()
     }
 
     /// How much of the logs can be relied on in this start.
@@ -240,8 +265,8 @@ impl LogDir {
         clean_shutdown::write(&self.path, self.boot.lock().kafka_epoch().unwrap_or(broker_epoch))
     }
 
-    /// Everything in the directory is made durable with one system call, which is cheaper than a call for each of
-    /// many files.
+    /// Everything in the directory is made durable: with one system call, which is cheaper than a call for each of
+    /// many files, where the file system can do that.
     ///
     /// # Errors
     /// The operating system refused, or could not write something at any time since the directory was opened.

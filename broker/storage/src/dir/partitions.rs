@@ -112,6 +112,14 @@ impl LogDir {
         with_ids(subdirectories(&self.path, |name| TopicPartition::parse(name).filter(is_wanted))?)
     }
 
+    /// The partitions on disk, as their directories are spelled; nothing in them is read.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub fn partition_names(&self) -> Result<Vec<TopicPartition>, StorageError> {
+        Ok(subdirectories(&self.path, TopicPartition::parse)?.into_iter().map(|(tp, _)| tp).collect())
+    }
+
     /// Directories that were set aside and wait for a person.
     ///
     /// # Errors

@@ -3,6 +3,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
+
+use super::kubelet::Eviction;
 use crate::num::to_u64;
 
 /// `log.dir.reserved.bytes=-1`: so large a part of the file system, and so much at most.
@@ -29,7 +32,11 @@ pub(super) struct Room {
     left: AtomicI64,
     /// As the file system said last.
     free: AtomicU64,
+    /// For the broker's own needs.
     reserved: AtomicU64,
+    /// What stays free beyond that, or the kubelet would evict pods.
+    for_kubelet: AtomicU64,
+    eviction: Mutex<Eviction>,
     full: AtomicBool,
     /// Size of the batch that was refused last; 0 once it would have room.
     refused: AtomicI64,
@@ -42,6 +49,8 @@ impl Default for Room {
             left: AtomicI64::new(i64::MAX),
             free: AtomicU64::new(u64::MAX),
             reserved: AtomicU64::new(0),
+            for_kubelet: AtomicU64::new(0),
+            eviction: Mutex::default(),
             full: AtomicBool::new(false),
             refused: AtomicI64::new(0),
         }
@@ -49,14 +58,21 @@ impl Default for Room {
 }
 
 impl Room {
+    /// The kubelet evicts pods where less than so many percent are free.
+    pub(super) fn evicts_below(&self, percent: u64) {
+        *self.eviction.lock() = Eviction::below(percent);
+    }
+
     /// Takes over what the file system says; `setting` is `log.dir.reserved.bytes`. The answer is whether that changed
     /// whether there is room.
     pub(super) fn update(&self, space: Space, setting: i64) -> bool {
         let reserved =
             u64::try_from(setting).unwrap_or_else(|_| (space.total / DEFAULT_PART).min(DEFAULT_MOST));
+        let for_kubelet = if setting < 0 { self.eviction.lock().keeps_free(space, reserved) } else { 0 };
         let left = i64::try_from(space.free)
             .unwrap_or(i64::MAX)
-            .saturating_sub(i64::try_from(reserved).unwrap_or(i64::MAX));
+            .saturating_sub(i64::try_from(reserved.saturating_add(for_kubelet)).unwrap_or(i64::MAX));
+        self.for_kubelet.store(for_kubelet, Ordering::Relaxed);
         self.free.store(space.free, Ordering::Relaxed);
         self.reserved.store(reserved, Ordering::Relaxed);
         self.left.store(left, Ordering::Relaxed);
@@ -83,6 +99,19 @@ impl Room {
         fits
     }
 
+    /// Whether a follower may write so many bytes. It may use all of a volume of its own; on a node's file system half of the
+    /// reserve.
+    pub(super) fn has_for_copy(&self, bytes: usize) -> bool {
+        let half = self.reserved.load(Ordering::Relaxed) / 2;
+        let left = || u64::try_from(self.left.load(Ordering::Relaxed).saturating_add_unsigned(half));
+        self.for_kubelet() == 0 || left().is_ok_and(|left| to_u64(bytes) <= left)
+    }
+
+    /// Bytes that stay free, or the kubelet would evict pods.
+    pub(super) fn for_kubelet(&self) -> u64 {
+        self.for_kubelet.load(Ordering::Relaxed)
+    }
+
     /// How many bytes a log may take ahead.
     pub(super) fn ahead(&self) -> u64 {
         let left = u64::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
@@ -102,7 +131,8 @@ impl Room {
 
     /// Free bytes when the file system was asked last, and reserved ones.
     pub(super) fn numbers(&self) -> (u64, u64) {
-        (self.free.load(Ordering::Relaxed), self.reserved.load(Ordering::Relaxed))
+        let reserved = self.reserved.load(Ordering::Relaxed).saturating_add(self.for_kubelet());
+        (self.free.load(Ordering::Relaxed), reserved)
     }
 }
 
@@ -123,6 +153,21 @@ mod tests {
         let room = Room::default();
         room.update(Space { total: GIB, free: GIB }, 7);
         assert_eq!(room.numbers(), (GIB, 7));
+    }
+
+    #[test]
+    fn on_a_node_the_reserve_lies_above_what_the_kubelet_wants_free() {
+        let room = Room::default();
+        room.evicts_below(15);
+        let look = |free, setting| room.update(Space { total: 100 * GIB, free }, setting);
+        look(20 * GIB, -1);
+        assert_eq!(room.numbers(), (20 * GIB, 16 * GIB));
+        assert!(!room.is_short(), "deleted topics stay");
+        look(16 * GIB, -1);
+        assert!(room.is_full() && !room.has(1));
+        assert!(room.has_for_copy(1 << 29) && !room.has_for_copy((1 << 29) + 1));
+        look(16 * GIB, 7);
+        assert!(!room.is_full() && room.has_for_copy(usize::MAX), "the setting goes before the guess");
     }
 
     #[test]

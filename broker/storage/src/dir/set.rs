@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Claimed, Generation, LogDir, Owner, TopicPartition, generation, meta::Meta};
+use super::{Claimed, Generation, LogDir, Owner, TopicPartition, broker_epoch, generation, meta::Meta};
 use crate::{error::StorageError, fs};
 
 /// The data directories of a broker. They have one generation.
@@ -16,11 +16,23 @@ pub struct LogDirs {
     unopened: Vec<(PathBuf, StorageError)>,
     /// Whether a directory that this broker had data in is not there.
     lost: bool,
+    put_back: bool,
+}
+
+/// What is known of the lives that a broker had since the snapshot that its data comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PutBack {
+    /// The broker epoch of the last one.
+    pub epoch: i32,
+    /// Its mark.
+    pub mark: u64,
+    /// The generation of none counted more.
+    pub unclean_starts: u32,
 }
 
 impl From<LogDir> for LogDirs {
     fn from(dir: LogDir) -> LogDirs {
-        LogDirs { dirs: vec![Arc::new(dir)], unopened: Vec::new(), lost: false }
+        LogDirs { dirs: vec![Arc::new(dir)], unopened: Vec::new(), lost: false, put_back: false }
     }
 }
 
@@ -68,7 +80,7 @@ impl LogDirs {
                  then restart the broker"
             );
         }
-        Ok(LogDirs { dirs, lost: !started.lost.is_empty(), unopened })
+        Ok(LogDirs { dirs, lost: !started.lost.is_empty(), put_back: started.put_back, unopened })
     }
 
     /// All that were opened, in service or not any more.
@@ -118,17 +130,25 @@ impl LogDirs {
         self.dirs.first().map(|dir| dir.generation())
     }
 
-    /// What is in them is older than what this broker acknowledged, in broker epoch `epoch`: they were put back from a copy.
-    /// The next start has another generation, and verifies everything.
+    /// Whether this start follows [`LogDirs::distrust`].
+    pub fn were_put_back(&self) -> bool {
+        self.put_back
+    }
+
+    /// What is in them may be older than what this broker acknowledged: they were put back from a snapshot. The next start has
+    /// a generation that no life had, and verifies the logs.
     ///
     /// # Errors
     /// A file cannot be written.
-    pub fn distrust(&self, epoch: i32) -> Result<(), StorageError> {
+    pub fn distrust(&self, since: PutBack) -> Result<(), StorageError> {
         for dir in &self.dirs {
             let mut boot = dir.boot.lock();
             self.dirs.iter().for_each(|other| boot.note_failure(other.directory_id()));
+            boot.note_put_back(since.unclean_starts);
             boot.store(dir.path())?;
-            dir.note_broker_epoch(epoch)?;
+            // Last: until here a start finds out anew.
+            broker_epoch::write(dir.path(), since.epoch)?;
+            dir.write_mark(since.mark)?;
         }
         Ok(())
     }

@@ -234,7 +234,7 @@ fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
     let dirs = start();
     let next = |starts| Some(Generation { unclean_starts: generation.unclean_starts + starts, ..generation });
     assert_eq!((last_epoch(&dirs), dirs.generation()), (10, next(1)), "one of them was away");
-    dirs.distrust(12).unwrap();
+    dirs.distrust(PutBack { epoch: 12, mark: 0, unclean_starts: 0 }).unwrap();
     drop(dirs);
     let dirs = start();
     assert_eq!((last_epoch(&dirs), dirs.generation()), (12, next(2)));

@@ -19,8 +19,6 @@ pub(super) struct Costs {
     file: Duration,
     /// Of the file system.
     whole: Duration,
-    /// A `syncfs` tells of lost writes.
-    whole_is_safe: bool,
 }
 
 /// Measured on an SSD; what is found out here replaces them.
@@ -29,15 +27,15 @@ const WHOLE: Duration = Duration::from_micros(1700);
 
 impl Default for Costs {
     fn default() -> Costs {
-        Costs { file: FILE, whole: WHOLE, whole_is_safe: milena_system::syncs_tell_of_lost_writes() }
+        Costs { file: FILE, whole: WHOLE }
     }
 }
 
 impl Costs {
-    /// The cheaper way for so many files.
-    pub(super) fn way(&self, files: usize) -> Way {
+    /// The cheaper way for so many files. `whole_is_safe`: a `syncfs` reaches the disk there, and tells of lost writes.
+    pub(super) fn way(&self, files: usize, whole_is_safe: bool) -> Way {
         let files = u32::try_from(files).unwrap_or(u32::MAX);
-        if self.whole_is_safe && files > 1 && self.file.saturating_mul(files) > self.whole {
+        if whole_is_safe && files > 1 && self.file.saturating_mul(files) > self.whole {
             Way::WholeFileSystem
         } else {
             Way::EachFile
@@ -70,21 +68,21 @@ mod tests {
 
     #[test]
     fn few_files_go_one_by_one_and_many_together() {
-        let costs = Costs { whole_is_safe: true, ..Costs::default() };
-        assert_eq!(costs.way(1), Way::EachFile);
-        assert_eq!(costs.way(5), Way::EachFile);
-        assert_eq!(costs.way(100), Way::WholeFileSystem);
-        assert_eq!(Costs { whole_is_safe: false, ..costs }.way(100), Way::EachFile);
+        let costs = Costs::default();
+        assert_eq!(costs.way(1, true), Way::EachFile);
+        assert_eq!(costs.way(5, true), Way::EachFile);
+        assert_eq!(costs.way(100, true), Way::WholeFileSystem);
+        assert_eq!(costs.way(100, false), Way::EachFile);
     }
 
     #[test]
     fn a_file_system_with_much_to_write_is_left_alone_for_a_while() {
-        let mut costs = Costs { whole_is_safe: true, ..Costs::default() };
+        let mut costs = Costs::default();
         costs.note(Way::WholeFileSystem, 100, Duration::from_secs(4));
-        assert_eq!(costs.way(100), Way::EachFile);
+        assert_eq!(costs.way(100, true), Way::EachFile);
         for _ in 0..50 {
             costs.note(Way::EachFile, 100, Duration::from_millis(23));
         }
-        assert_eq!(costs.way(100), Way::WholeFileSystem);
+        assert_eq!(costs.way(100, true), Way::WholeFileSystem);
     }
 }

@@ -106,6 +106,9 @@ impl Log {
     ) -> Result<Option<AppendInfo>, StorageError> {
         self.shared.check_writable()?;
         self.busy_at_ms = now_ms;
+        if let Some(disk) = self.shared.disk.get() {
+            disk.check_room_for_copy(bytes.len())?;
+        }
         let mut appended: Option<AppendInfo> = None;
         let mut rest = bytes;
         loop {

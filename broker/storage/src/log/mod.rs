@@ -132,7 +132,7 @@ impl Log {
 
     /// Forgets idle producers (`producer.id.expiration.ms`).
     pub fn expire_producers(&mut self, now_ms: i64) {
-        self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
+        self.producers.expire(crate::clock::believed(now_ms), self.config.producer_id_expiration_ms);
     }
 
     /// The newest leader epoch that wrote to the log.

@@ -29,6 +29,7 @@ pub(super) fn load_producers(
     config: &LogConfig,
     now_ms: i64,
 ) -> Result<ProducerState, StorageError> {
+    let now_ms = crate::clock::believed(now_ms);
     // From one that is older than the log's first segment nothing leads on: what lay between is deleted.
     let first = segments.first().map_or(0, |segment| segment.base_offset);
     snapshots.remove_where(dir, |offset| offset > range.log_end || offset < first)?;

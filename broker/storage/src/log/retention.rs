@@ -3,7 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use super::{Log, open::Listing};
-use crate::{error::StorageError, garbage::Garbage, reader::LogReader, segment::Segment};
+use crate::{clock, error::StorageError, garbage::Garbage, reader::LogReader, segment::Segment};
 
 impl Log {
     /// Deletes segments that `retention.ms`, `retention.bytes` or the log start offset no longer keep, and what starts have
@@ -15,7 +15,7 @@ impl Log {
     pub fn retention(&mut self, now_ms: i64, high_watermark: i64) -> Result<Garbage, StorageError> {
         self.shared.check_writable()?;
         let mut garbage = self.delete_old_segments(now_ms, high_watermark)?;
-        self.drop_old_cuts(now_ms, &mut garbage);
+        self.drop_old_cuts(clock::believed(now_ms), &mut garbage);
         Ok(garbage)
     }
 
@@ -77,7 +77,20 @@ impl Log {
         if self.config.retention_ms < 0 {
             return Ok(0);
         }
-        count_older(&self.deletable(high_watermark), now_ms, self.config.retention_ms)
+        let (segments, age_ms) = (self.deletable(high_watermark), self.config.retention_ms);
+        let believed_ms = clock::believed(now_ms);
+        let mut count = count_older(&segments, believed_ms, age_ms)?;
+        if believed_ms < now_ms {
+            // What has lain here for all of its retention goes, whichever time is the right one: no disk fills by a doubt.
+            let written_before_ms = clock::before(now_ms, age_ms);
+            for segment in segments.iter().take(count_older(&segments, now_ms, age_ms)?).skip(count) {
+                if segment.modified_ms()? >= written_before_ms {
+                    break;
+                }
+                count = count.saturating_add(1);
+            }
+        }
+        Ok(count)
     }
 
     fn beyond_retention_bytes(&self, high_watermark: i64) -> usize {

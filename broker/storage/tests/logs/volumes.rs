@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use milena_storage::{LogDir, OpenMode, Owner, TopicPartition, ids};
+use milena_storage::{LogDir, LogDirs, OpenMode, Owner, TopicPartition, Whereabouts, ids};
 
 use crate::support::{NOW, append, batch, left_out};
 
@@ -69,4 +69,57 @@ fn a_volume_that_comes_back_without_its_last_records_is_of_another_generation() 
     let _mounted = Mounted::new(&["-o", "loop"], &synced, &volume).unwrap();
     assert_eq!(live(&volume), (1, OpenMode::Recover, 1));
     assert_eq!(live(&volume), (1, OpenMode::SameBoot, 2));
+}
+
+#[test]
+fn a_volume_on_the_node_leaves_the_kubelet_its_room() {
+    let scratch = tempfile::tempdir().unwrap();
+    let mount = |name: &str, size: &str| {
+        Mounted::new(&["-t", "tmpfs", "-o", size], Path::new("tmpfs"), &scratch.path().join(name))
+    };
+    let (Some(node), Some(other)) = (mount("node", "size=20m"), mount("other", "size=10m")) else {
+        return left_out("a file system cannot be mounted");
+    };
+    let dir = LogDir::open(&node.0.join("data"), Owner { cluster_id: None, node_id: 0 }).unwrap();
+    assert_eq!(dir.leave_room_for_kubelet(&other.0, &other.0), None, "a volume of its own");
+    assert_eq!(dir.leave_room_for_kubelet(&node.0, &other.0), Some(10));
+    assert_eq!(dir.leave_room_for_kubelet(&node.0, &node.0), Some(15));
+    dir.measure_free_space(-1);
+    let free_percent = || dir.space().map(|space| space.free * 100 / space.total).unwrap();
+    let create = |name| dir.create_log(&TopicPartition::new(name, 0), ids::random(), Default::default(), NOW);
+    let (mut led, mut followed) = (create("led").unwrap(), create("followed").unwrap());
+    let mut bytes = batch(NOW, &[&[0; 50_000]]).to_vec();
+    while append(&mut led, &bytes).is_ok() {}
+    assert!((19..=20).contains(&free_percent()), "{}", free_percent());
+    while followed.append_as_follower(&bytes, NOW).is_ok() {
+        bytes[..8].copy_from_slice(&followed.log_end_offset().to_be_bytes());
+    }
+    assert!((16..=17).contains(&free_percent()), "{}", free_percent());
+}
+
+#[test]
+fn a_start_tells_its_own_volume_from_a_snapshot_of_its_blocks_and_from_a_copy() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [image, snapshot, volume] = ["image", "snapshot", "volume"].map(|name| scratch.path().join(name));
+    File::create(&image).unwrap().set_len(32 << 20).unwrap();
+    let made = run("mkfs.ext4", &["-q"], &[&image]);
+    let Some(mounted) = made.then(|| Mounted::new(&["-o", "loop"], &image, &volume)).flatten() else {
+        return left_out("a file system cannot be made and mounted");
+    };
+    let live = |name: &str| {
+        let dirs = LogDirs::open(&[volume.join(name)], Owner { cluster_id: None, node_id: 0 }).unwrap();
+        dirs.opened()[0].note_broker_epoch(dirs.last_life().epoch + 1).unwrap();
+        dirs.raise_mark();
+        dirs.opened()[0].mark_clean_shutdown(1).unwrap();
+        (dirs.last_life().mark, dirs.last_life().whereabouts)
+    };
+    live("data");
+    assert_eq!(live("data"), (1, Whereabouts::Stayed));
+    rustix::fs::syncfs(File::open(&volume).unwrap()).unwrap();
+    fs::copy(&image, &snapshot).unwrap();
+    assert!(run("cp", &["-a"], &[&volume.join("data"), &volume.join("copy")]));
+    assert_eq!((live("data"), live("copy")), ((2, Whereabouts::Stayed), (2, Whereabouts::Copied)));
+    drop(mounted);
+    let _mounted = Mounted::new(&["-o", "loop"], &snapshot, &volume).unwrap();
+    assert_eq!(live("data"), (2, Whereabouts::Unknown));
 }

@@ -10,6 +10,7 @@ fn stored(boot_id: &str, recovered: &str) -> Boot {
         kafka_epoch: None,
         directories: BTreeSet::new(),
         failed: BTreeSet::new(),
+        put_back_above: None,
         inode: Inode::default(),
     }
 }

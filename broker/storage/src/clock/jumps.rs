@@ -1,0 +1,209 @@
+//! The jumps of a clock. Time that the broker has not seen pass is doubted: nothing here tells a week in which it was switched
+//! off from a clock that is a week ahead. To doubt it costs no room, for nothing was written in that time.
+
+use std::fmt::Write as _;
+
+/// What lies between two looks counts as time that has passed, up to this.
+const TOLERANCE_MS: i64 = 15 * 60_000;
+/// A jump is believed once the broker has run for so long without the clock being put back, or contradicted.
+const DOUBTED_FOR_MS: i64 = 24 * 3_600_000;
+/// Of more jumps the oldest is believed: a laptop makes one each time that it is opened.
+const MOST: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Jump {
+    /// What the clock said after it.
+    to_ms: i64,
+    size_ms: i64,
+    /// How long the broker has run since.
+    run_ms: i64,
+}
+
+/// What was seen of a clock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Jumps {
+    /// What it said last.
+    seen_ms: Option<i64>,
+    /// Those that are doubted, the oldest first.
+    doubted: Vec<Jump>,
+    /// By how much it is ahead of another machine's; 0 within the tolerance.
+    lead_ms: i64,
+}
+
+impl Jumps {
+    pub(super) const NONE: Jumps = Jumps { seen_ms: None, doubted: Vec::new(), lead_ms: 0 };
+
+    /// Goes on from an earlier life, unless the clock was looked at in this one.
+    pub(super) fn resume(&mut self, noted: Jumps) {
+        if self.seen_ms.is_none() {
+            *self = Jumps { lead_ms: self.lead_ms, ..noted };
+        }
+    }
+
+    /// The clock says `now_ms`; answers by how much it has jumped, if it has.
+    pub(super) fn look(&mut self, now_ms: i64) -> Option<i64> {
+        let passed_ms = now_ms.saturating_sub(self.seen_ms.replace(now_ms)?);
+        if passed_ms > TOLERANCE_MS {
+            self.doubted.push(Jump { to_ms: now_ms, size_ms: passed_ms, run_ms: 0 });
+            self.doubted.drain(..self.doubted.len().saturating_sub(MOST));
+        } else if passed_ms < -TOLERANCE_MS {
+            self.take_back(passed_ms.saturating_neg());
+        } else {
+            if self.lead_ms == 0 {
+                self.doubted.iter_mut().for_each(|jump| jump.run_ms = jump.run_ms.saturating_add(passed_ms));
+                self.doubted.retain(|jump| jump.run_ms < DOUBTED_FOR_MS);
+            }
+            return None;
+        }
+        Some(passed_ms)
+    }
+
+    /// The clock was put back: that undoes the newest jumps.
+    fn take_back(&mut self, mut back_ms: i64) {
+        while back_ms > 0
+            && let Some(jump) = self.doubted.pop()
+        {
+            let left_ms = jump.size_ms.saturating_sub(back_ms);
+            if left_ms > TOLERANCE_MS {
+                self.doubted.push(Jump {
+                    to_ms: jump.to_ms.saturating_sub(back_ms),
+                    size_ms: left_ms,
+                    ..jump
+                });
+            }
+            back_ms = left_ms.saturating_neg();
+        }
+    }
+
+    /// Another machine says `other_ms`; answers the lead. That it agrees proves nothing: both may have one time server.
+    pub(super) fn compare(&mut self, own_ms: i64, other_ms: i64) -> i64 {
+        let lead_ms = own_ms.saturating_sub(other_ms);
+        self.lead_ms = if lead_ms > TOLERANCE_MS { lead_ms } else { 0 };
+        self.lead_ms
+    }
+
+    pub(super) fn lead_ms(&self) -> i64 {
+        self.lead_ms
+    }
+
+    /// A time that was read after a jump and before the next look, or before the clock was put back, is not taken.
+    fn seen(&self, now_ms: i64) -> i64 {
+        self.seen_ms.filter(|seen_ms| now_ms.saturating_sub(*seen_ms) > TOLERANCE_MS).unwrap_or(now_ms)
+    }
+
+    /// What time it is at least.
+    pub(super) fn believed(&self, now_ms: i64) -> i64 {
+        let jumped_ms = self.doubted.iter().fold(0, |sum: i64, jump| sum.saturating_add(jump.size_ms));
+        self.seen(now_ms).saturating_sub(jumped_ms.max(self.lead_ms))
+    }
+
+    /// What the clock said `age_ms` ago, where jumps take no time.
+    pub(super) fn before(&self, now_ms: i64, age_ms: i64) -> i64 {
+        self.doubted.iter().rev().fold(self.seen(now_ms).saturating_sub(age_ms), |then_ms, jump| {
+            if then_ms < jump.to_ms { then_ms.saturating_sub(jump.size_ms) } else { then_ms }
+        })
+    }
+
+    /// What the clock said last, and a line for each jump.
+    pub(super) fn text(&self) -> String {
+        let mut text = self.seen_ms.map(|seen_ms| format!("{seen_ms}\n")).unwrap_or_default();
+        for Jump { to_ms, size_ms, run_ms } in &self.doubted {
+            let _ = writeln!(text, "{to_ms} {size_ms} {run_ms}");
+        }
+        text
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Jumps> {
+        let mut lines = text.lines();
+        let seen_ms = Some(lines.next()?.parse().ok()?);
+        let jump = |line: &str| {
+            let mut numbers = line.split(' ').map(|number| number.parse::<i64>().ok());
+            let jump = Jump { to_ms: numbers.next()??, size_ms: numbers.next()??, run_ms: numbers.next()?? };
+            (jump.size_ms > 0).then_some(jump)
+        };
+        Some(Jumps { seen_ms, doubted: lines.filter_map(jump).take(MOST).collect(), lead_ms: 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: i64 = 60_000;
+    const HOUR: i64 = 60 * MINUTE;
+    const DAY: i64 = 24 * HOUR;
+    const START: i64 = 20_000 * DAY;
+
+    fn jumped_a_week() -> Jumps {
+        let mut jumps = Jumps::NONE;
+        assert_eq!((jumps.look(START), jumps.look(START + 7 * DAY)), (None, Some(7 * DAY)));
+        jumps
+    }
+
+    /// The broker runs for so long; the answer is what the clock says then.
+    fn run(jumps: &mut Jumps, ms: i64) -> i64 {
+        let from = jumps.seen_ms.unwrap();
+        (1..=ms / MINUTE).for_each(|minutes| assert_eq!(jumps.look(from + minutes * MINUTE), None));
+        from + ms
+    }
+
+    #[test]
+    fn a_jump_is_believed_after_a_day_of_running() {
+        let mut jumps = jumped_a_week();
+        let now = run(&mut jumps, 12 * HOUR);
+        assert_eq!(jumps.believed(now), START + 12 * HOUR);
+        let mut next_life = Jumps::NONE;
+        next_life.resume(Jumps::parse(&jumps.text()).unwrap());
+        assert_eq!(next_life, jumps, "a restart proves nothing");
+        let now = run(&mut next_life, 12 * HOUR);
+        assert_eq!(next_life.believed(now), now);
+    }
+
+    #[test]
+    fn it_is_not_while_another_machine_contradicts() {
+        let mut jumps = jumped_a_week();
+        jumps.compare(START + 7 * DAY, START);
+        let now = run(&mut jumps, 3 * DAY);
+        assert_eq!((jumps.believed(now), jumps.before(now, 4 * DAY)), (START + 3 * DAY, START - DAY));
+        let mut empty_disk = Jumps::NONE;
+        empty_disk.compare(START + 7 * DAY, START);
+        assert_eq!(empty_disk.believed(START + 7 * DAY), START);
+        assert_eq!(empty_disk.compare(START + MINUTE, START), 0);
+        assert_eq!(empty_disk.compare(START, START + DAY), 0, "a clock that is behind deletes nothing");
+    }
+
+    #[test]
+    fn a_clock_that_is_set_right_is_believed_at_once() {
+        let mut jumps = jumped_a_week();
+        let wrong = run(&mut jumps, HOUR);
+        jumps.look(START + HOUR + MINUTE);
+        assert_eq!(jumps.believed(START + 61 * MINUTE), START + 61 * MINUTE);
+        assert_eq!(jumps.believed(wrong), START + 61 * MINUTE, "read just before");
+
+        let mut off_and_wrong = jumped_a_week();
+        off_and_wrong.look(START + 2 * DAY);
+        assert_eq!(off_and_wrong.believed(START + 2 * DAY), START);
+    }
+
+    #[test]
+    fn ages_count_the_time_that_the_broker_ran() {
+        let mut jumps = jumped_a_week();
+        let now = run(&mut jumps, 2 * HOUR) + DAY;
+        jumps.look(now);
+        let now = run(&mut jumps, HOUR);
+        assert_eq!(jumps.before(now, MINUTE), now - MINUTE);
+        assert_eq!(jumps.before(now, 2 * HOUR), START + 7 * DAY + HOUR);
+        assert_eq!(jumps.before(now, 4 * HOUR), START - HOUR);
+    }
+
+    #[test]
+    fn any_text_is_read_without_harm() {
+        assert_eq!((Jumps::parse(""), Jumps::parse("x")), (None, None));
+        let text = format!("{0}\n{0} {1} {1}\n1 -5 1\n1 2\n", i64::MIN, i64::MAX);
+        let mut jumps = Jumps::parse(&text).unwrap();
+        for now in [START, i64::MIN, i64::MAX, START] {
+            jumps.look(now);
+            assert!(jumps.believed(now) <= now && jumps.before(now, i64::MAX) <= now);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! A volume that lies on its node's own file system (local-path, hostPath): the kubelet evicts pods long before that is full.
+
+use std::path::Path;
+
+use super::{LogDir, Space};
+use crate::fs;
+
+/// The kubelet's defaults, in percent: `nodefs.available` and `imagefs.available`.
+const NODE_PERCENT: u64 = 10;
+const IMAGES_PERCENT: u64 = 15;
+/// A kubelet that has not evicted this pod after so many looks below its threshold, one a second, has another one.
+const PATIENCE: u32 = 300;
+
+/// Whether the kubelet's threshold is in force. Nothing tells a pod, and kind and others switch it off: a pod that runs with
+/// less room shows that it is not.
+#[derive(Debug, Default)]
+pub(super) struct Eviction {
+    percent: u64,
+    /// None before the first look.
+    in_force: Option<bool>,
+    looks_below: u32,
+}
+
+impl Eviction {
+    pub(super) fn below(percent: u64) -> Eviction {
+        Eviction { percent, ..Eviction::default() }
+    }
+
+    /// Takes a look at the file system in; answers how many bytes are to stay free beyond the broker's own `reserve`.
+    pub(super) fn keeps_free(&mut self, space: Space, reserve: u64) -> u64 {
+        let threshold = (space.total / 100).saturating_mul(self.percent);
+        let is_below = space.free < threshold;
+        self.looks_below = if is_below { self.looks_below.saturating_add(1) } else { 0 };
+        let in_force = match self.in_force {
+            None => !is_below,
+            Some(true) => self.looks_below <= PATIENCE,
+            // A little more room must not have records refused that were taken with less.
+            Some(false) => space.free >= threshold.saturating_add(reserve.saturating_mul(2)),
+        };
+        self.in_force = Some(in_force);
+        if in_force { threshold } else { 0 }
+    }
+}
+
+impl LogDir {
+    /// Keeps free what the kubelet wants free, where this directory lies on the file system of `of_kubelet`, a file in the
+    /// kubelet's own directory, or on that of `of_images`. The answer is how many percent that is.
+    pub fn leave_room_for_kubelet(&self, of_kubelet: &Path, of_images: &Path) -> Option<u64> {
+        let shares = |other: &Path| {
+            let other = fs::open_dir(other).and_then(|other| fs::space(&other));
+            other.is_ok_and(|other| self.space().is_ok_and(|own| are_one(own, other)))
+        };
+        let thresholds = [(of_images, IMAGES_PERCENT), (of_kubelet, NODE_PERCENT)];
+        let (_, percent) = thresholds.into_iter().find(|(path, _)| shares(path))?;
+        self.disk.evicts_below(percent);
+        Some(percent)
+    }
+}
+
+/// By their sizes: an overlay and a subvolume have device numbers of their own. Others write between the two looks.
+fn are_one(one: Space, other: Space) -> bool {
+    one.total == other.total && one.free.abs_diff(other.free) <= one.total / 200
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn look(eviction: &mut Eviction, free: u64) -> u64 {
+        eviction.keeps_free(Space { total: 1000, free }, 10)
+    }
+
+    #[test]
+    fn a_pod_that_starts_with_less_room_has_a_kubelet_that_does_not_mind() {
+        let mut eviction = Eviction::below(15);
+        assert_eq!([70, 60, 155, 170].map(|free| look(&mut eviction, free)), [0, 0, 0, 150]);
+        assert_eq!(look(&mut Eviction::default(), 500), 0, "a volume of its own");
+    }
+
+    #[test]
+    fn so_has_one_that_is_not_evicted() {
+        let mut eviction = Eviction::below(10);
+        assert!((0..1000).all(|_| look(&mut eviction, 105) == 100));
+        assert!((0..PATIENCE).all(|_| look(&mut eviction, 99) == 100));
+        assert_eq!(look(&mut eviction, 99), 0);
+    }
+
+    #[test]
+    fn a_volume_of_the_same_size_is_not_the_node() {
+        let space = |total, free| Space { total, free };
+        assert!(are_one(space(1000, 700), space(1000, 698)));
+        assert!(!are_one(space(1000, 700), space(1000, 990)) && !are_one(space(1000, 700), space(999, 700)));
+    }
+}

@@ -40,6 +40,9 @@ pub trait Machine: Sized {
     /// Says by how much the day's clock is ahead of the one that is handed in.
     fn set_ahead(&mut self, ahead_ms: i64);
 
+    /// Says how much of the day's time does not count for what expires: the clock may be wrong by that.
+    fn set_doubted(&mut self, doubted_ms: i64);
+
     /// When [`Machine::tick`] is to be called next, in milliseconds since the epoch.
     fn next_deadline(&self) -> i64;
 

@@ -21,6 +21,12 @@ pub fn ahead_ms() -> i64 {
     milena_replicas::clock::now_ms().saturating_sub(now_ms())
 }
 
+/// How much of the day's time, which is `ahead_ms` ahead, does not count for what expires.
+pub fn doubted_ms(ahead_ms: i64) -> i64 {
+    let day_ms = now_ms().saturating_add(ahead_ms);
+    day_ms.saturating_sub(milena_storage::clock::believed(day_ms))
+}
+
 /// How long it is until then.
 pub fn until(deadline_ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(deadline_ms.saturating_sub(now_ms())).unwrap_or(0))

@@ -203,7 +203,9 @@ impl<M: HostedMachine> Shard<M> {
                 State::Loading => return Err(Unavailable::Loading),
                 State::Closed => return Err(Unavailable::Elsewhere),
             };
-            active.machine.set_ahead(clock::ahead_ms());
+            let ahead_ms = clock::ahead_ms();
+            active.machine.set_ahead(ahead_ms);
+            active.machine.set_doubted(clock::doubted_ms(ahead_ms));
             let result = action(active, clock::now_ms(), &mut effects);
             active.outbox.extend(effects.writes.drain(..));
             let result = (result, active.has_writes());

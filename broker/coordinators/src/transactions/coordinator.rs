@@ -96,6 +96,7 @@ pub struct Coordinator<R> {
     expiry_at_ms: i64,
     pub(super) leader_epoch: i32,
     ahead_ms: i64,
+    doubted_ms: i64,
 }
 
 impl<R> Coordinator<R> {
@@ -113,6 +114,7 @@ impl<R> Coordinator<R> {
             expiry_at_ms: now_ms.saturating_add(EXPIRY_INTERVAL_MS),
             leader_epoch,
             ahead_ms: 0,
+            doubted_ms: 0,
         }
     }
 
@@ -237,7 +239,8 @@ impl<R> Coordinator<R> {
     }
 
     fn forget_unused(&mut self, now_ms: i64, effects: &mut Effects<R>) {
-        let before_ms = self.time_of_day(now_ms).saturating_sub(self.config.id_expiration_ms);
+        let believed_ms = self.time_of_day(now_ms).saturating_sub(self.doubted_ms);
+        let before_ms = believed_ms.saturating_sub(self.config.id_expiration_ms);
         let is_unused = |slot: &Slot| {
             let rests = matches!(slot.now.state, State::Empty | State::CompleteCommit | State::CompleteAbort);
             rests && !slot.is_changing && slot.now.updated_ms <= before_ms
@@ -274,6 +277,10 @@ impl<R> Machine for Coordinator<R> {
 
     fn set_ahead(&mut self, ahead_ms: i64) {
         self.ahead_ms = ahead_ms;
+    }
+
+    fn set_doubted(&mut self, doubted_ms: i64) {
+        self.doubted_ms = doubted_ms;
     }
 
     fn next_deadline(&self) -> i64 {

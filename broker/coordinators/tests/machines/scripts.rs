@@ -135,6 +135,7 @@ impl Script {
             ("refused", _) => self.refused(),
             ("moved", rest) => self.moved(rest),
             ("suspended", rest) => self.suspended(rest[0]),
+            ("doubted", rest) => self.doubted(rest[0]),
             ("restarted", _) => self.restarted(),
             ("state", _) => self.state(),
             (other, _) => panic!("no such command: {other}"),
@@ -366,6 +367,11 @@ impl Script {
     fn suspended(&mut self, ms: &str) -> Option<String> {
         self.world.ahead_ms = ms.parse().unwrap();
         self.world.coordinator.set_ahead(self.world.ahead_ms);
+        None
+    }
+
+    fn doubted(&mut self, ms: &str) -> Option<String> {
+        milena_coordinators::Machine::set_doubted(&mut self.world.coordinator, ms.parse().unwrap());
         None
     }
 

@@ -14,8 +14,9 @@ impl<R> Coordinator<R> {
     /// Takes back expired offsets, and groups that are empty and have no offsets left.
     pub(super) fn clean_up(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         let group_ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
+        let doubted_ms = self.doubted_ms;
         for group_id in group_ids {
-            self.run(&group_id, now_ms, effects, Slot::clean_up);
+            self.run(&group_id, now_ms, effects, |slot, cx| slot.clean_up(doubted_ms, cx));
         }
     }
 
@@ -31,12 +32,12 @@ impl<R> Coordinator<R> {
 }
 
 impl<R> Slot<R> {
-    fn clean_up(&mut self, cx: &mut Context<'_, R>) {
+    fn clean_up(&mut self, doubted_ms: i64, cx: &mut Context<'_, R>) {
         let Some(base) = self.group.expiry_base() else { return };
         let retention_ms = cx.config.offsets_retention_ms;
-        let expired = self
-            .offsets
-            .expired(base, cx.time_of_day_ms(), retention_ms, |topic| self.group.is_subscribed_to(topic));
+        let believed_ms = cx.time_of_day_ms().saturating_sub(doubted_ms);
+        let expired =
+            self.offsets.expired(base, believed_ms, retention_ms, |topic| self.group.is_subscribed_to(topic));
         let all = expired.len() == self.offsets.iter().count() && !self.offsets.has_undecided();
         if !expired.is_empty() {
             let group_id = self.group.group_id().to_string();

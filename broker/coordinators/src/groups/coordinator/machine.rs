@@ -32,6 +32,10 @@ impl<R> Machine for Coordinator<R> {
         self.set_ahead(ahead_ms);
     }
 
+    fn set_doubted(&mut self, doubted_ms: i64) {
+        self.doubted_ms = doubted_ms;
+    }
+
     fn next_deadline(&self) -> i64 {
         self.next_deadline()
     }

@@ -65,6 +65,8 @@ pub struct Coordinator<R> {
     topics: Option<KnownTopics>,
     /// By how much the day's clock is ahead of the one that is handed in.
     ahead_ms: i64,
+    /// How much of the day's time does not count for what expires.
+    doubted_ms: i64,
 }
 
 /// A group as ListGroups shows it.
@@ -92,6 +94,7 @@ impl<R> Coordinator<R> {
             cleanup_at_ms,
             topics: None,
             ahead_ms: 0,
+            doubted_ms: 0,
         }
     }
 

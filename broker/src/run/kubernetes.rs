@@ -143,9 +143,11 @@ async fn join_cluster(
             .await
         {
             Ok(kubernetes) => return Ok((dirs, Arc::new(kubernetes))),
-            Err(error @ StartError::Outdated { epoch }) => {
-                warn!("{error}. It counts as another disk's, and catches up first");
-                dirs.distrust(epoch).map_err(|error| error.to_string())?;
+            Err(StartError::Outdated(snapshot)) => {
+                warn!(
+                    "{snapshot}. It is in sync nowhere until it has caught up, or its logs are found to be the longest"
+                );
+                dirs.distrust(snapshot.since).map_err(|error| error.to_string())?;
             }
             Err(error) => return Err(error.to_string()),
         }
@@ -193,11 +195,10 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
         if let Some(epoch) = state.epoch {
             broker.node.set_epoch(i64::from(epoch));
         }
-        if let Some(epoch) = state.outdated {
+        if let Some(snapshot) = state.outdated {
             // The API server was away when this broker started: the next start begins with another generation.
-            let noted = block_in_place(|| dirs.distrust(epoch)).err().map(|error| error.to_string());
-            let reason = format!("the data was put back from a copy: broker epoch {epoch} is not in it");
-            broker.node.fail(noted.unwrap_or(reason));
+            let noted = block_in_place(|| dirs.distrust(snapshot.since)).err().map(|error| error.to_string());
+            broker.node.fail(noted.unwrap_or_else(|| snapshot.to_string()));
             return;
         }
         if states.changed().await.is_err() {

@@ -10,6 +10,7 @@ mod networks;
 mod plugins;
 mod process;
 mod scene;
+mod snapshots;
 #[path = "../support/mod.rs"]
 mod support;
 mod usage;

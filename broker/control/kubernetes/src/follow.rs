@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures::StreamExt as _;
+use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use milena_control::cluster::ClusterImage;
 use tokio::{
@@ -20,7 +21,7 @@ use tracing::{info, warn};
 
 use super::{
     known_users::KnownUsers,
-    lease::{Registered, Reporter},
+    lease::{Registered, Reporter, left_behind, snapshots::Found},
     memory::Memory,
     picture::Picture,
     place::Place,
@@ -50,6 +51,8 @@ pub struct Follower {
     pub images: watch::Sender<Arc<ClusterImage>>,
     /// Told of what was shown and is older than what is remembered.
     pub reporter: Reporter,
+    /// What the start found, until the Lease has shown that it is no snapshot: the API server was away then.
+    pub unchecked: Option<Found>,
     /// Told once the first picture is shown.
     pub first: Option<oneshot::Sender<()>>,
 }
@@ -86,7 +89,7 @@ impl Follower {
                     }
                 }
                 () = sleep(judgement) => {}
-                _ = retry.tick(), if behind.load(Ordering::Acquire) => again = true,
+                _ = retry.tick(), if behind.load(Ordering::Acquire) || self.unchecked.is_some() => again = true,
                 () = sleep_until((begun + FIRST_PICTURE_TIMEOUT).into()), if patient => {
                     patient = false;
                     self.go_by_memory();
@@ -102,6 +105,16 @@ impl Follower {
             self.picture.judge_brokers(begun.elapsed());
             if !self.picture.is_complete() {
                 continue;
+            }
+            // Newer states may name this generation for records that a snapshot lacks (rule 3).
+            if let Some(found) = self.unchecked {
+                let Some(left) = left_behind(&client, &place).await else { continue };
+                if found.judge(left.as_ref(), Timestamp::now()).is_some() {
+                    // The registration finds the same, and ends this life.
+                    self.reporter.compared(self.memory.older(), restores);
+                    continue;
+                }
+                self.unchecked = None;
             }
             let image = members.confirm(self.picture.image());
             let epoch = life.borrow().epoch;

@@ -4,6 +4,8 @@
 //! its own, because the threads that serve clients may all stand in a slow disk for longer than a Lease lasts.
 
 pub mod record;
+pub mod snapshots;
+mod witness;
 
 use std::{
     sync::{
@@ -33,7 +35,8 @@ use super::{
     outage::{Outage, causes},
     place::Place,
 };
-use record::{DURATION, Holder, LeaseReport, Life, Phase, epoch, later_life, next_epoch};
+use record::{DURATION, Holder, LeaseReport, Life, Phase, epoch, next_epoch};
+use snapshots::{Found, Snapshot, marked};
 
 /// How often the Lease is renewed.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -49,8 +52,8 @@ pub struct Registered {
     pub reachable: bool,
     /// How often the API server showed an older version of the Lease than before: etcd was restored.
     pub restores: u32,
-    /// Another life than the last that the data directories know of was registered, in this broker epoch: they are old.
-    pub outdated: Option<i32>,
+    /// The data directories were put back from a snapshot, or may have been.
+    pub outdated: Option<Snapshot>,
 }
 
 /// Tells the operator, by the Lease, what this broker was shown and is older than what it remembers.
@@ -96,7 +99,7 @@ impl Registration {
         api_server: Access,
         life: Life,
         remembered: i32,
-        dirs: Vec<Arc<LogDir>>,
+        (dirs, found): (Vec<Arc<LogDir>>, Found),
     ) -> std::io::Result<Registration> {
         let (report, reports) = watch::channel(LeaseReport::default());
         let (states, state) = watch::channel(Registered::default());
@@ -107,7 +110,7 @@ impl Registration {
             runtime.block_on(async {
                 match milena_kubeclient::client(&api_server, AGENT) {
                     Ok(client) => {
-                        let keeper = Keeper::new(client, life, (remembered, dirs), states);
+                        let keeper = Keeper::new(client, life, (remembered, dirs, found), states);
                         keeper.run(reports, &lacking).await;
                     }
                     Err(error) => error!(%error, "no Lease: no client can be made for the API server"),
@@ -181,10 +184,8 @@ enum Failure {
     BackInTime,
     #[error("there is no KafkaCluster of that name")]
     NoCluster,
-    #[error(
-        "the data is that of an earlier life than the one in broker epoch {0}: it was put back from a copy"
-    )]
-    Outdated(i32),
+    #[error("{0}")]
+    Outdated(Snapshot),
     #[error("another process, {0}, holds the Lease of this broker in a later broker epoch")]
     Superseded(String),
 }
@@ -197,6 +198,7 @@ struct Keeper {
     /// The highest broker epoch known; this life's own once it is registered.
     remembered: i32,
     dirs: Vec<Arc<LogDir>>,
+    found: Found,
     states: watch::Sender<Registered>,
     /// The Lease as this life wrote it last.
     held: Option<Lease>,
@@ -212,7 +214,7 @@ impl Keeper {
     fn new(
         client: Client,
         life: Life,
-        (remembered, dirs): (i32, Vec<Arc<LogDir>>),
+        (remembered, dirs, found): (i32, Vec<Arc<LogDir>>, Found),
         states: watch::Sender<Registered>,
     ) -> Keeper {
         let namespace = life.place.namespace.clone();
@@ -222,6 +224,7 @@ impl Keeper {
             life,
             remembered,
             dirs,
+            found,
             states,
             held: None,
             rival: None,
@@ -257,7 +260,7 @@ impl Keeper {
     /// Tells everybody how it went: the log once an outage, the others at once.
     fn note(&mut self, done: Result<(), Failure>) {
         let reachable = done.is_ok();
-        let outdated = if let Err(Failure::Outdated(epoch)) = done { Some(epoch) } else { None };
+        let outdated = if let Err(Failure::Outdated(snapshot)) = done { Some(snapshot) } else { None };
         match done {
             Ok(()) => {
                 if let Some(outage) = self.outage.ends() {
@@ -298,7 +301,16 @@ impl Keeper {
     /// Takes the Lease as it is in the API server now.
     async fn register(&mut self, report: &LeaseReport) -> Result<(), Failure> {
         let registered = self.states.borrow().epoch;
-        let Some(lease) = self.leases.get_opt(&self.life.place.pod).await? else {
+        let lease = self.leases.get_opt(&self.life.place.pod).await?;
+        // A first write of this life may have succeeded without an answer.
+        let is_mine = lease.as_ref().is_some_and(|lease| self.life.holder(lease) == Holder::Me);
+        if registered.is_none()
+            && !is_mine
+            && let Some(snapshot) = self.found.judge(lease.as_ref(), Timestamp::now())
+        {
+            return Err(Failure::Outdated(snapshot));
+        }
+        let Some(lease) = lease else {
             // It was deleted; the epoch of this life is still its own.
             let epoch = registered.unwrap_or_else(|| next_epoch(None, self.remembered));
             self.note_epoch(epoch);
@@ -306,11 +318,6 @@ impl Keeper {
         };
         if self.look_at_version(&lease) {
             return Err(Failure::BackInTime);
-        }
-        if registered.is_none()
-            && let Some(later) = later_life(&lease, last_epoch(&self.dirs))
-        {
-            return Err(Failure::Outdated(later));
         }
         let epoch = match (self.life.holder(&lease), registered) {
             (Holder::Me, _) => epoch(&lease),
@@ -351,14 +358,14 @@ impl Keeper {
     async fn create(&mut self, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
         let cluster = self.clusters.get_opt(&self.life.place.cluster).await?.ok_or(Failure::NoCluster)?;
         let lease = self.life.first(epoch, owner(&cluster)?, Timestamp::now());
-        let lease = self.life.renewed(lease, epoch, report, Timestamp::now());
+        let lease = marked(self.life.renewed(lease, epoch, report, Timestamp::now()), &self.dirs);
         let written = self.leases.create(&parameters(), &lease).await?;
         self.wrote(written);
         Ok(())
     }
 
     async fn replace(&mut self, lease: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
-        let lease = self.life.renewed(lease, epoch, report, Timestamp::now());
+        let lease = marked(self.life.renewed(lease, epoch, report, Timestamp::now()), &self.dirs);
         let written = self.leases.replace(&self.life.place.pod, &parameters(), &lease).await?;
         self.wrote(written);
         Ok(())
@@ -375,6 +382,7 @@ impl Keeper {
     }
 
     fn wrote(&mut self, lease: Lease) {
+        witness::compare_clocks(&lease);
         if self.look_at_version(&lease) {
             error!(lease = self.life.place.pod, "{}", Failure::BackInTime);
         }
@@ -390,7 +398,7 @@ impl Keeper {
     /// Gives the Lease back, if it is this life's.
     async fn release(mut self) {
         let Some(held) = self.held.take() else { return };
-        let lease = self.life.released(held, self.remembered, Timestamp::now());
+        let lease = marked(self.life.released(held, self.remembered, Timestamp::now()), &self.dirs);
         let parameters = parameters();
         let replaced = self.leases.replace(&self.life.place.pod, &parameters, &lease);
         match timeout(ATTEMPT, replaced).await {
@@ -401,21 +409,10 @@ impl Keeper {
     }
 }
 
-/// In which broker epoch they were served last before this start.
-fn last_epoch(dirs: &[Arc<LogDir>]) -> i32 {
-    dirs.iter().map(|dir| dir.last_epoch()).max().unwrap_or(0)
-}
-
 /// The Lease that the last life left, if it left one; none where the API server does not say in time.
 pub async fn left_behind(client: &Client, place: &Place) -> Option<Option<Lease>> {
     let leases: Api<Lease> = Api::namespaced(client.clone(), &place.namespace);
     timeout(ATTEMPT, leases.get_opt(&place.pod)).await.ok()?.ok()
-}
-
-/// The broker epoch of a later life than the last one that the data directories know of, where that is what the Lease says.
-/// Where it could not be read, the registration finds out.
-pub fn outdated(left: &Lease, dirs: &[Arc<LogDir>]) -> Option<i32> {
-    later_life(left, last_epoch(dirs))
 }
 
 fn parameters() -> PostParams {

@@ -36,6 +36,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use futures::{FutureExt as _, future::BoxFuture};
+use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use kube::Client;
 use milena_control::{
@@ -63,7 +64,7 @@ use uuid::Uuid;
 use follow::Follower;
 use isr::Isr;
 use known_users::KnownUsers;
-use lease::{Registration, record::Life};
+use lease::{Registration, record::Life, snapshots::Found};
 use listeners::Listeners;
 use memory::{Home, Memory, Remembered};
 use picture::Picture;
@@ -71,7 +72,7 @@ use settings::Settings;
 use topics::Topics;
 use users::Users;
 
-pub use lease::Registered;
+pub use lease::{Registered, snapshots::Snapshot};
 pub use place::{KubernetesArgs, Place};
 
 /// Field manager of everything that brokers write.
@@ -98,14 +99,9 @@ pub enum StartError {
     /// No thread can be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
-    /// The data is that of an earlier life than the broker's last: what that one acknowledged is not in it.
-    #[error(
-        "the data is that of an earlier life than the one in broker epoch {epoch}: it was put back from a copy"
-    )]
-    Outdated {
-        /// The broker epoch of the last life.
-        epoch: i32,
-    },
+    /// What the broker acknowledged last is not in the data, or may not be.
+    #[error("{0}")]
+    Outdated(Snapshot),
     /// The others could not know this broker.
     #[error(transparent)]
     Key(#[from] NoKeyPair),
@@ -155,19 +151,30 @@ impl Kubernetes {
         let api_server =
             Access { connect: CONNECT, answer: Some(ANSWER), silence: Some(SILENCE), ..api_server };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
-        let left = lease::left_behind(&client, &place).await;
-        if let Some(epoch) = left.as_ref().and_then(|left| lease::outdated(left.as_ref()?, dirs.opened())) {
-            return Err(StartError::Outdated { epoch });
+        let (memory, found) =
+            (Memory::open(Home::in_all(dirs), place.broker, generation)?, Found::new(dirs, generation));
+        let mut left = lease::left_behind(&client, &place).await;
+        if left.is_none() && found.has_past() && (found.is_copy() || memory.resume().is_none()) {
+            tracing::warn!(
+                "waiting for the API server: this broker cannot go by what it knew before it stopped"
+            );
+            while left.is_none() {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+                left = lease::left_behind(&client, &place).await;
+            }
         }
+        if let Some(snapshot) = left.as_ref().and_then(|left| found.judge(left.as_ref(), Timestamp::now())) {
+            return Err(StartError::Outdated(snapshot));
+        }
+        let unchecked = (left.is_none() && found.has_past()).then_some(found);
         let key = keys::of_this_life(dirs, left.is_some())?;
         let endpoint = Endpoint { port: internal_port, key: key.public() };
         let (api_client, namespace) = (client.clone(), place.namespace.clone());
         let index = Arc::new(RwLock::default());
-        let memory = Memory::open(Home::in_all(dirs), place.broker, generation)?;
         let life = Life { identity: lease::identity(&place.pod), place: place.clone(), generation, endpoint };
         let (forgetful, remembered, led) = (memory.behind(), memory.shared(), memory.led());
         let registration =
-            Registration::start(api_server, life, memory.broker_epoch(), dirs.opened().to_vec())?;
+            Registration::start(api_server, life, memory.broker_epoch(), (dirs.opened().to_vec(), found))?;
         let topics =
             Topics::new(client.clone(), &place.namespace, &place.cluster, &place.pod, Arc::clone(&index));
         let settings = Settings::new(client.clone(), &place);
@@ -183,7 +190,8 @@ impl Kubernetes {
         if let Some(known_users) = known_users.clone() {
             tasks.spawn(known_users.follow(shown.clone()));
         }
-        let follower = Follower { picture, memory, known_users, images, reporter, first: Some(first) };
+        let follower =
+            Follower { picture, memory, known_users, images, reporter, unchecked, first: Some(first) };
         tasks.spawn(follower.run(client.clone(), place.clone(), registration.state()));
         seen.await.map_err(|_| StartError::Ended)?;
         let main = dirs.opened().first().ok_or(StartError::Ended)?;

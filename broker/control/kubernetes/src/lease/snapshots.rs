@@ -1,0 +1,205 @@
+//! Whether a broker's data was put back from a snapshot, by what it says of the last life and what the Lease does (rule 3).
+
+use std::{fmt, sync::Arc};
+
+use k8s_openapi::{api::coordination::v1::Lease, jiff::Timestamp};
+use milena_crds::{names, partition::Generation};
+use milena_storage::{LastLife, LogDir, LogDirs, PutBack, Whereabouts};
+
+use super::record::{epoch, later_life};
+
+/// Annotation of a broker's Lease: the broker epoch, the mark that its data directories have, and the uid of the Lease.
+const MARK: &str = "milena.dev/log-mark";
+/// 2026-01-01, in seconds.
+const COUNTED_FROM: i64 = 1_767_225_600;
+
+/// What a start has found in the data directories.
+#[derive(Clone, Copy, Debug)]
+pub struct Found {
+    last: LastLife,
+    generation: Generation,
+    /// The generation is a new one already, because of a [`Snapshot`].
+    is_distrusted: bool,
+}
+
+/// Data that must not go on in its generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    /// What is known of the lives since.
+    pub since: PutBack,
+    /// The Lease shows that the data is older than the broker's last; else nothing shows that it is not.
+    is_older: bool,
+}
+
+impl fmt::Display for Snapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let epoch = self.since.epoch;
+        match self.is_older {
+            true => write!(
+                f,
+                "the data was put back from a snapshot or copy: it is older than what broker epoch {epoch} wrote"
+            ),
+            false => write!(
+                f,
+                "the data may have been put back from a snapshot or copy: no Lease shows that it is the newest"
+            ),
+        }
+    }
+}
+
+/// What the annotation says, where the life that the Lease is of wrote it: earlier releases leave it as it is.
+struct Noted {
+    mark: u64,
+    /// Another Lease had it, and this one was restored from a backup of that.
+    is_restored: bool,
+}
+
+impl Noted {
+    fn of(lease: &Lease) -> Option<Noted> {
+        let mut words = annotation(lease, MARK)?.split(' ');
+        words.next()?.parse().ok().filter(|noted: &i32| *noted == epoch(lease))?;
+        let mark = words.next()?.parse().ok()?;
+        Some(Noted {
+            mark,
+            is_restored: words.next().is_some_and(|uid| Some(uid) != lease.metadata.uid.as_deref()),
+        })
+    }
+}
+
+fn annotation<'a>(lease: &'a Lease, name: &str) -> Option<&'a str> {
+    lease.metadata.annotations.as_ref()?.get(name).map(String::as_str)
+}
+
+/// The Lease with the mark that all directories have on their disks.
+pub fn marked(lease: Lease, dirs: &[Arc<LogDir>]) -> Lease {
+    with_mark(lease, dirs.iter().map(|dir| dir.mark()).min().unwrap_or(0))
+}
+
+fn with_mark(mut lease: Lease, mark: u64) -> Lease {
+    let text = format!("{} {mark} {}", epoch(&lease), lease.metadata.uid.as_deref().unwrap_or_default());
+    lease.metadata.annotations.get_or_insert_default().insert(MARK.to_owned(), text.trim_end().to_owned());
+    lease
+}
+
+impl Found {
+    /// In these directories, which have that generation.
+    pub fn new(dirs: &LogDirs, generation: Generation) -> Found {
+        Found { last: dirs.last_life(), generation, is_distrusted: dirs.were_put_back() }
+    }
+
+    /// Whether a broker was registered with this data before.
+    pub fn has_past(&self) -> bool {
+        self.last.epoch > 0
+    }
+
+    /// Whether the files are others than those that the last life wrote.
+    pub fn is_copy(&self) -> bool {
+        self.last.whereabouts == Whereabouts::Copied
+    }
+
+    /// Compares it with the Lease that earlier lives have left, if there is one.
+    pub fn judge(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
+        let LastLife { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
+        let noted = lease.and_then(Noted::of);
+        let mark = noted.as_ref().map(|noted| noted.mark);
+        let is_of_last_life = lease.is_some_and(|lease| epoch(lease) == last_epoch);
+        let later = lease.and_then(|lease| later_life(lease, last_epoch));
+        let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
+        let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
+        // A process that is killed may have raised its mark and not told.
+        let vouches =
+            own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
+        let is_doubtful = match whereabouts {
+            Whereabouts::Stayed => false,
+            Whereabouts::Unknown => !vouches,
+            // It may be of the last second, of which the Lease had not heard.
+            Whereabouts::Copied => !vouches || !clean,
+        };
+        if !self.has_past() || !(is_older || (is_doubtful && !self.is_distrusted)) {
+            return None;
+        }
+        let named =
+            own.filter(|_| is_older || vouches).and_then(|lease| annotation(lease, names::LOG_GENERATION));
+        let named = named.and_then(|text| text.parse::<Generation>().ok());
+        let unclean_starts = match named.filter(|named| named.disk == self.generation.disk) {
+            Some(named) => named.unclean_starts,
+            // States may name any count that a life since had, also one from this same snapshot: none has counted as fast as
+            // seconds pass.
+            None => now
+                .as_second()
+                .saturating_sub(COUNTED_FROM)
+                .clamp(1000, i32::MAX.into())
+                .try_into()
+                .unwrap_or(0),
+        };
+        let since = PutBack { epoch: later.unwrap_or(last_epoch), mark: mark.unwrap_or(0), unclean_starts };
+        Some(Snapshot { since, is_older })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Whereabouts::{Copied, Stayed, Unknown};
+    use k8s_openapi::api::coordination::v1::LeaseSpec;
+
+    use super::*;
+
+    const SECONDS: u32 = 30_000_000;
+
+    /// Of a life in which the disk had counted seven unclean starts.
+    fn lease(epoch: i32, mark: u64) -> Lease {
+        let spec = Some(LeaseSpec { lease_transitions: Some(epoch), ..LeaseSpec::default() });
+        let mut lease = Lease { spec, ..Lease::default() };
+        lease.metadata.uid = Some("a".to_owned());
+        lease.metadata.annotations =
+            Some([(names::LOG_GENERATION.to_owned(), "0000000a-7".to_owned())].into());
+        with_mark(lease, mark)
+    }
+
+    /// Of broker epoch 4, with mark 10.
+    fn found(clean: bool, whereabouts: Whereabouts) -> Found {
+        let last = LastLife { epoch: 4, mark: 10, clean, whereabouts };
+        Found { last, generation: Generation { disk: 10, unclean_starts: 5 }, is_distrusted: false }
+    }
+
+    /// Whether it is older for certain, and above which count it goes on.
+    fn judge(found: Found, lease: Option<&Lease>) -> Option<(bool, u32)> {
+        let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
+        found.judge(lease, now).map(|snapshot| (snapshot.is_older, snapshot.since.unclean_starts))
+    }
+
+    #[test]
+    fn data_goes_on_in_its_generation_only_where_something_shows_that_it_is_the_newest() {
+        let mut restored = lease(4, 10);
+        restored.metadata.uid = Some("b".to_owned());
+        let mut of_earlier_release = lease(3, 99);
+        of_earlier_release.spec = lease(4, 0).spec;
+        let (older, doubtful) = (Some((true, 7)), Some((false, SECONDS)));
+        for (what, found, lease, verdict) in [
+            ("moved to another node", found(true, Unknown), Some(lease(4, 10)), None),
+            ("copied whole to another volume", found(true, Copied), Some(lease(4, 10)), None),
+            ("killed before it told", found(false, Unknown), Some(lease(4, 9)), None),
+            ("upgraded", found(true, Unknown), Some(of_earlier_release), None),
+            ("made anew over its volumes", found(true, Stayed), None, None),
+            ("etcd was restored", found(false, Stayed), Some(lease(2, 3)), None),
+            ("of an earlier life", found(true, Stayed), Some(lease(5, 10)), older),
+            ("of earlier in the last life", found(false, Stayed), Some(lease(4, 11)), older),
+            ("copied in the last second", found(false, Copied), Some(lease(4, 10)), Some((false, 7))),
+            ("in a new cluster", found(true, Unknown), None, doubtful),
+            ("objects of an earlier life", found(true, Unknown), Some(lease(3, 10)), doubtful),
+            ("objects of earlier in that life", found(true, Unknown), Some(lease(4, 9)), doubtful),
+            ("objects from a backup", found(true, Unknown), Some(restored), doubtful),
+        ] {
+            assert_eq!(judge(found, lease.as_ref()), verdict, "{what}");
+        }
+    }
+
+    #[test]
+    fn a_doubt_is_acted_on_once_and_a_new_disk_has_none() {
+        let distrusted = Found { is_distrusted: true, ..found(false, Unknown) };
+        assert_eq!((judge(distrusted, None), judge(distrusted, Some(&lease(5, 0)))), (None, Some((true, 7))));
+        let mut new = found(false, Unknown);
+        new.last.epoch = 0;
+        assert_eq!((judge(new, None), judge(new, Some(&lease(5, 20)))), (None, None));
+    }
+}

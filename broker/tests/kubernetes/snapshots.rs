@@ -1,0 +1,158 @@
+//! A broker whose volume is put back from a snapshot (rule 3).
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use k8s_openapi::api::coordination::v1::Lease;
+use kafka_protocol::messages::{
+    ListOffsetsRequest,
+    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+};
+use kube::{ResourceExt as _, api::DeleteParams};
+use milena_crds::{KafkaTopic, names};
+use tempfile::TempDir;
+use uuid::Uuid;
+
+use crate::{
+    control_plane,
+    scene::{Scene, wait_for},
+    support::{Process, batch, free_ports, name, produce},
+};
+
+const METRIC: &str = "milena_restored_from_snapshot";
+
+/// Makes `to` what `from` is. Files that are there keep their inodes, as where a file system is rolled back.
+fn mirror(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for old in fs::read_dir(to).unwrap().map(Result::unwrap) {
+        if !from.join(old.file_name()).exists() {
+            fs::remove_file(old.path()).unwrap();
+        }
+    }
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let target = to.join(entry.file_name());
+        if entry.file_type().unwrap().is_dir() {
+            mirror(&entry.path(), &target);
+        } else if let Ok(bytes) = fs::read(entry.path()) {
+            fs::write(target, bytes).unwrap();
+        }
+    }
+}
+
+fn snapshot(process: &Process) -> TempDir {
+    let snapshot = TempDir::new().unwrap();
+    mirror(process.data.path(), snapshot.path());
+    snapshot
+}
+
+/// The latest offset, where the broker leads.
+fn latest(process: &Process) -> Result<i64, i16> {
+    let partition = ListOffsetsPartition::default().with_timestamp(-1).with_current_leader_epoch(-1);
+    let topic = ListOffsetsTopic::default().with_name(name("orders")).with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    let found = process.connect().ask(5, &request).topics.remove(0).partitions.remove(0);
+    if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) }
+}
+
+/// Broker 1, of which the test is the operator.
+struct Broker {
+    process: Process,
+    topic: Uuid,
+    epoch: i32,
+    generation: String,
+    /// All that it has had.
+    generations: BTreeSet<String>,
+}
+
+impl Broker {
+    async fn registers(&mut self, scene: &Scene) {
+        let lease = wait_for("it registers", async || {
+            let lease = scene.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or(None)?;
+            let epoch = lease.spec.as_ref().unwrap().lease_transitions;
+            if epoch > Some(self.epoch) { Ok(lease) } else { Err(epoch) }
+        })
+        .await;
+        self.generation = lease.annotations()[names::LOG_GENERATION].clone();
+        self.epoch = lease.spec.unwrap().lease_transitions.unwrap();
+    }
+
+    /// It is elected, and takes a record, of which its Lease tells.
+    async fn leads(&mut self, scene: &Scene) {
+        self.generations.insert(self.generation.clone());
+        scene.lead_by(1, &self.generation, self.topic, 1, self.epoch).await;
+        wait_for("it leads", async || latest(&self.process)).await;
+        let mark = async || {
+            let lease = scene.api::<Lease>().get("demo-1").await.unwrap();
+            lease.annotations()["milena.dev/log-mark"].split(' ').nth(1).unwrap().parse::<u64>().unwrap()
+        };
+        let before = mark().await;
+        produce(&mut self.process.connect(), self.topic, 0, batch(10));
+        wait_for("the mark rises", async || (mark().await > before).then_some(()).ok_or(before)).await;
+    }
+
+    async fn is_found_out(&mut self, scene: &Scene, what: &str) {
+        self.registers(scene).await;
+        assert!(!self.generations.contains(&self.generation), "{what}: {} again", self.generation);
+        assert!(latest(&self.process).is_err(), "{what}: it leads without its last records");
+        assert_eq!(self.process.metric(METRIC), 1, "{what}");
+        self.leads(scene).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_from_a_snapshot_has_a_generation_that_no_state_names() {
+    let Some(assets) = control_plane::assets() else { return };
+    let mut scene = Scene::new(&assets).await;
+    scene.make("orders", "demo", None).await;
+    let topic = scene.api::<KafkaTopic>().get("orders").await.unwrap().topic_id().unwrap();
+    let process = scene.start_process(free_ports(1));
+    let mut broker =
+        Broker { process, topic, epoch: 0, generation: String::new(), generations: BTreeSet::new() };
+    broker.registers(&scene).await;
+    broker.leads(&scene).await;
+    let lease = scene.api::<Lease>().get("demo-1").await.unwrap();
+    let mut writers = lease.managed_fields().iter();
+    let is_stamped = writers.any(|one| one.manager.as_deref() == Some("milena-broker") && one.time.is_some());
+    assert!(is_stamped, "the broker compares its clock with that time");
+
+    broker.process.kill_and_restart();
+    broker.registers(&scene).await;
+    assert!(broker.generations.contains(&broker.generation), "killed, and nothing else");
+    broker.leads(&scene).await;
+    assert_eq!(broker.process.metric(METRIC), 0);
+
+    let running = snapshot(&broker.process);
+    broker.leads(&scene).await;
+    for what in ["rolled back within a life, on the same boot", "the same snapshot again"] {
+        broker.process.kill_change_restart(|data| mirror(running.path(), data));
+        broker.is_found_out(&scene, what).await;
+    }
+
+    assert!(broker.process.terminate());
+    let stopped = snapshot(&broker.process);
+    broker.process.kill_and_restart();
+    broker.registers(&scene).await;
+    assert!(broker.generations.contains(&broker.generation), "stopped in order, and nothing else");
+    broker.leads(&scene).await;
+    scene.plane.stop_api_server();
+    broker.process.kill_change_restart(|data| mirror(stopped.path(), data));
+    let known = fs::read(broker.process.data.path().join("last-known-state")).unwrap();
+    scene.plane.start_api_server().await;
+    wait_for("it ends", async || (!broker.process.is_running()).then_some(()).ok_or("it runs")).await;
+    let known_since = fs::read(broker.process.data.path().join("last-known-state")).unwrap();
+    assert!(known == known_since, "it took newer states, which name its generation");
+    broker.process.kill_and_restart();
+    broker.is_found_out(&scene, "started while the API server was away").await;
+
+    // Nothing is left to tell of the lives since, which have counted on from the snapshot's generation.
+    assert!(broker.process.terminate());
+    scene.api::<Lease>().delete("demo-1", &DeleteParams::default()).await.unwrap();
+    broker.process.kill_change_restart(|data| {
+        fs::remove_dir_all(data).unwrap();
+        let mut copy = std::process::Command::new("cp");
+        assert!(copy.arg("-a").args([stopped.path(), data]).status().unwrap().success());
+    });
+    broker.epoch = 0;
+    broker.registers(&scene).await;
+    assert!(!broker.generations.contains(&broker.generation), "without a Lease: {}", broker.generation);
+    assert!(latest(&broker.process).is_err() && broker.process.metric(METRIC) == 1);
+}

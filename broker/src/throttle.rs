@@ -109,7 +109,7 @@ pub struct Throttles {
     pub follower: Throttle,
     /// What it copies from one log directory to another.
     pub directories: Arc<Throttle>,
-    /// What it sends to replicas that are added (`milena.reassignment.max.bytes.per.second`).
+    /// What it sends to replicas that are added, or copy their whole log anew (`milena.reassignment.max.bytes.per.second`).
     pub added: Throttle,
 }
 

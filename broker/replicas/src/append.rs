@@ -210,7 +210,7 @@ impl Partition {
         let durable_end = reader.durable_end(self.config.load().log.flush_messages);
         let durable_end = self.durable_end.fetch_max(durable_end, Ordering::AcqRel).max(durable_end);
         let leader = replica.leader_mut();
-        leader.is_some_and(|leader| leader.appended(reader.log_end_offset(), durable_end, clock::now_ms()))
+        leader.is_some_and(|leader| leader.appended(reader.log_end_offset(), durable_end, clock::steady_ms()))
     }
 
     /// A flush has ended, well or badly.

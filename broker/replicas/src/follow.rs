@@ -48,7 +48,7 @@ impl Partition {
         let mut replica = self.replica.lock();
         // The follower may have what an append is about to tell of.
         let moved = self.note_ends(&mut replica, &reader);
-        let served = replica.fetch(fetch, &Seen(&reader), clock::now_ms());
+        let served = replica.fetch(fetch, &Seen(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
         if matches!(served.answer, LeaderAnswer::Refused(Refusal::HigherEpoch { .. })) {
             warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower knows a newer leader epoch: no longer led from here");
@@ -173,6 +173,9 @@ impl Partition {
                 log.truncate_fully_and_start_at(offset, now_ms)
             }
             FollowerStep::Append => {
+                if before == began && !records.is_empty() {
+                    self.note_copy_begun(log);
+                }
                 aside(log.has_cold_end(now_ms), || copy_from_leader(log, answer, records, now_ms))
             }
         };
@@ -210,7 +213,7 @@ impl Partition {
     /// The change of the ISR that is due, if one is (rules 1, 5 and 7).
     pub fn propose(&self, max_lag_ms: i64, belief: impl Fn(i32) -> Belief) -> Option<Change> {
         self.isr_queued.store(false, Ordering::Release);
-        let change = self.replica.lock().leader_mut()?.propose(clock::now_ms(), max_lag_ms, belief)?;
+        let change = self.replica.lock().leader_mut()?.propose(clock::steady_ms(), max_lag_ms, belief)?;
         debug!(partition = %self.name(), state = %change.new, "proposing in-sync replicas");
         Some(change)
     }

@@ -75,6 +75,8 @@ pub struct Partition {
     pub(super) exchanges: Exchanges,
     /// The partition is queued for an ISR check.
     pub(super) isr_queued: AtomicBool,
+    /// A file beside the log says that it is copied anew.
+    pub(super) is_copy_noted: AtomicBool,
     /// Batches of producers that the log does not know.
     pub(super) early: EarlyBatches,
 }
@@ -114,6 +116,7 @@ impl Partition {
             waiters: Waiters::default(),
             exchanges: Exchanges::default(),
             isr_queued: AtomicBool::new(false),
+            is_copy_noted: AtomicBool::new(false),
             early: EarlyBatches::default(),
             flush_waiters: Waiters::default(),
             watchers: Watchers::default(),

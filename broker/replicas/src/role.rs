@@ -15,13 +15,14 @@ impl Partition {
     pub fn act_on(&self, state: &PartitionState, source: Source) {
         let mut log = self.log.lock();
         let Some(log) = &mut *log else { return };
+        self.note_copy_done(log, state);
         let mut replica = self.replica.lock();
         let conditions = Conditions {
             log_end: log.log_end_offset(),
             durable_end: log.durable_end(),
             high_watermark: self.high_watermark(),
             min_in_sync: self.config.load().min_in_sync.of(state),
-            now_ms: clock::now_ms(),
+            now_ms: clock::steady_ms(),
         };
         let led = replica.leader().is_some();
         match replica.learn(state, source, conditions) {

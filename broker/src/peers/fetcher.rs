@@ -66,6 +66,8 @@ pub struct Fetcher {
     /// Whether the leader understands that others lead. It may not have heard of it: one that is cut off from the API
     /// server alone goes on leading, and clients wait for it.
     hears_of_successors: bool,
+    /// Whether it understands that a replica copies its whole log anew.
+    hears_of_copies: bool,
     failed: HashSet<u32>,
     /// Partitions whose leader is to be told that they cannot append.
     stuck: Vec<u32>,
@@ -107,6 +109,7 @@ impl Fetcher {
             due: Vec::new(),
             left: Vec::new(),
             hears_of_successors: false,
+            hears_of_copies: false,
             failed: HashSet::new(),
             stuck: Vec::new(),
             spoke_at: Instant::now(),
@@ -204,6 +207,7 @@ impl Fetcher {
         let welcome = timeout(SILENCE, frames.next(&connection)).await??;
         let welcome = Welcome::decode(welcome).map_err(super::session::invalid)?;
         self.hears_of_successors = welcome.hears_of_successors();
+        self.hears_of_copies = welcome.hears_of_copies();
         if welcome.leader != self.leader {
             let text = format!("broker {} is where broker {} should be", welcome.leader, self.leader);
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
@@ -291,6 +295,7 @@ impl Fetcher {
             let next = one.partition.next_fetch().filter(|(leader, _)| *leader == self.leader);
             let next = next.map(|(_, fetch)| fetch);
             let (topic, partition) = (one.partition.topic_id, one.partition.index);
+            let is_new_to_leader = one.asked.is_none() || one.anew;
             if std::mem::take(&mut one.anew) {
                 asks.push(number, &Ask::Leave);
             }
@@ -298,6 +303,9 @@ impl Fetcher {
                 Some(fetch) => {
                     let log_start = one.partition.reader().log_start_offset();
                     asks.push(number, &Ask::Fetch { topic, partition, fetch, log_start });
+                    if is_new_to_leader && self.hears_of_copies && one.partition.copies_anew() {
+                        asks.push(number, &Ask::CopiesAnew);
+                    }
                 }
                 None if one.asked.is_some() => asks.push(number, &Ask::Leave),
                 None => {}

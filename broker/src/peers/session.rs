@@ -156,6 +156,10 @@ impl Session {
                 slots.by_number.get(&number).into_iter().for_each(|slot| slot.note_stuck(peers));
                 return Ok(false);
             }
+            Ask::CopiesAnew => {
+                slots.by_number.get_mut(&number).into_iter().for_each(Slot::note_copies_anew);
+                return Ok(false);
+            }
             Ask::Leave => {
                 slots.by_number.remove(&number);
                 return Ok(false);
@@ -178,6 +182,9 @@ impl Session {
         }
         slot.note_fetch(&fetch);
         slot.news.begins_at(log_start);
+        if fetch.offset == log_start {
+            slot.note_copies_anew();
+        }
         slot.evaluate_fetch(peers);
         if slot.partition.is_none() {
             slots.unplaced.push(number);
@@ -251,18 +258,20 @@ impl Session {
             let Some(number) = backlog.pop_front() else { break };
             let Some(slot) = slots.by_number.get_mut(&number) else { continue };
             let mut most = (config.replica_response_bytes - len).min(config.replica_fetch_bytes);
-            let brake = slot.throttled_by(self.follower.broker);
+            let brake = slot.throttled_by();
             let throttle = brake.map(|brake| brake.throttle(&peers.node.throttles));
+            let rate_has_room = throttle.is_none_or(|throttle| throttle.pause().is_zero());
             if let (Some(brake), Some(throttle)) = (brake, throttle) {
-                if !throttle.pause().is_zero() {
+                let of_rate = if rate_has_room { throttle.piece() } else { 0 };
+                most = most.min(of_rate.saturating_add(slot.growth.unsent()));
+                if most == 0 {
                     held.list(brake).push(number);
                     continue;
                 }
-                most = most.min(throttle.piece());
             }
             if let Some(told) = slot.next_answer(peers, number, most) {
                 if let Some(throttle) = throttle {
-                    throttle.took(told.len());
+                    throttle.took(slot.growth.send(told.len(), rate_has_room));
                 }
                 len += told.len();
                 all.push(told);

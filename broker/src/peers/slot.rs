@@ -9,7 +9,11 @@ use milena_storage::StorageError;
 use tracing::debug;
 use uuid::Uuid;
 
-use super::{Peers, throttled::Throttled, wire::PartitionAnswer};
+use super::{
+    Peers,
+    throttled::{Growth, Throttled},
+    wire::PartitionAnswer,
+};
 
 /// Answers of one partition that are on their way at a time: while the follower writes one, the next one comes.
 const ON_THEIR_WAY: usize = 4;
@@ -28,6 +32,10 @@ pub(super) struct Slot {
     sent: VecDeque<i64>,
     /// The high watermark and the log start that the follower was told last.
     told: (i64, i64),
+    /// The follower's log began empty, and has not been in sync since.
+    copies_anew: bool,
+    /// What is sent beyond the rate of a copy.
+    pub(super) growth: Growth,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +54,18 @@ impl Slot {
     /// A slot of which the follower has said only what it follows.
     pub(super) fn new(topic: Uuid, index: i32, fetch: FollowerFetch, news: Arc<FollowerSlot>) -> Slot {
         let (state, sent, told) = (State::Parked, VecDeque::new(), (-1, -1));
-        Slot { topic, index, fetch, partition: None, news, state, sent, told }
+        Slot {
+            topic,
+            index,
+            fetch,
+            partition: None,
+            news,
+            state,
+            sent,
+            told,
+            copies_anew: false,
+            growth: Growth::default(),
+        }
     }
 
     /// Whether the slot is of that partition.
@@ -78,18 +97,33 @@ impl Slot {
         self.sent.back().copied().unwrap_or(self.fetch.offset)
     }
 
-    /// By what records for this follower are held back while it is not in sync: the topic says so (KIP-73), or it is
-    /// added.
-    pub(super) fn throttled_by(&self, follower: i32) -> Option<Throttled> {
+    /// The follower has all of the log to copy, or is in the middle of that.
+    pub(super) fn note_copies_anew(&mut self) {
+        self.copies_anew = true;
+    }
+
+    /// By what records for this follower are held back while it is not in sync: the topic says so (KIP-73), or it copies the
+    /// whole log. Counts what producers have written meanwhile.
+    pub(super) fn throttled_by(&mut self) -> Option<Throttled> {
         let partition = self.partition.as_ref().filter(|_| self.state == State::Ready)?;
-        let state = partition.state();
-        if state.in_isr(follower).is_some() {
+        let (state, follower) = (partition.state(), self.fetch.replica);
+        let mut growth = std::mem::take(&mut self.growth);
+        if let Some(generation) = state.in_isr(follower.broker) {
+            self.copies_anew &= generation != follower.generation;
             return None;
         }
         if partition.config().throttled_leaders.has(self.index, partition.member().broker) {
             return Some(Throttled::Named);
         }
-        state.adding.contains(&follower).then_some(Throttled::Added)
+        // Clients feel a copy less than they feel that acks=all is refused until it is done.
+        let can_wait = || partition.spare_in_sync().is_some_and(|spare| spare >= 0);
+        if !(state.adding.contains(&follower.broker) || (self.copies_anew && can_wait())) {
+            return None;
+        }
+        let reader = partition.reader();
+        growth.look(reader.size_in_bytes());
+        self.growth = growth;
+        (self.next_offset() < reader.log_end_offset()).then_some(Throttled::Added)
     }
 
     /// Judges the follower's fetch, where this broker leads.

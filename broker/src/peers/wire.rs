@@ -5,7 +5,7 @@
 //! hello       key i16, version i16, follower i32, its generation u32 u32, leader i32 that it means to reach
 //! welcome     version i16, leader i32, level i16 (0 where it is missing): which asks it understands beside the first three
 //! asks        count u32 (0 is a sign of life), of: slot u32, kind u8 (1 fetch, 2 leave, 3 cannot append what was fetched;
-//!             from level 1 on 4 leave for another leader)
+//!             from level 1 on 4 leave for another leader; from level 2 on 5 copies its whole log anew)
 //!             fetch: topic id 16 bytes, partition i32, leader epoch i32, offset i64, last epoch i32, log start i64
 //!             leave for another leader: that one i32, leader epoch i32
 //! answers     count u32, of: slot u32, leader epoch i32, offset i64 (those that were asked with), kind u8
@@ -25,9 +25,11 @@ const KEY: i16 = 0x4d49;
 /// by one.
 const VERSION: i16 = 1;
 /// What this broker understands beyond the first things of that version.
-const LEVEL: i16 = 1;
+const LEVEL: i16 = 2;
 /// From this level on a leader is told which broker leads instead.
 const HEARS_OF_SUCCESSORS: i16 = 1;
+/// From this level on a leader is told which replicas copy their whole log anew.
+const HEARS_OF_COPIES: i16 = 2;
 /// Most partitions of one exchange.
 pub const MAX_SLOTS: usize = 1_000_000;
 
@@ -35,6 +37,7 @@ const FETCH: u8 = 1;
 const LEAVE: u8 = 2;
 const CANNOT: u8 = 3;
 const REPLACED: u8 = 4;
+const COPIES_ANEW: u8 = 5;
 
 const REFUSED: u8 = 0;
 const DIVERGING: u8 = 1;
@@ -118,6 +121,11 @@ impl Welcome {
         self.level >= HEARS_OF_SUCCESSORS
     }
 
+    /// Whether the leader understands [`Ask::CopiesAnew`].
+    pub fn hears_of_copies(&self) -> bool {
+        self.level >= HEARS_OF_COPIES
+    }
+
     pub fn encode(&self) -> BytesMut {
         let mut frame = BytesMut::new();
         frame.put_i16(VERSION);
@@ -145,6 +153,8 @@ pub enum Ask {
     CannotAppend,
     /// Nothing any more, for another broker leads.
     Replaced(Successor),
+    /// What it has just fetched it wants at a limited rate: its log began empty, and has not been in sync since.
+    CopiesAnew,
 }
 
 /// Writes what a follower asks for.
@@ -173,6 +183,7 @@ impl Asks {
         match ask {
             Ask::Leave => self.bytes.put_u8(LEAVE),
             Ask::CannotAppend => self.bytes.put_u8(CANNOT),
+            Ask::CopiesAnew => self.bytes.put_u8(COPIES_ANEW),
             Ask::Replaced(Successor { leader, epoch }) => {
                 self.bytes.put_u8(REPLACED);
                 self.bytes.put_i32(*leader);
@@ -215,6 +226,7 @@ pub fn decode_asks(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Ask)>,
         let ask = match frame.try_get_u8()? {
             LEAVE => Ask::Leave,
             CANNOT => Ask::CannotAppend,
+            COPIES_ANEW => Ask::CopiesAnew,
             REPLACED => {
                 Ask::Replaced(Successor { leader: frame.try_get_i32()?, epoch: frame.try_get_i32()? })
             }

@@ -49,6 +49,12 @@ pub struct Metrics {
     pub offline_log_directories: Gauge,
     /// Log directories in which nothing but the reserve is left.
     pub full_log_directories: Gauge,
+    /// 1 where this start found that its data comes from a snapshot, or may.
+    pub restored_from_snapshot: Gauge,
+    /// Seconds of the clock that do not count for retention yet.
+    pub clock_doubted: Gauge,
+    /// Seconds by which the clock is ahead of the API server's.
+    pub clock_ahead: Gauge,
     /// Logs on disk that no object knows: kept, not served.
     pub unknown_logs: Gauge,
     /// Partitions of which a newer state is remembered than is shown.
@@ -209,6 +215,18 @@ impl Metrics {
             "full_log_directories",
             "Log directories with no more free than log.dir.reserved.bytes: records are refused",
         );
+        let restored_from_snapshot = gauge(
+            "restored_from_snapshot",
+            "1 where this start found that its data was put back from a snapshot or copy, or may have been",
+        );
+        let clock_doubted = gauge(
+            "clock_doubted_seconds",
+            "Time that does not count for retention yet: the clock has jumped ahead, or the broker was off",
+        );
+        let clock_ahead = gauge(
+            "clock_ahead_seconds",
+            "By how much the clock is ahead of the API server's, from 15 minutes on",
+        );
         let unknown_logs = gauge("unknown_logs", "Logs on disk of topics that no object knows");
         let help = "Partitions of which this broker remembers a newer state than the API server shows";
         let older_states = gauge("older_states", help);
@@ -261,6 +279,9 @@ impl Metrics {
             set_aside_bytes,
             offline_log_directories,
             full_log_directories,
+            restored_from_snapshot,
+            clock_doubted,
+            clock_ahead,
             unknown_logs,
             older_states,
             under_replicated,

@@ -6,7 +6,7 @@ pub mod earlier;
 use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
-use milena_control::{NewTopic, Refusal, cluster::Topic};
+use milena_control::{NewTopic, Refusal, check_spelling, cluster::Topic};
 use milena_crds::{
     moves::Moves, names, partition::MAX_REPLICAS, settings, settings::Config, topic::MAX_PARTITIONS,
 };
@@ -42,7 +42,7 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
     let view = node.view();
     names::check_topic_name(&asked.name)
         .map_err(|error| Refusal::new(ResponseError::InvalidTopicException, error.to_string()))?;
-    check_free(&view, &asked.name)?;
+    check_free(node, &view, &asked.name)?;
     let (assignment, asked_count) = check_assignment(&view, &asked)?;
     let (partitions, replicas) = match asked_count {
         Some((partitions, replicas)) => (partitions, Some(replicas)),
@@ -88,12 +88,15 @@ fn check_assignment(view: &View, asked: &TopicRequest) -> Result<(Moves, Option<
     Ok((assignment, Some((partitions, i16::try_from(replicas).unwrap_or(i16::MAX)))))
 }
 
-fn check_free(view: &View, name: &str) -> Result<(), Refusal> {
+fn check_free(node: &Node, view: &View, name: &str) -> Result<(), Refusal> {
     if view.image.topic(name).is_some() {
         return Err(Refusal::new(
             ResponseError::TopicAlreadyExists,
             format!("Topic '{name}' already exists."),
         ));
+    }
+    if node.dirs.in_service().any(|dir| dir.ignores_case()) {
+        check_spelling(name, view.image.topics.keys().map(|other| &**other))?;
     }
     if !name.contains(['.', '_']) {
         return Ok(());

@@ -27,6 +27,8 @@ use crate::{
     users::{AclChanges, CredentialEdit},
 };
 
+pub use spelling::check_spelling;
+
 pub mod assembler;
 pub mod cluster;
 pub mod embedded;
@@ -36,6 +38,7 @@ pub mod listeners;
 mod mutate;
 pub mod private_file;
 pub mod quotas;
+mod spelling;
 pub mod users;
 pub mod wanted;
 

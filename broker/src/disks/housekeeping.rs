@@ -1,13 +1,22 @@
 //! What logs need from time to time: retention, checkpoints, and an orderly end.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use milena_replicas::{Partition, clock};
-use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition};
+use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition, clock as doubts};
+use parking_lot::Mutex;
 use tracing::{debug, error, info, warn};
 
 use super::{away::make_room, cleaner::Cleaner, garbage::remove_after};
 use crate::node::Node;
+
+/// How often the time is written down, by which the next start tells whether the clock has jumped.
+const NOTE_TIME: Duration = Duration::from_secs(300);
+/// What the kubelet sets in every container.
+const IN_POD: &str = "KUBERNETES_SERVICE_HOST";
+/// In a pod: a file that lies in the kubelet's own directory, and one that lies with the node's images.
+const OF_KUBELET: &str = "/etc/hosts";
+const OF_IMAGES: &str = "/";
 
 /// When what was done last.
 #[derive(Default)]
@@ -15,13 +24,33 @@ pub struct Housekeeping {
     since_retention: Duration,
     since_expiration: Duration,
     since_checkpoint: Duration,
+    since_time_noted: Duration,
     cleaner: Cleaner,
+    /// Held while the mark of the directories is raised.
+    marking: Arc<Mutex<()>>,
 }
 
 impl Housekeeping {
+    /// Looks at the clock and at the disks, before logs are opened.
+    pub fn begin(node: &Node) -> Housekeeping {
+        doubts::resume(&node.dirs, clock::now_ms());
+        node.metrics.restored_from_snapshot.set(node.dirs.were_put_back().into());
+        for dir in node.dirs.in_service().filter(|_| std::env::var_os(IN_POD).is_some()) {
+            if let Some(percent) = dir.leave_room_for_kubelet(Path::new(OF_KUBELET), Path::new(OF_IMAGES)) {
+                info!(
+                    directory = %dir.path().display(), percent,
+                    "on the node's own file system: what the kubelet wants free stays free, unless log.dir.reserved.bytes is set"
+                );
+            }
+        }
+        Housekeeping { since_time_noted: NOTE_TIME, ..Housekeeping::default() }
+    }
+
     /// Does what is due; `passed` is the time since the last look.
     pub fn run_due(&mut self, dirs: &LogDirs, node: &Node, passed: Duration) {
         let config = node.config();
+        self.watch_clock(node, passed);
+        self.raise_mark(&node.dirs);
         for dir in dirs.in_service() {
             dir.measure_free_space(config.log_dir_reserved);
             dir.limit_write_back(u64::try_from(config.write_back_in_flight).unwrap_or(0));
@@ -62,6 +91,36 @@ impl Housekeeping {
                 }
             }
         }
+    }
+
+    fn watch_clock(&mut self, node: &Node, passed: Duration) {
+        let now_ms = clock::now_ms();
+        self.since_time_noted += passed;
+        if doubts::look(now_ms) || self.since_time_noted >= NOTE_TIME {
+            self.since_time_noted = Duration::ZERO;
+            doubts::note(&node.dirs);
+        }
+        node.metrics.clock_doubted.set(now_ms.saturating_sub(doubts::believed(now_ms)) / 1000);
+        node.metrics.clock_ahead.set(doubts::lead_ms() / 1000);
+    }
+
+    /// Aside: it waits for the disk, and elections wait for this task.
+    fn raise_mark(&self, dirs: &Arc<LogDirs>) {
+        if dirs.is_beyond_mark() && !self.marking.is_locked() {
+            let (dirs, marking) = (dirs.clone(), self.marking.clone());
+            tokio::task::spawn_blocking(move || {
+                let _marking = marking.lock();
+                if dirs.is_beyond_mark() {
+                    dirs.raise_mark();
+                }
+            });
+        }
+    }
+
+    /// The broker stops: every snapshot from before has a lower mark than the one that its Lease is left with.
+    pub fn raise_last_mark(&self, dirs: &LogDirs) {
+        let _marking = self.marking.lock();
+        dirs.raise_mark();
     }
 
     /// A replica is gone: checkpoints are due, which are written whole and from the replicas that there are.

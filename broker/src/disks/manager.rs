@@ -28,6 +28,7 @@ use super::{
     open::{Opener, Opening},
     placement::Placement,
     removals,
+    spelling::refuse_twins,
 };
 use crate::{coordinators, coordinators::Coordinators, node::Node, peers::Peers};
 
@@ -83,7 +84,7 @@ impl Manager {
             let flush_time = node.metrics.flush_time.clone();
             dir.on_flush(move |took| flush_time.observe(took));
         }
-        let interrupted = interrupted_moves(&dirs);
+        let (interrupted, housekeeping) = (interrupted_moves(&dirs), Housekeeping::begin(&node));
         Manager {
             node,
             peers,
@@ -93,7 +94,7 @@ impl Manager {
             me,
             images,
             hidden: HashMap::new(),
-            housekeeping: Housekeeping::default(),
+            housekeeping,
             failure,
             failures: 0,
             told: BTreeSet::new(),
@@ -296,6 +297,9 @@ impl Manager {
             openings.extend(self.bring_in_line(&mut hosted, topic, &config, settled));
         }
         self.place(&mut openings, &hosted);
+        let hidden = || self.hidden.values().filter_map(|topic| topic.open.values().next());
+        let is_in_use = |name: &str| image.topic(name).is_some() || hidden().any(|one| *one.topic == *name);
+        refuse_twins(&self.dirs, &mut openings, is_in_use);
         let led_before = |key: &PartitionKey| self.node.control.led_before(key);
         let may_lie = |id: Uuid| self.lying.as_ref().is_none_or(|lying| lying.contains(&id));
         let opener = Opener { me: self.me, led_before: &led_before, dirs: &self.dirs, may_lie: &may_lie };
@@ -437,6 +441,7 @@ impl Manager {
                 "not stopped in order: the last known state of this broker's partitions is not on the disk"
             );
         }
+        self.housekeeping.raise_last_mark(&self.dirs);
         for dir in self.dirs.in_service() {
             let closed = self.housekeeping.close(dir, &all).and_then(|()| match is_remembered {
                 true => dir.mark_clean_shutdown(self.node.epoch()),

@@ -11,6 +11,7 @@ mod moves;
 mod open;
 mod placement;
 mod removals;
+mod spelling;
 
 pub use away::sizes as sizes_of_deleted;
 pub use leftovers::unserved;

@@ -151,7 +151,7 @@ impl Opener<'_> {
 }
 
 impl Opening {
-    fn partition(&self) -> TopicPartition {
+    pub(super) fn partition(&self) -> TopicPartition {
         TopicPartition::new(self.topic.name.clone(), self.index)
     }
 }

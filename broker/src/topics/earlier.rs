@@ -78,7 +78,7 @@ impl Wanted {
                 let message = format!("There is no topic '{name}' of id {replaced} any more.");
                 return Err(Refusal::new(ResponseError::UnknownTopicId, message));
             }
-            (None, _) => check_free(&view, name)?,
+            (None, _) => check_free(node, &view, name)?,
         }
         Ok(NewTopic {
             name: name.to_owned(),

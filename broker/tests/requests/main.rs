@@ -11,9 +11,11 @@
 mod administration;
 mod alter_configs;
 mod assignments;
+mod clocks;
 mod cold_reads;
 mod compaction;
 mod consumer_groups;
+mod copies;
 mod describe_configs;
 mod elections;
 mod fetch_data;
@@ -32,6 +34,7 @@ mod reassignment;
 mod replication;
 mod retention;
 mod rights;
+mod spelling;
 mod strangers;
 #[path = "../support/mod.rs"]
 mod support;

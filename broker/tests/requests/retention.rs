@@ -17,11 +17,11 @@ use uuid::Uuid;
 
 const HOUR: i64 = 3_600_000;
 
-fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap()
 }
 
-fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid {
+pub fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let configs = config
         .iter()
@@ -38,14 +38,14 @@ fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid {
 }
 
 /// A batch of one record of that time and size.
-fn record(time_ms: i64, bytes: usize) -> Bytes {
+pub fn record(time_ms: i64, bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(0);
     builder.append(time_ms, Some(b"k"), Some(&vec![b'x'; bytes]), &[]).unwrap();
     builder.build().unwrap()
 }
 
 /// The first offset and the end of a topic.
-fn span(client: &mut Client, topic: &str) -> (i64, i64) {
+pub fn span(client: &mut Client, topic: &str) -> (i64, i64) {
     let mut offset = |time| {
         let asked = ListOffsetsPartition::default().with_timestamp(time);
         let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![asked]);
@@ -55,7 +55,7 @@ fn span(client: &mut Client, topic: &str) -> (i64, i64) {
     (offset(-2), offset(-1))
 }
 
-fn until_span(client: &mut Client, topic: &str, expected: (i64, i64)) {
+pub fn until_span(client: &mut Client, topic: &str, expected: (i64, i64)) {
     wait_for(topic, || match span(client, topic) {
         found if found == expected => Ok(()),
         found => Err(found),

@@ -38,7 +38,14 @@ fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Res
     let name = topic.metadata.name.as_deref().unwrap_or_default();
     check_cluster_name(store, manifests, &topic.spec.cluster)
         .map_err(|error| format!("KafkaTopic {name}: {error}"))?;
-    let Some(old) = store.topic(name) else { return Ok(()) };
+    let Some(old) = store.topic(name) else {
+        let topics = manifests.iter().filter_map(|manifest| match manifest {
+            Manifest::Topic(topic) => Some(topic.topic_name()),
+            Manifest::Cluster(_) | Manifest::User(_) | Manifest::Secret(_) => None,
+        });
+        let checked = store.check_spelling(topic.topic_name(), &topics.collect::<Vec<_>>());
+        return checked.map_err(|refusal| format!("KafkaTopic {name}: {}", refusal.message));
+    };
     if old.topic_name() != topic.topic_name() {
         return Err(format!(
             "KafkaTopic {name}: spec.topicName cannot change from '{}' to '{}'",

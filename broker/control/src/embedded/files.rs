@@ -62,6 +62,12 @@ impl ObjectFiles {
         Ok(ObjectFiles { root })
     }
 
+    /// Whether the file system takes `Orders` and `orders` for one name there.
+    pub fn ignores_case(&self) -> bool {
+        let shouted = self.root.file_name().map(|name| self.root.with_file_name(name.to_ascii_uppercase()));
+        shouted.is_some_and(|shouted| shouted != self.root && shouted.exists())
+    }
+
     /// All objects of a kind.
     ///
     /// # Errors

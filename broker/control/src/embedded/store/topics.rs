@@ -9,7 +9,7 @@ use milena_crds::{KafkaTopic, KafkaTopicSpec, names};
 use uuid::Uuid;
 
 use super::{Store, TOPICS};
-use crate::{NewTopic, Refusal, embedded::files::FileError};
+use crate::{NewTopic, Refusal, check_spelling, embedded::files::FileError};
 
 impl Store {
     /// Makes a topic, its partitions included.
@@ -19,6 +19,7 @@ impl Store {
             let message = format!("Topic '{}' already exists.", topic.name);
             return Err(Refusal::new(ResponseError::TopicAlreadyExists, message));
         }
+        self.check_spelling(&topic.name, &[])?;
         let object_name = names::object_name(&topic.name);
         let spec = KafkaTopicSpec {
             cluster: self.cluster.metadata.name.clone().unwrap_or_default(),
@@ -37,6 +38,17 @@ impl Store {
             return Err(error.into());
         }
         Ok(id)
+    }
+
+    /// Refuses a new topic whose logs would lie in the folders of a topic that is there, or of one that `comes` with it.
+    pub fn check_spelling(&self, name: &str, comes: &[&str]) -> Result<(), Refusal> {
+        if !self.files.ignores_case() {
+            return Ok(());
+        }
+        check_spelling(
+            name,
+            self.topics.values().map(|object| object.topic_name()).chain(comes.iter().copied()),
+        )
     }
 
     /// Writes a new KafkaTopic, as the API server does: with a uid and the time.

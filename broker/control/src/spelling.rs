@@ -1,0 +1,20 @@
+//! Names of topics that are one to a folder that ignores case.
+
+use kafka_protocol::ResponseError;
+
+use crate::Refusal;
+
+/// Refuses a name that differs from one of `others` by case alone.
+///
+/// # Errors
+/// INVALID_TOPIC_EXCEPTION with both names.
+pub fn check_spelling<'a>(name: &str, mut others: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
+    let Some(other) = others.find(|other| *other != name && other.eq_ignore_ascii_case(name)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "Topic '{name}' collides with existing topic: {other}. The broker's data directory is on a file system that ignores \
+         case, where both would have one folder: choose another name."
+    );
+    Err(Refusal::new(ResponseError::InvalidTopicException, message))
+}

@@ -1,0 +1,59 @@
+//! A broker that starts with a clock that is days ahead. No test can set the clock: its files are made as much older.
+
+use std::{
+    fs::{self, File},
+    path::Path,
+    time::{Duration, SystemTime},
+};
+
+use crate::{
+    alter_configs::{SET, done},
+    retention::{create, now_ms, record, span, until_span},
+    support::{Process, produce, until},
+};
+
+const TOPIC: i8 = 2;
+const DAY: i64 = 86_400_000;
+const AHEAD: i64 = 8 * DAY;
+const NOTE: &str = "last-known-time";
+
+fn make_older(data: &Path, topics: &[&str]) {
+    let then = SystemTime::now() - Duration::from_millis(AHEAD.unsigned_abs());
+    for topic in topics {
+        let segment = data.join(format!("{topic}-0/00000000000000000000.log"));
+        File::options().write(true).open(segment).unwrap().set_modified(then).unwrap();
+    }
+    let noted: i64 = fs::read_to_string(data.join(NOTE)).unwrap().trim().parse().unwrap();
+    fs::write(data.join(NOTE), format!("{}\n", noted - AHEAD)).unwrap();
+}
+
+#[test]
+fn time_that_a_broker_has_not_seen_pass_deletes_nothing_for_a_day() {
+    let mut broker = Process::start(&["--config", "log.retention.check.interval.ms=100"]);
+    let mut client = broker.connect();
+    let topics = ["week", "short"].map(|topic| create(&mut client, topic, &[("retention.ms", "-1")]));
+    topics.into_iter().for_each(|topic| produce(&mut client, topic, 0, record(now_ms() - AHEAD, 10)));
+    until("the time is noted", || broker.data.path().join(NOTE).exists());
+    broker.kill_change_restart(|data| make_older(data, &["week", "short"]));
+
+    let mut client = broker.connect();
+    done(&mut client, TOPIC, "week", &[("retention.ms", SET, "604800000")]);
+    done(&mut client, TOPIC, "short", &[("retention.ms", SET, "1")]);
+    until_span(&mut client, "short", (1, 1));
+    // No disk fills meanwhile, whichever clock producers have. And retention has seen every log since.
+    for (time_ms, end) in [(now_ms(), 2), (now_ms() - AHEAD, 3)] {
+        produce(&mut client, topics[1], 0, record(time_ms, 10));
+        until_span(&mut client, "short", (end, end));
+    }
+    assert_eq!(span(&mut client, "week"), (0, 1));
+    assert!(broker.metric("milena_clock_doubted_seconds") >= 8 * 86_400);
+
+    // It was switched off indeed, and has run for a day since.
+    broker.kill_change_restart(|data| {
+        let noted = fs::read_to_string(data.join(NOTE)).unwrap();
+        assert_eq!(noted.lines().count(), 2, "the jump outlasts a restart: {noted}");
+        let (jump, _run_ms) = noted.rsplit_once(' ').unwrap();
+        fs::write(data.join(NOTE), format!("{jump} {DAY}\n")).unwrap();
+    });
+    until_span(&mut broker.connect(), "week", (1, 1));
+}

@@ -1,0 +1,74 @@
+//! A broker that begins anew on an empty disk copies at a limited rate.
+
+use std::{fs, path::PathBuf};
+
+use kafka_protocol::messages::BrokerId;
+
+use crate::{
+    alter_configs::{SET, done},
+    retention::{now_ms, record},
+    support::{produce, three::Three, until},
+};
+
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const RATE: &str = "milena.reassignment.max.bytes.per.second";
+const BATCH: usize = 50_000;
+
+fn is_in_sync(three: &Three, broker: i32) -> bool {
+    three.partitions()[0].isr_nodes.contains(&BrokerId(broker))
+}
+
+fn stop(three: &Three, broker: i32) {
+    three.done(&["stop", &broker.to_string()]);
+    until("it is out of sync", || !is_in_sync(three, broker));
+}
+
+#[test]
+fn an_empty_disk_is_filled_at_the_rate_and_catches_up_with_faster_producers() {
+    let three = Three::start();
+    three.create(1);
+    three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
+    let leader = three.leader(0);
+    // The first broker's directory has the cluster's objects, too.
+    let lost = if leader == 1 { 2 } else { 1 };
+    let other = 3 - leader - lost;
+    let mut client = three.connect(leader).unwrap();
+    done(&mut client, TOPIC, "replicated", &[("min.insync.replicas", SET, "1")]);
+    done(&mut client, BROKER, "", &[(RATE, SET, "1")]);
+    let dir: PathBuf = three.process.data.path().join(format!("broker.{lost}"));
+    let id = fs::read_to_string(dir.join("replicated-0/partition.metadata")).unwrap();
+    let id = milena_storage::ids::decode(id.split_whitespace().last().unwrap()).unwrap();
+    let mut write = |batches| (0..batches).for_each(|_| produce(&mut client, id, 0, record(now_ms(), BATCH)));
+    let copied = || {
+        let segment = fs::metadata(dir.join("replicated-0/00000000000000000000.log"));
+        usize::try_from(segment.map_or(0, |segment| segment.len())).unwrap() / BATCH
+    };
+    write(20);
+    until("all have it", || copied() == 20);
+
+    stop(&three, lost);
+    fs::remove_dir_all(&dir).unwrap();
+    three.done(&["start", &lost.to_string()]);
+    until("the copy begins", || copied() > 0);
+    three.done(&["stop", &lost.to_string()]);
+    three.done(&["start", &lost.to_string()]);
+
+    // A restart on its own disk waits for no rate, though that is used up for hours.
+    stop(&three, other);
+    write(5);
+    three.done(&["start", &other.to_string()]);
+    until("an ordinary restart is in sync", || is_in_sync(&three, other));
+    assert!(copied() <= 6 && !is_in_sync(&three, lost), "{} batches", copied());
+
+    // Producers write five times the rate, as far as the machine lets them.
+    done(&mut three.any(), BROKER, "", &[(RATE, SET, "1000000")]);
+    let (begun, mut written) = (std::time::Instant::now(), 0);
+    until("it catches up", || {
+        let due = begun.elapsed().as_millis() / 10 + 1;
+        write((due - written).min(20));
+        written = due.min(written + 20);
+        is_in_sync(&three, lost)
+    });
+    until("it is a replica like any other", || !dir.join("replicated-0/copied-anew").exists());
+}

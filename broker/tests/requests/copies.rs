@@ -7,7 +7,7 @@ use kafka_protocol::messages::BrokerId;
 use crate::{
     alter_configs::{SET, done},
     retention::{now_ms, record},
-    support::{produce, three::Three, until},
+    support::{produce, three::Three, until, wait_for},
 };
 
 const TOPIC: i8 = 2;
@@ -37,8 +37,10 @@ fn an_empty_disk_is_filled_at_the_rate_and_catches_up_with_faster_producers() {
     done(&mut client, TOPIC, "replicated", &[("min.insync.replicas", SET, "1")]);
     done(&mut client, BROKER, "", &[(RATE, SET, "1")]);
     let dir: PathBuf = three.process.data.path().join(format!("broker.{lost}"));
-    let id = fs::read_to_string(dir.join("replicated-0/partition.metadata")).unwrap();
-    let id = milena_storage::ids::decode(id.split_whitespace().last().unwrap()).unwrap();
+    let id = wait_for("its log is made", || {
+        let text = fs::read_to_string(dir.join("replicated-0/partition.metadata")).unwrap_or_default();
+        text.split_whitespace().last().and_then(milena_storage::ids::decode).ok_or("no topic id")
+    });
     let mut write = |batches| (0..batches).for_each(|_| produce(&mut client, id, 0, record(now_ms(), BATCH)));
     let copied = || {
         let segment = fs::metadata(dir.join("replicated-0/00000000000000000000.log"));

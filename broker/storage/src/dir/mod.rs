@@ -217,11 +217,6 @@ impl LogDir {
         self.boot.lock().generation()
     }
 
-    /// The broker epoch in which it was served last before this start; 0 where that is not known.
-    pub fn last_epoch(&self) -> i32 {
-        self.last_epoch
-    }
-
     /// Whether its file system takes `Orders` and `orders` for one name.
     pub fn ignores_case(&self) -> bool {
         self.ignores_case

@@ -223,7 +223,7 @@ fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
     let start = || LogDirs::open(&paths, OWNER).unwrap();
     let dirs = start();
     let generation = dirs.generation().unwrap();
-    let last_epoch = |dirs: &LogDirs| dirs.opened().iter().map(|dir| dir.last_epoch()).max().unwrap();
+    let last_epoch = |dirs: &LogDirs| dirs.last_life().epoch;
     assert_eq!(last_epoch(&dirs), 0);
     dirs.opened().iter().for_each(|dir| dir.note_broker_epoch(9).unwrap());
     drop(dirs);

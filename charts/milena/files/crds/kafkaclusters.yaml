@@ -477,7 +477,7 @@ spec:
                     pattern: ^((compact|delete)( *, *(compact|delete))*)?$
                     type: string
                   log.dir.reserved.bytes:
-                    description: 'Milena''s own: what is kept free in each log directory for committed offsets, checkpoints and compaction. Records of clients that would need it are refused (KAFKA_STORAGE_ERROR, which clients retry) until there is more room. -1 stands for 5 % of the file system, at most 1 GiB. Default: -1.'
+                    description: 'Milena''s own: what is kept free in each log directory for committed offsets, checkpoints and compaction. Records of clients that would need it are refused (KAFKA_STORAGE_ERROR, which clients retry) until there is more room. -1 stands for 5 % of the file system, at most 1 GiB; on the file system of a Kubernetes node, for that beyond the 10 % or 15 % at which the kubelet evicts pods. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -766,7 +766,7 @@ spec:
                     - message: 'allowed: at least 1'
                       rule: int(string(self)) >= 1
                   milena.reassignment.max.bytes.per.second:
-                    description: 'What one broker sends at most to replicas that are added, because partitions move, and are not in sync yet. Moves by hand may have a limit of their own (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
+                    description: 'What one broker sends at most to replicas that copy a whole log, because partitions move or a broker began on an empty disk. What producers write meanwhile is sent on top, so that each catches up. Moves by hand may have a limit of their own (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

@@ -74,8 +74,8 @@ fn a_second_topic_that_is_there_all_the_same_leaves_the_first_alone() {
         ignore_case(data);
     });
     let mut client = broker.connect();
-    until("the second is not served", || broker.metric("milena_failed_replicas") == 1);
     until_span(&mut client, "Orders", (0, 1));
+    until("the second is not served", || broker.metric("milena_failed_replicas") == 1);
     let request = DeleteTopicsRequest::default().with_topic_names(vec![name("orders")]);
     assert_eq!(client.ask(5, &request.with_timeout_ms(TEST_TIMEOUT_MS)).responses[0].error_code, 0);
     assert!(broker.data.path().join("orders-0").exists(), "the folder was taken away by its other name");

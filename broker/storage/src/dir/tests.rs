@@ -223,7 +223,7 @@ fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
     let start = || LogDirs::open(&paths, OWNER).unwrap();
     let dirs = start();
     let generation = dirs.generation().unwrap();
-    let last_epoch = |dirs: &LogDirs| dirs.opened().iter().map(|dir| dir.last_epoch()).max().unwrap();
+    let last_epoch = |dirs: &LogDirs| dirs.last_life().epoch;
     assert_eq!(last_epoch(&dirs), 0);
     dirs.opened().iter().for_each(|dir| dir.note_broker_epoch(9).unwrap());
     drop(dirs);
@@ -234,7 +234,7 @@ fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
     let dirs = start();
     let next = |starts| Some(Generation { unclean_starts: generation.unclean_starts + starts, ..generation });
     assert_eq!((last_epoch(&dirs), dirs.generation()), (10, next(1)), "one of them was away");
-    dirs.distrust(12).unwrap();
+    dirs.distrust(PutBack { epoch: 12, mark: 0, unclean_starts: 0 }).unwrap();
     drop(dirs);
     let dirs = start();
     assert_eq!((last_epoch(&dirs), dirs.generation()), (12, next(2)));

@@ -88,7 +88,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 # Volumes grow with spec.storage.size, and go with the pod where a broker is to begin anew on empty disks.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [list, patch, delete]
+  verbs: [get, list, patch, delete]
 # Which brokers are alive; and Services lead to pods by a label, which is taken off one that goes.
 - apiGroups: [""]
   resources: [pods]
@@ -96,6 +96,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, list, watch, patch]
+# Why a pod or a claim is refused, by a quota or by admission, stands in Events alone.
+- apiGroups: [""]
+  resources: [events]
+  verbs: [list]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]

@@ -53,6 +53,10 @@ rules:
 - apiGroups: [""]
   resources: [persistentvolumes]
   verbs: [get]
+# Whether volumes of a class can grow.
+- apiGroups: [storage.k8s.io]
+  resources: [storageclasses]
+  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -21,6 +21,8 @@ pub const CLUSTER: &str = "milena.dev/cluster";
 pub const BROKER: &str = "milena.dev/broker";
 /// Label on the pods, claims and StatefulSet of a pool: its name.
 pub const POOL: &str = "milena.dev/pool";
+/// Label on a broker's Lease, `true` while its last write was a renewal and no more: other brokers watch Leases without it.
+pub const RENEWAL: &str = "milena.dev/renewal";
 /// Label on a broker's pod, `true` while Services are to lead to it. The operator takes it off when the pod is to go.
 pub const REACHABLE: &str = "milena.dev/reachable";
 /// Label on objects that the operator or a broker made: what they are for, for example `broker`.
@@ -31,6 +33,13 @@ pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 pub const APP_NAME: &str = "app.kubernetes.io/name";
 /// Kubernetes' label for the instance of the application: the name of the KafkaCluster.
 pub const APP_INSTANCE: &str = "app.kubernetes.io/instance";
+
+/// Annotations of what the operator makes with the label [`APP_INSTANCE`]. Argo CD tracks by that label: it would take an object
+/// without an owner, as a restore leaves them, for one that was removed from Git.
+pub const NOT_FROM_GIT: [(&str, &str); 2] = [
+    ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
+    ("argocd.argoproj.io/sync-options", "Prune=false"),
+];
 
 /// Annotation of a KafkaTopic: the topic's id. The operator writes it there, so that it goes with backups of the object; a
 /// person does to bring back a deleted topic, or to adopt the data of a missing one.

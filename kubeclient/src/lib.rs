@@ -10,6 +10,7 @@ mod backoff;
 mod client;
 mod guarded;
 mod kubeconfig;
+mod patience;
 mod pod;
 mod tls;
 mod token;
@@ -21,6 +22,7 @@ pub use annotation::Annotation;
 pub use backoff::WatchBackoff;
 pub use client::{builder, client, never_connected};
 pub use guarded::Guarded;
+pub use patience::{LONGEST_WRITE, Patience};
 
 /// Why there is no client of the API server.
 #[derive(Debug, thiserror::Error)]

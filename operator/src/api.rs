@@ -8,7 +8,7 @@ use kube::client::Body;
 use kube::core::{ApiResource, DynamicObject};
 use kube::{Api, Client, Resource};
 use milena_crds::KafkaCluster;
-use milena_kubeclient::{Access, Guarded};
+use milena_kubeclient::{Access, Guarded, Patience};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tower::util::MapRequestLayer;
@@ -28,17 +28,14 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// How long nothing may come of a request: longer than a watch.
 const SILENCE: Duration = Duration::from_secs(40);
 /// How long a write, or the reading of one object, may take.
-const ATTEMPT: Duration = Duration::from_secs(10);
+static PATIENCE: Patience = Patience::new(Duration::from_secs(10));
 
 /// The answer of the API server, if it comes in time.
 ///
 /// # Errors
 /// What it says, or that it does not answer: it is not known then whether a write was done.
 pub async fn within<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Error> {
-    match tokio::time::timeout(ATTEMPT, request).await {
-        Ok(answer) => Ok(answer?),
-        Err(_) => Err(Error::Silent),
-    }
+    Ok(PATIENCE.wait_for(request).await.ok_or(Error::Silent)??)
 }
 
 /// A client for where this process runs (in a pod: its service account; else the kubeconfig), which counts every

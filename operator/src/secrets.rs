@@ -119,12 +119,14 @@ impl Owner {
             (names::MANAGED_BY, MANAGER),
         ];
         let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let note = wanted.certificate.map(|note| BTreeMap::from([(names::CERTIFICATE.to_owned(), note)]));
+        let mut notes =
+            BTreeMap::from(names::NOT_FROM_GIT.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        notes.extend(wanted.certificate.map(|note| (names::CERTIFICATE.to_owned(), note)));
         let data = wanted.data.into_iter().map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));
         Secret {
             metadata: ObjectMeta {
                 name: Some(wanted.name.to_owned()),
-                annotations: note,
+                annotations: Some(notes),
                 namespace: Some(self.namespace.clone()),
                 labels: Some(labels.into_iter().collect()),
                 owner_references: Some(vec![self.reference.clone()]),

@@ -103,10 +103,14 @@ fn with_template(cluster: &Resolved, pool: &Pool) -> Result<Desired, serde_json:
     Ok(set)
 }
 
-fn erase<K>(object: K) -> Result<Desired, serde_json::Error>
+fn erase<K>(mut object: K) -> Result<Desired, serde_json::Error>
 where
     K: kube::Resource<DynamicType = ()> + Serialize,
 {
+    let annotations = object.meta_mut().annotations.get_or_insert_default();
+    for (name, value) in names::NOT_FROM_GIT {
+        annotations.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    }
     let object = serde_json::from_value(serde_json::to_value(object)?)?;
     Ok(Desired { resource: ApiResource::erase::<K>(&()), object, otherwise: None })
 }

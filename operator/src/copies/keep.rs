@@ -165,11 +165,11 @@ async fn first_secret(
 
 fn empty(handle: &Handle, number: u32) -> Secret {
     let (namespace, cluster) = &handle.name;
+    // It has no owner: with the label of an instance, Argo CD would prune it.
     let labels = [
         (names::CLUSTER, cluster.as_str()),
         (names::COMPONENT, COMPONENT),
         (names::APP_NAME, "milena"),
-        (names::APP_INSTANCE, cluster),
         (names::MANAGED_BY, MANAGER),
     ];
     let metadata = ObjectMeta {

@@ -72,6 +72,8 @@ fn binding(cluster: &Resolved) -> ClusterRoleBinding {
     let mut metadata = crate::cluster::build::metadata(cluster, name_of(&cluster.namespace, &cluster.name));
     // It is in no namespace, and what is in one cannot own it.
     (metadata.namespace, metadata.owner_references) = (None, None);
+    // Argo CD would prune what has the label of an instance and no owner.
+    metadata.labels.get_or_insert_default().remove(names::APP_INSTANCE);
     ClusterRoleBinding {
         metadata,
         role_ref: RoleRef {

@@ -9,7 +9,7 @@ use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
 };
 use k8s_openapi::api::rbac::v1::{RoleBinding, RoleRef, Subject};
-use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use tokio::time::sleep;
 
@@ -36,6 +36,10 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     context.may_write()?;
     let Some(binding) = binding(&context.client, cluster).await? else { return Ok(()) };
     let (name, api) = (name_of(cluster), Api::<RoleBinding>::namespaced(context.client.clone(), namespace));
+    // The binding of an operator that was installed under another name: its role cannot be changed.
+    if within(api.get_opt(&name)).await?.is_some_and(|found| found.role_ref != binding.role_ref) {
+        within(api.delete(&name, &DeleteParams::default())).await?;
+    }
     match within(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&binding))).await {
         Ok(_) => tracing::info!(namespace, name, "the operator may read the Secrets of this namespace"),
         // It may not, or the chart of an earlier version made no such role.

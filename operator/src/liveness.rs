@@ -9,6 +9,7 @@ mod expired;
 mod identity;
 mod lease;
 mod members;
+mod overdue;
 mod services;
 mod untold;
 mod zones;
@@ -20,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 use crate::clock::Clock;
 use crate::context::Context;
@@ -43,6 +45,8 @@ pub struct Liveness {
     confirmed: BTreeSet<Gone>,
     telling: Telling,
     keeping: Keeping,
+    /// Asks brokers whose renewals are overdue; ends with this.
+    _asking: JoinSet<()>,
 }
 
 impl Liveness {
@@ -51,7 +55,9 @@ impl Liveness {
         let connected = handle.state().brokers.connected();
         let connections = Connections::new(context.identity.clone(), connected, gone);
         let (confirmed, telling, keeping) = (BTreeSet::new(), Telling::default(), Keeping::default());
-        Self { handle, context, clock, connections, confirmed, telling, keeping }
+        let mut asking = JoinSet::new();
+        asking.spawn(overdue::ask_overdue_brokers(Arc::clone(&handle), context.identity.clone(), clock));
+        Self { handle, context, clock, connections, confirmed, telling, keeping, _asking: asking }
     }
 
     /// Holds a connection to each process that Leases name, and to no other.

@@ -38,6 +38,8 @@ pub struct Brokers {
     members: Members,
     /// Leases are not asked for that any more.
     are_members_known: bool,
+    /// How often the KafkaCluster has ceased to say so: an operator of version 0.1.0 drops that with each status.
+    pub members_unsaid: u32,
     /// Those that are connected.
     connected: Connected,
 }
@@ -159,6 +161,32 @@ impl Brokers {
         self.leases.answered(broker, now);
     }
 
+    /// The processes whose renewals are overdue; they count as asked from now on whether they run.
+    pub fn begin_asking(&mut self, now: Instant) -> BTreeMap<i32, Process> {
+        let overdue = self.leases.begin_asking(now);
+        if overdue.is_empty() {
+            return BTreeMap::new();
+        }
+        self.processes().into_iter().filter(|(id, _)| overdue.contains(id)).collect()
+    }
+
+    /// When the next renewal is overdue.
+    pub fn next_overdue(&self, now: Instant) -> Option<Instant> {
+        self.leases.next_overdue(now)
+    }
+
+    /// Whether a Lease has expired before its broker had the time to say that it runs.
+    pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
+        self.leases.has_expired_unasked(broker, now)
+    }
+
+    /// The process of that epoch has said that it runs. The answer: whether that is news.
+    pub fn apply_running(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
+        let before = self.liveness(broker, now);
+        self.leases.runs(broker, epoch, now);
+        before != self.liveness(broker, now)
+    }
+
     /// What is known of Leases is old.
     pub fn watch_broken(&mut self, now: Instant) {
         self.leases.watch_broken(now);
@@ -278,7 +306,8 @@ impl Brokers {
 
     /// Whether the KafkaCluster says that its members are known.
     pub fn set_members_known(&mut self, are_known: bool) {
-        self.are_members_known = are_known;
+        let were_known = std::mem::replace(&mut self.are_members_known, are_known);
+        self.members_unsaid = self.members_unsaid.saturating_add(u32::from(were_known && !are_known));
     }
 
     /// Whether a broker is known to be there, by that key.

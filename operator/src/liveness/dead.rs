@@ -1,5 +1,6 @@
 //! Leaders are told which brokers the operator believes dead, and take them out of their in-sync replicas (rule 7): by one
-//! annotation of that broker's Lease, whatever it led or followed. It is a hint: what leaders do is compare-and-swap.
+//! annotation of that broker's Lease, whatever it led or followed. It is a hint: what leaders do is compare-and-swap. Like every
+//! write of the operator to a Lease it takes the label of a mere renewal off, so that brokers see it.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
@@ -44,6 +45,7 @@ impl Liveness {
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
         let patch = json!({ "metadata": {
             "resourceVersion": unmarked.version,
+            "labels": { names::RENEWAL: null },
             "annotations": { names::BELIEVED_DEAD: unmarked.epoch.to_string() },
         }});
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };

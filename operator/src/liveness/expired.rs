@@ -9,6 +9,7 @@ use kube::Api;
 use milena_crds::names;
 use tokio::time::timeout;
 
+use super::overdue::ask_broker;
 use super::{Gone, Liveness, ProbeOutcome, Process, probe};
 
 /// How long the API server may take to show one Lease.
@@ -56,6 +57,10 @@ impl Liveness {
                     state.brokers.apply_end(id, process.epoch, self.clock.now());
                 }
             }
+        }
+        let is_unasked = self.handle.state().brokers.has_expired_unasked(id, self.clock.now());
+        if is_unasked {
+            ask_broker(&self.handle, &self.context.identity, self.clock, id, &process).await;
         }
         Some((id, process.epoch))
     }

@@ -103,8 +103,11 @@ async fn annotate(
     context.may_write()?;
     let (namespace, cluster) = &handle.name;
     let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
-    let patch =
-        json!({ "metadata": { "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) } } });
+    // A broker of an earlier release would keep the label of its forerunner, and stay unseen.
+    let patch = json!({ "metadata": {
+        "labels": { names::RENEWAL: null },
+        "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) },
+    }});
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     within(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
 }

@@ -74,7 +74,7 @@ impl Liveness {
     async fn write_zone(&self, broker: i32, zone: &str) -> Result<Lease, Error> {
         let (namespace, cluster) = &self.handle.name;
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
-        let patch = json!({ "metadata": { "annotations": { names::ZONE: zone } } });
+        let patch = json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::ZONE: zone } } });
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         within(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
     }

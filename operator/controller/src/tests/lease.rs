@@ -87,3 +87,75 @@ fn one_of_two_is_a_single_fault() {
     leases.observe(1, &sight(1, "b"), true, at(2000));
     assert_eq!(leases.judge(at(3000)), believed([(0, Dead), (1, Alive)]));
 }
+
+/// Three brokers over two minutes, in steps of 100 ms: when each is first believed dead. `renews` and `answers` say what a broker does
+/// at a time.
+fn deaths(renews: impl Fn(i32, u64) -> bool, answers: impl Fn(i32, u64) -> bool) -> BTreeMap<i32, u64> {
+    let (mut leases, mut deaths) = (Leases::default(), BTreeMap::new());
+    for now in (0..120_000).step_by(100) {
+        for id in (0..3).filter(|id| now == 0 || renews(*id, now)) {
+            leases.observe(id, &sight(1, &now.to_string()), true, at(now));
+        }
+        for id in leases.begin_asking(at(now)).into_iter().filter(|id| answers(*id, now)) {
+            leases.runs(id, 1, at(now));
+        }
+        let Verdict::Brokers(all) = leases.judge(at(now)) else { panic!("most have expired at {now}") };
+        for (id, _) in all.into_iter().filter(|(_, liveness)| *liveness != Alive) {
+            assert!(!leases.has_expired_unasked(id, at(now)));
+            deaths.entry(id).or_insert(now);
+        }
+    }
+    deaths
+}
+
+/// Each broker at a moment of its own.
+fn every(millis: u64, id: i32, now: u64) -> bool {
+    (now + u64::from(id.unsigned_abs()) * (millis / 300) * 100).is_multiple_of(millis)
+}
+
+#[test]
+fn brokers_that_answer_outlive_renewals_that_are_held_up() {
+    for gap in [2_500, 3_000, 7_000, 21_000, 61_000, 1_000_000] {
+        let renews = |id, now| every(if (10_000..80_000).contains(&now) { gap } else { 1_000 }, id, now);
+        assert_eq!(deaths(renews, |_, _| true), BTreeMap::new(), "{gap}");
+    }
+}
+
+#[test]
+fn a_silent_machine_is_noticed_within_three_seconds_however_slow_writes_are() {
+    for gap in [1_000, 7_000, 61_000] {
+        let runs = |id, now| id != 1 || now < 50_000;
+        let deaths = deaths(|id, now| runs(id, now) && every(gap, id, now), runs);
+        assert!(deaths.len() == 1 && (50_000..=53_000).contains(&deaths[&1]), "{gap}: {deaths:?}");
+    }
+}
+
+#[test]
+fn a_broker_that_alone_cannot_renew_is_given_up_although_it_answers() {
+    let deaths = deaths(|id, now| (id != 1 || now < 50_000) && every(1_000, id, now), |_, _| true);
+    assert!(deaths.len() == 1 && (59_000..=63_000).contains(&deaths[&1]), "{deaths:?}");
+}
+
+#[test]
+fn an_answer_does_not_stand_for_the_first_renewal_while_others_renew() {
+    for (others_renew, verdict) in [(true, Unknown), (false, Alive)] {
+        let mut leases = Leases::default();
+        for now in (0..=4_000).step_by(1_000) {
+            leases.observe(0, &sight(1, "a"), false, at(now));
+            let stamp = if others_renew { now.to_string() } else { String::new() };
+            leases.observe(1, &sight(1, &stamp), false, at(now));
+            (0..2).for_each(|id| leases.runs(id, 1, at(now)));
+        }
+        assert_eq!(leases.judge(at(4_000)), believed([(0, verdict), (1, Alive)]));
+    }
+}
+
+#[test]
+fn a_broker_is_asked_before_its_expired_lease_is_believed() {
+    let mut leases = Leases::default();
+    leases.observe(0, &sight(1, "a"), true, at(0));
+    assert_eq!((leases.begin_asking(at(1_000)), leases.next_overdue(at(1_000))), (vec![], Some(at(1_500))));
+    assert!(leases.has_expired_unasked(0, at(5_000)), "the operator has slept");
+    leases.gone(0, 1);
+    assert!(!leases.has_expired_unasked(0, at(5_000)), "no election waits for a process that is gone");
+}

@@ -55,12 +55,17 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Follows for ever.
-    pub async fn run(mut self, client: Client, place: Place, mut registered: watch::Receiver<Registered>) {
+    /// Follows for ever. `client` watches, `writer` registers this broker among the members.
+    pub async fn run(
+        mut self,
+        client: Client,
+        writer: Client,
+        place: Place,
+        mut registered: watch::Receiver<Registered>,
+    ) {
         let begun = Instant::now();
         let (restored, life) = (registered.clone(), registered.clone());
-        let (mut members, mut registrar) =
-            (Members::new(place.clone()), Registrar::new(client.clone(), &place));
+        let (mut members, mut registrar) = (Members::new(place.clone()), Registrar::new(writer, &place));
         let mut changes = watches::changes(&client, &place, restored).ready_chunks(BATCH);
         let mut seen: Option<Arc<ClusterImage>> = None;
         let (mut patient, mut registering, mut restores) = (true, true, 0);

@@ -14,6 +14,7 @@ use kube::{
 };
 use milena_control::{Answered, IsrChange};
 use milena_crds::{KafkaPartitions, partition::PartitionKey};
+use milena_kubeclient::Patience;
 use milena_replication::Outcome;
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -22,7 +23,7 @@ use tracing::{debug, warn};
 
 use super::{MANAGER, place::Place, refusal::Failure};
 
-/// A write or a read is given up after so long; what a write has done is not known then.
+/// A read is given up after so long, and a write unless writes are slow; what a write has done is not known then.
 const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// So often changes of one object are written together, without those that were in the way the last time.
 const ROUNDS: u32 = 4;
@@ -65,12 +66,14 @@ pub struct Isr {
     broker: i32,
     api: Api<KafkaPartitions>,
     objects: Arc<RwLock<Objects>>,
+    patience: Patience,
 }
 
 impl Isr {
     /// Of the objects of this broker's cluster; `objects` is kept in line with a watch.
     pub fn new(client: Client, place: &Place, objects: Arc<RwLock<Objects>>) -> Isr {
-        Isr { broker: place.broker, api: Api::namespaced(client, &place.namespace), objects }
+        let api = Api::namespaced(client, &place.namespace);
+        Isr { broker: place.broker, api, objects, patience: Patience::new(ISR_REQUEST_TIMEOUT) }
     }
 
     /// Makes the changes, and answers how each attempt has ended, object by object.
@@ -136,11 +139,11 @@ impl Isr {
         let patch: Patch<()> = Patch::Json(operations);
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         // The watch brings the object; the API server need not write it out here, too.
-        let answer =
-            match timeout(ISR_REQUEST_TIMEOUT, self.api.patch_metadata(object, &parameters, &patch)).await {
-                Ok(answer) => answer.map(|_| ()).map_err(Failure::from),
-                Err(_) => Err(Failure::Unknown(format!("nothing came within {ISR_REQUEST_TIMEOUT:?}"))),
-            };
+        let answer = match self.patience.wait_for(self.api.patch_metadata(object, &parameters, &patch)).await
+        {
+            Some(answer) => answer.map(|_| ()).map_err(Failure::from),
+            None => Err(Failure::Unknown("nothing came in time".to_owned())),
+        };
         match answer {
             Ok(()) => Outcome::Succeeded,
             Err(Failure::Refused(status)) => {
@@ -236,7 +239,7 @@ mod tests {
         let objects = Arc::new(RwLock::new(Objects::default()));
         objects.write().apply(&object("demo-0", &["0", "1"]));
         let api = Api::namespaced(Client::new(tower::service_fn(answer), "default"), "default");
-        let isr = Isr { broker: 0, api, objects };
+        let isr = Isr { broker: 0, api, objects, patience: Patience::new(ISR_REQUEST_TIMEOUT) };
         let old = "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
         let change = Change { old: old.parse().unwrap(), new: old.parse().unwrap() };
         let changes = [0, 1].map(|partition| IsrChange { key: key(partition), change: change.clone() });

@@ -6,6 +6,7 @@
 pub mod record;
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -19,11 +20,11 @@ use k8s_openapi::{
 };
 use kube::{Api, Client, Resource as _, api::PostParams};
 use milena_crds::{KafkaCluster, partition::Offline};
-use milena_kubeclient::Access;
+use milena_kubeclient::{Access, Patience};
 use milena_storage::LogDir;
 use tokio::{
     sync::watch,
-    time::{MissedTickBehavior, interval, timeout},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::{error, info, warn};
 use uuid::Uuid;
@@ -37,7 +38,7 @@ use record::{DURATION, Holder, LeaseReport, Life, Phase, epoch, later_life, next
 
 /// How often the Lease is renewed.
 const PERIOD: Duration = Duration::from_secs(1);
-/// An attempt that takes longer is given up.
+/// A read that takes longer is given up, and so is a write unless writes are slow.
 const ATTEMPT: Duration = Duration::from_secs(2);
 
 /// What is known of the registration.
@@ -173,7 +174,7 @@ impl Registration {
 enum Failure {
     #[error("{}", causes(.0))]
     Api(#[from] kube::Error),
-    #[error("the API server does not answer within {ATTEMPT:?}")]
+    #[error("the API server does not answer in time")]
     Silent,
     #[error(
         "the API server has gone back in time: etcd was restored from a backup. Everything is listed anew"
@@ -200,6 +201,9 @@ struct Keeper {
     states: watch::Sender<Registered>,
     /// The Lease as this life wrote it last.
     held: Option<Lease>,
+    /// Its annotations, which are known beyond an attempt that failed.
+    written: BTreeMap<String, String>,
+    patience: Patience,
     /// A Lease of a process that took this life's place, and when it was first seen like that.
     rival: Option<(Lease, Instant)>,
     outage: Outage,
@@ -224,6 +228,8 @@ impl Keeper {
             dirs,
             states,
             held: None,
+            written: BTreeMap::new(),
+            patience: Patience::new(ATTEMPT),
             rival: None,
             outage: Outage::default(),
             version: 0,
@@ -234,6 +240,7 @@ impl Keeper {
     async fn run(mut self, mut reports: watch::Receiver<LeaseReport>, to_send: &AtomicU64) {
         let mut ticks = interval(PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut stops, mut last_took) = (reports.clone(), Duration::ZERO);
         loop {
             tokio::select! {
                 _ = ticks.tick() => {}
@@ -249,8 +256,18 @@ impl Keeper {
             if report.compared != Some(self.restores) {
                 continue;
             }
-            let done = timeout(ATTEMPT, self.keep(&report)).await;
-            self.note(done.unwrap_or(Err(Failure::Silent)));
+            let began = Instant::now();
+            let done = tokio::select! {
+                done = self.keep(&report) => done,
+                () = stop_is_held_up(&mut stops) => Err(Failure::Silent),
+            };
+            let took = if done.is_ok() { began.elapsed() } else { Duration::ZERO };
+            // Slow writes, one after the other, would each overtake the operator's write to this Lease, for ever.
+            let slow = took.min(std::mem::replace(&mut last_took, took));
+            if slow >= ATTEMPT {
+                ticks.reset_after(slow + PERIOD);
+            }
+            self.note(done);
         }
     }
 
@@ -298,7 +315,7 @@ impl Keeper {
     /// Takes the Lease as it is in the API server now.
     async fn register(&mut self, report: &LeaseReport) -> Result<(), Failure> {
         let registered = self.states.borrow().epoch;
-        let Some(lease) = self.leases.get_opt(&self.life.place.pod).await? else {
+        let Some(lease) = read(self.leases.get_opt(&self.life.place.pod)).await? else {
             // It was deleted; the epoch of this life is still its own.
             let epoch = registered.unwrap_or_else(|| next_epoch(None, self.remembered));
             self.note_epoch(epoch);
@@ -349,18 +366,21 @@ impl Keeper {
     }
 
     async fn create(&mut self, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
-        let cluster = self.clusters.get_opt(&self.life.place.cluster).await?.ok_or(Failure::NoCluster)?;
+        let cluster =
+            read(self.clusters.get_opt(&self.life.place.cluster)).await?.ok_or(Failure::NoCluster)?;
         let lease = self.life.first(epoch, owner(&cluster)?, Timestamp::now());
         let lease = self.life.renewed(lease, epoch, report, Timestamp::now());
-        let written = self.leases.create(&parameters(), &lease).await?;
-        self.wrote(written);
+        let written = self.patience.wait_for(self.leases.create(&parameters(), &lease)).await;
+        self.wrote(written.ok_or(Failure::Silent)??);
         Ok(())
     }
 
-    async fn replace(&mut self, lease: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
-        let lease = self.life.renewed(lease, epoch, report, Timestamp::now());
-        let written = self.leases.replace(&self.life.place.pod, &parameters(), &lease).await?;
-        self.wrote(written);
+    async fn replace(&mut self, before: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
+        let mut lease = self.life.renewed(before.clone(), epoch, report, Timestamp::now());
+        record::label_renewal(&mut lease, &before, &self.written);
+        let written =
+            self.patience.wait_for(self.leases.replace(&self.life.place.pod, &parameters(), &lease)).await;
+        self.wrote(written.ok_or(Failure::Silent)??);
         Ok(())
     }
 
@@ -384,6 +404,7 @@ impl Keeper {
         }
         self.remembered = epoch;
         self.rival = None;
+        self.written = lease.metadata.annotations.clone().unwrap_or_default();
         self.held = Some(lease);
     }
 
@@ -399,6 +420,18 @@ impl Keeper {
             Err(_) => warn!("the Lease could not be given back, the API server does not answer; it expires"),
         }
     }
+}
+
+/// No admission webhook holds a read up.
+async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
+    Ok(timeout(ATTEMPT, request).await.map_err(|_| Failure::Silent)??)
+}
+
+/// Ends when an attempt has had its usual time, and the broker has stopped.
+async fn stop_is_held_up(reports: &mut watch::Receiver<LeaseReport>) {
+    sleep(ATTEMPT).await;
+    // Without a sender the broker is gone, too.
+    let _ = reports.wait_for(|report| report.phase == Phase::Stopped).await;
 }
 
 /// In which broker epoch they were served last before this start.

@@ -51,7 +51,7 @@ use milena_crds::{
     partition::{Generation, Offline, PartitionKey, PartitionState},
 };
 use milena_internal::{Endpoint, KeyPair, keys::NoKeyPair};
-use milena_kubeclient::Access;
+use milena_kubeclient::{Access, LONGEST_WRITE};
 use milena_storage::LogDirs;
 use parking_lot::{Mutex, RwLock};
 use tokio::{
@@ -155,6 +155,9 @@ impl Kubernetes {
         let api_server =
             Access { connect: CONNECT, answer: Some(ANSWER), silence: Some(SILENCE), ..api_server };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
+        // For the writes that a cluster cannot do without, however long admission webhooks take.
+        let api_server = Access { answer: Some(LONGEST_WRITE), ..api_server };
+        let patient = milena_kubeclient::client(&api_server, AGENT)?;
         let left = lease::left_behind(&client, &place).await;
         if let Some(epoch) = left.as_ref().and_then(|left| lease::outdated(left.as_ref()?, dirs.opened())) {
             return Err(StartError::Outdated { epoch });
@@ -176,7 +179,7 @@ impl Kubernetes {
         let known_users = dirs.opened().first().map(|dir| KnownUsers::of(dir.path()));
         let (first, seen) = oneshot::channel();
         let objects = Arc::new(RwLock::default());
-        let isr = Isr::new(client.clone(), &place, Arc::clone(&objects));
+        let isr = Isr::new(patient.clone(), &place, Arc::clone(&objects));
         let picture = Picture::new(place.clone(), endpoint, index, objects);
         let reporter = registration.reporter();
         let mut tasks = JoinSet::new();
@@ -184,7 +187,7 @@ impl Kubernetes {
             tasks.spawn(known_users.follow(shown.clone()));
         }
         let follower = Follower { picture, memory, known_users, images, reporter, first: Some(first) };
-        tasks.spawn(follower.run(client.clone(), place.clone(), registration.state()));
+        tasks.spawn(follower.run(client.clone(), patient, place.clone(), registration.state()));
         seen.await.map_err(|_| StartError::Ended)?;
         let main = dirs.opened().first().ok_or(StartError::Ended)?;
         let listeners = Listeners::remembered(main.path());

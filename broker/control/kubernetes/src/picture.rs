@@ -30,7 +30,7 @@ use super::{
     isr::Objects,
     lease::record,
     place::Place,
-    watches::{Change, ObjectChange},
+    watches::{Change, ObjectChange, operator_judges},
 };
 
 /// What the objects of a cluster say together.
@@ -39,6 +39,10 @@ pub struct Picture {
     /// Where the others reach this broker, and by which key they know it.
     endpoint: Endpoint,
     assembler: Assembler,
+    /// Renewals are not watched: a broker lives unless it is among the `gone`.
+    operator_judges: bool,
+    /// Brokers whose Leases say that they are gone.
+    gone: BTreeSet<i32>,
     leases: Leases,
     /// Before that, others have not had the time to renew since the API server is back.
     blind_until: Instant,
@@ -79,6 +83,8 @@ impl Picture {
     ) -> Picture {
         let mut picture = Picture {
             assembler: Assembler::default(),
+            operator_judges: false,
+            gone: BTreeSet::new(),
             leases: Leases::default(),
             blind_until: Instant::ZERO,
             brokers: BTreeMap::new(),
@@ -122,7 +128,7 @@ impl Picture {
     /// Takes a change in.
     pub fn apply_change(&mut self, change: Change, now: Instant) {
         match change {
-            Change::Cluster(ObjectChange::Applied(cluster)) => self.apply_cluster(&cluster),
+            Change::Cluster(ObjectChange::Applied(cluster)) => self.apply_cluster(&cluster, now),
             // Brokers serve on without their KafkaCluster; Kubernetes stops them when they are to go.
             Change::Cluster(ObjectChange::Gone(_) | ObjectChange::Broken | ObjectChange::Refused) => {}
             Change::Cluster(ObjectChange::Listed) => self.listed.cluster = true,
@@ -166,21 +172,33 @@ impl Picture {
         }
     }
 
-    /// Believes of every broker what its Lease says by now. Where most Leases seem to expire together, this broker's own
-    /// tells which side is away: unless it goes on being renewed it is the API server, and nothing is believed then that was
-    /// not believed before.
-    ///
-    /// Renewals come once a second from every broker: most of them are no reason to judge all the others.
+    /// Believes of every broker what its Lease says by now. A renewal is no reason to judge all the others.
     pub fn judge_brokers(&mut self, now: Instant) {
         if !self.unjudged && now < self.next_judgement {
             return;
         }
         self.unjudged = false;
+        self.next_judgement = now.saturating_add(JUDGED);
+        if self.operator_judges {
+            for (id, broker) in &mut self.brokers {
+                broker.alive = !self.gone.contains(id);
+            }
+        } else {
+            self.judge_by_renewals(now);
+        }
+        self.show_brokers();
+    }
+
+    /// This broker's own Lease tells which side is away: unless it goes on being renewed on time it is the API server, and no expiry is
+    /// believed then that was not believed before.
+    fn judge_by_renewals(&mut self, now: Instant) {
+        let is_held_up = self.leases.is_held_up(self.place.broker, now);
         match self.leases.judge(now) {
             Verdict::Brokers(verdicts) => {
                 for (id, broker) in &mut self.brokers {
                     match verdicts.get(id) {
                         Some(Liveness::Alive) => broker.alive = true,
+                        Some(Liveness::Dead) if is_held_up && !self.leases.is_gone(*id) => {}
                         Some(Liveness::Dead) => broker.alive = false,
                         Some(Liveness::Unknown) | None => {}
                     }
@@ -189,7 +207,7 @@ impl Picture {
             Verdict::Suspicious(expired) if expired.contains(&self.place.broker) => {
                 self.blind_until = now.saturating_add(record::DURATION);
             }
-            Verdict::Suspicious(expired) if now >= self.blind_until => {
+            Verdict::Suspicious(expired) if now >= self.blind_until && !is_held_up => {
                 for id in expired {
                     if let Some(broker) = self.brokers.get_mut(&id) {
                         broker.alive = false;
@@ -199,8 +217,7 @@ impl Picture {
             Verdict::Suspicious(_) => {}
         }
         let expiry = self.leases.next_expiry(now).unwrap_or(Instant::MAX);
-        self.next_judgement = expiry.min(now.saturating_add(JUDGED));
-        self.show_brokers();
+        self.next_judgement = expiry.min(self.next_judgement);
     }
 
     /// When to judge again if nothing changes.
@@ -208,7 +225,11 @@ impl Picture {
         self.next_judgement
     }
 
-    fn apply_cluster(&mut self, cluster: &KafkaCluster) {
+    fn apply_cluster(&mut self, cluster: &KafkaCluster, now: Instant) {
+        if std::mem::replace(&mut self.operator_judges, operator_judges(cluster)) {
+            // What is known of renewals is old.
+            self.leases.watch_broken(now);
+        }
         if let Some(id) = cluster.uid().and_then(|uid| Uuid::parse_str(&uid).ok()) {
             self.assembler.set_cluster_id(Arc::from(names::kafka_uuid(id)));
         }
@@ -258,10 +279,12 @@ impl Picture {
         let duration = seconds.map_or(record::DURATION, Duration::from_secs);
         // What is seen first may come from a list, and be old.
         self.leases.observe(id, &Sight { epoch, stamp: &stamp, duration }, false, now);
-        // Given back, or the operator says so (rule 7).
-        let gone = spec.holder_identity.is_none() || record::is_believed_dead(lease);
+        let gone = record::says_gone(lease);
         if gone {
             self.leases.gone(id, epoch);
+            self.gone.insert(id);
+        } else {
+            self.gone.remove(&id);
         }
         broker.alive = self.brokers.get(&id).is_none_or(|known| known.alive);
         // A renewal by a broker that is believed to be alive says nothing new.
@@ -272,6 +295,7 @@ impl Picture {
     fn remove_lease(&mut self, name: &str) {
         if let Some(id) = names::broker_of_lease(&self.place.cluster, name) {
             self.leases.removed(id);
+            self.gone.remove(&id);
             self.brokers.remove(&id);
             self.unjudged = true;
         }

@@ -1,5 +1,7 @@
 //! What the API server shows of this cluster: one stream of changes out of a watch for each kind of object.
 
+mod leases;
+
 use std::{
     collections::{HashSet, VecDeque},
     fmt::Debug,
@@ -30,12 +32,17 @@ use super::{
     place::Place,
 };
 
+pub use leases::operator_judges;
+
 /// Length of one watch in seconds; a connection that was cut without a word is noticed when it is over.
 const WATCH_SECONDS: u32 = 30;
 
 /// So long after objects of ours have gone it is asked whether their definition is there: where it is about to go, the API server
 /// takes them away one by one, and says so of the definition a moment later.
 const DOUBT: Duration = Duration::from_secs(1);
+
+/// What one watch brings.
+type Events<K> = BoxStream<'static, watcher::Result<Event<Guarded<K>>>>;
 
 /// A change of any of the objects.
 #[derive(Debug)]
@@ -79,13 +86,19 @@ pub fn changes(
 ) -> impl Stream<Item = Change> + Send + Unpin + use<> {
     let of_cluster = Config::default().fields(&format!("spec.cluster={}", place.cluster));
     let itself = Config::default().fields(&format!("metadata.name={}", place.cluster));
-    let labelled = Config::default().labels(&format!("{}={}", names::CLUSTER, place.cluster));
+    let leases = leases::Leases::new(client, place);
+    let noting = leases.clone();
     let namespace = place.namespace.as_str();
     let credentials = names::credentials_secret(&place.cluster);
     let credentials = Config::default().fields(&format!("metadata.name={credentials}"));
     let streams: [BoxStream<'static, Change>; 6] = [
-        watch_objects(client, namespace, itself, &registered).map(Change::Cluster).boxed(),
-        watch_objects(client, namespace, labelled, &registered).map(Change::Lease).boxed(),
+        watch_objects(client, namespace, itself, &registered)
+            .inspect(move |change| noting.note_cluster(change))
+            .map(Change::Cluster)
+            .boxed(),
+        watch_again_and_again(client, &registered, Box::new(move || leases.events()))
+            .map(Change::Lease)
+            .boxed(),
         watch_objects(client, namespace, of_cluster, &registered).map(Change::Partitions).boxed(),
         // Whatever they ask for, they belong to the cluster that their status names.
         watch_objects(client, namespace, Config::default(), &registered).map(Change::Topic).boxed(),
@@ -114,7 +127,25 @@ where
         + 'static,
 {
     let api: Api<Guarded<K>> = Api::namespaced(client.clone(), namespace);
-    let config = config.timeout(WATCH_SECONDS);
+    watch_again_and_again(client, registered, Box::new(move || events(&api, config.clone())))
+}
+
+/// A list, and what changes after it.
+fn events<K>(api: &Api<K>, config: Config) -> BoxStream<'static, watcher::Result<Event<K>>>
+where
+    K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
+{
+    watcher(api.clone(), config.timeout(WATCH_SECONDS)).backoff(WatchBackoff::default()).boxed()
+}
+
+fn watch_again_and_again<K>(
+    client: &Client,
+    registered: &tokio::sync::watch::Receiver<Registered>,
+    begin: Box<dyn Fn() -> Events<K> + Send>,
+) -> impl Stream<Item = ObjectChange<K>> + Send + use<K>
+where
+    K: Resource<DynamicType = ()> + Send + 'static,
+{
     let registered = registered.clone();
     // One watch after the other: each begins with a list, and ends when the API server went back in time.
     let watches = stream::repeat_with(move || {
@@ -125,8 +156,7 @@ where
                 std::future::pending::<()>().await;
             }
         };
-        let watch = watcher(api.clone(), config.clone()).backoff(WatchBackoff::default());
-        watch.take_until(Box::pin(restored))
+        begin().take_until(Box::pin(restored))
     });
     let watch = Watch {
         client: client.clone(),
@@ -140,7 +170,7 @@ where
 /// One kind's events, on their way to changes.
 struct Watch<K> {
     client: Client,
-    events: BoxStream<'static, watcher::Result<Event<Guarded<K>>>>,
+    events: Events<K>,
     objects: Objects<K>,
     seen: VecDeque<ObjectChange<K>>,
 }

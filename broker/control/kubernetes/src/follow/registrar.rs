@@ -11,17 +11,15 @@ use milena_internal::{
     Member,
     introduction::members::{Registration, annotation_of, object_name},
 };
+use milena_kubeclient::Patience;
 use serde_json::json;
-use tokio::{
-    task::JoinSet,
-    time::{sleep, timeout},
-};
+use tokio::{task::JoinSet, time::sleep};
 use tracing::{debug, info, warn};
 
 use super::super::{MANAGER, place::Place};
 
-/// A write that takes longer is given up.
-const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a write may take.
+static PATIENCE: Patience = Patience::new(Duration::from_secs(5));
 /// What was written is seen by then, and what was not is tried again.
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -56,19 +54,14 @@ impl Registrar {
         self.under_way.spawn(async move {
             let parameters =
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-            match timeout(
-                REGISTRATION_TIMEOUT,
-                api.patch_metadata(&object, &parameters, &Patch::Merge(patch)),
-            )
-            .await
-            {
-                Ok(Ok(_)) => info!(object, %registration, "the others know this broker"),
+            match PATIENCE.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await {
+                Some(Ok(_)) => info!(object, %registration, "the others know this broker"),
                 // The operator makes it anew.
-                Ok(Err(kube::Error::Api(status))) if status.code == 404 => debug!(object, "it is gone"),
-                Ok(Err(error)) => {
+                Some(Err(kube::Error::Api(status))) if status.code == 404 => debug!(object, "it is gone"),
+                Some(Err(error)) => {
                     warn!(object, %error, "the others cannot be told who this broker is; trying again");
                 }
-                Err(_) => warn!(
+                None => warn!(
                     object,
                     "the others cannot be told who this broker is: the API server does not answer"
                 ),

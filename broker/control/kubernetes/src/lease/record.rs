@@ -1,12 +1,13 @@
 //! What this broker writes into its Lease. Pure: the Lease that was read in, the Lease to write out.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use k8s_openapi::{
     api::coordination::v1::{Lease, LeaseSpec},
     apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta, OwnerReference},
     jiff::Timestamp,
 };
+use kube::ResourceExt as _;
 use milena_crds::{
     deleted::ForGood,
     names,
@@ -106,7 +107,8 @@ impl Life {
         let taken_over = self.holder(&lease) != Holder::Me;
         let old = lease.spec.take().unwrap_or_default();
         lease.metadata.managed_fields = None;
-        lease.metadata.labels.get_or_insert_default().extend(self.place.labels());
+        lease.labels_mut().extend(self.place.labels());
+        lease.labels_mut().remove(names::RENEWAL);
         let annotations = lease.metadata.annotations.get_or_insert_default();
         for (name, value) in self.place.annotations(self.generation, report) {
             match value {
@@ -137,13 +139,35 @@ impl Life {
     }
 }
 
+/// Labels a write that says nothing new as a mere renewal, which other brokers do not watch. `before`: the Lease that it replaces;
+/// `written`: the annotations that this life wrote last. What another hand has changed under the label is news.
+pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<String, String>) {
+    let say_the_same = |one: &BTreeMap<String, String>, other: &BTreeMap<String, String>| {
+        // That is for the operator alone, and changes all the time.
+        let is_for_brokers = |(name, _): &(&String, &String)| *name != names::BYTES_TO_SEND;
+        one.iter().filter(is_for_brokers).eq(other.iter().filter(is_for_brokers))
+    };
+    let life =
+        |lease: &Lease| (lease.spec.as_ref().and_then(|spec| spec.holder_identity.clone()), epoch(lease));
+    let was_seen =
+        !before.labels().contains_key(names::RENEWAL) || say_the_same(before.annotations(), written);
+    if was_seen && life(before) == life(lease) && say_the_same(before.annotations(), lease.annotations()) {
+        lease.labels_mut().insert(names::RENEWAL.to_owned(), true.to_string());
+    }
+}
+
+/// Whether a Lease says that its process is gone: it was given back, or the operator believes so (rule 7).
+pub fn says_gone(lease: &Lease) -> bool {
+    lease.spec.as_ref().is_none_or(|spec| spec.holder_identity.is_none()) || is_believed_dead(lease)
+}
+
 /// The broker epoch in a Lease.
 pub fn epoch(lease: &Lease) -> i32 {
     lease.spec.as_ref().and_then(|spec| spec.lease_transitions).unwrap_or(0)
 }
 
 /// Whether the operator believes that the process of this broker epoch is gone.
-pub fn is_believed_dead(lease: &Lease) -> bool {
+fn is_believed_dead(lease: &Lease) -> bool {
     let note = lease.metadata.annotations.as_ref().and_then(|notes| notes.get(names::BELIEVED_DEAD));
     note.is_some_and(|note| *note == epoch(lease).to_string())
 }

@@ -298,3 +298,49 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
     told.spec.as_mut().unwrap().lease_transitions = Some(2);
     assert_eq!(seen(&told), (None, None, Features::default()));
 }
+
+#[test]
+fn no_broker_is_dead_because_writes_are_slow() {
+    let mut scene = Scene::new();
+    for _ in 0..5 {
+        scene.second(&[0, 1, 2]);
+    }
+    scene.second(&[0, 1]);
+    for second in 0..30 {
+        // Each write takes four seconds, and no two end together.
+        scene.second([&[][..], &[2], &[0], &[1]][second % 4]);
+        assert_eq!(scene.alive(), [0, 1, 2], "after {second} s");
+    }
+}
+
+#[test]
+fn without_renewals_a_broker_lives_until_its_lease_says_otherwise() {
+    let mut scene = Scene::new();
+    let judged_by_operator = |scene: &mut Scene, status: &str| {
+        let condition = serde_json::json!({
+            "type": "Members", "status": status, "reason": "Known", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z",
+        });
+        let cluster = serde_json::json!({
+            "apiVersion": "milena.dev/v1alpha1", "kind": "KafkaCluster", "metadata": { "name": "demo" },
+            "spec": { "brokers": 3, "storage": { "size": "1Gi" } }, "status": { "conditions": [condition] },
+        });
+        scene
+            .take(Change::Cluster(ObjectChange::Applied(Box::new(serde_json::from_value(cluster).unwrap()))));
+    };
+    judged_by_operator(&mut scene, "True");
+    scene.second(&[0, 1, 2]);
+    (0..60).for_each(|_| scene.second(&[0]));
+    assert_eq!(scene.alive(), [0, 1, 2]);
+    let mut marked = lease(1, Some("holder"), 1);
+    marked.annotations_mut().insert(names::BELIEVED_DEAD.to_owned(), "1".to_owned());
+    scene.take(Change::Lease(ObjectChange::Applied(Box::new(marked))));
+    assert_eq!(scene.alive(), [0, 2]);
+    scene.second(&[0, 1]);
+    assert_eq!(scene.alive(), [0, 1, 2], "one write is all that is seen of its return");
+    // An operator of an earlier release is back.
+    judged_by_operator(&mut scene, "False");
+    scene.second(&[0, 1]);
+    assert_eq!(scene.alive(), [0, 1, 2], "the wait begins anew");
+    (0..3).for_each(|_| scene.second(&[0, 1]));
+    assert_eq!(scene.alive(), [0, 1]);
+}

@@ -135,3 +135,29 @@ fn directories_that_a_later_life_did_not_have_are_told_by_the_epoch() {
     assert_eq!(later_life(&lease, 5), None, "etcd was restored");
     assert_eq!(later_life(&lease, 0), None, "a new disk has another id");
 }
+
+#[test]
+fn only_a_write_without_news_is_labelled_as_a_renewal() {
+    let (me, now, serving) = (life("demo-1/a"), Timestamp::UNIX_EPOCH, LeaseReport::default());
+    let first = me.first(1, owner(), now);
+    let write = |life: &Life, before: &Lease, report: &LeaseReport| {
+        let mut lease = life.renewed(before.clone(), 1, report, now);
+        label_renewal(&mut lease, before, first.annotations());
+        lease
+    };
+    let is_renewal = |lease: Lease| lease.labels().contains_key(names::RENEWAL);
+    let renewed = write(&me, &first, &serving);
+    assert!(!is_renewal(first.clone()) && is_renewal(renewed.clone()));
+    assert!(is_renewal(write(&me, &renewed, &LeaseReport { to_send: 7, ..serving.clone() })));
+    assert!(!is_renewal(write(&me, &renewed, &leaving())));
+    assert!(!is_renewal(write(&life("demo-1/b"), &renewed, &serving)));
+    assert!(!is_renewal(me.released(renewed.clone(), 1, now)));
+    let noted = |lease: &Lease, name: &str| {
+        let mut lease = lease.clone();
+        lease.annotations_mut().insert(name.to_owned(), "1".to_owned());
+        lease
+    };
+    assert!(!is_renewal(write(&me, &noted(&renewed, names::ZONE), &serving)), "no broker has seen that");
+    assert!(is_renewal(write(&me, &noted(&first, names::ZONE), &serving)), "all have");
+    assert!(!is_renewal(write(&me, &noted(&first, names::BELIEVED_DEAD), &serving)), "it lives after all");
+}

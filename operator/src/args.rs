@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 
 use clap::{Parser, ValueEnum};
 
+use crate::api::Scope;
+
 /// Looks after KafkaClusters and KafkaTopics.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "milena-operator", version, about)]
@@ -52,9 +54,17 @@ pub struct Args {
     #[arg(long, env = "MILENA_LOG_FORMAT", default_value = "text")]
     pub log_format: LogFormat,
 
-    /// Where /livez, /readyz and /metrics are served.
+    /// Where /livez, /readyz and /metrics are served. `[::]:8080` stands for every address, of IPv4 and of IPv6 where there is any.
     #[arg(long, env = "MILENA_HTTP_LISTEN", default_value = "127.0.0.1:8080")]
     pub http_listen: SocketAddr,
+
+    /// The Helm release, in the namespace of the Lease, that takes over definitions which another release left behind.
+    #[arg(long, env = "MILENA_ADOPT_DEFINITIONS", value_name = "RELEASE")]
+    pub adopt_definitions: Option<String>,
+
+    /// Only checks that Milena's kinds are served and that an operator with this Lease works, as `helm test` does.
+    #[arg(long)]
+    pub check: bool,
 }
 
 /// When the kubelet pulls an image.
@@ -102,17 +112,23 @@ impl LogFormat {
 }
 
 impl Args {
-    /// The namespaces to watch; `None` for all.
+    /// The namespaces to watch.
     #[must_use]
-    pub fn namespaces(&self) -> Option<Vec<String>> {
-        let named: Vec<String> = self
-            .watch_namespaces
-            .iter()
-            .map(|name| name.trim().to_owned())
-            .filter(|name| !name.is_empty())
-            .collect();
-        if named.is_empty() { None } else { Some(named) }
+    pub fn scope(&self) -> Scope {
+        let named = names(&self.watch_namespaces);
+        if named.is_empty() { Scope::All } else { Scope::Only(named) }
     }
+
+    /// The Secrets with which the brokers' image is pulled.
+    #[must_use]
+    pub fn pull_secrets(&self) -> Vec<String> {
+        names(&self.broker_image_pull_secrets)
+    }
+}
+
+/// A list as people type it: with spaces, or empty.
+fn names(given: &[String]) -> Vec<String> {
+    given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
 }
 
 #[cfg(test)]
@@ -125,10 +141,17 @@ mod tests {
 
     #[test]
     fn no_namespace_means_all() {
-        assert_eq!(parse(&[]).unwrap().namespaces(), None);
-        assert_eq!(parse(&["--watch-namespaces", ""]).unwrap().namespaces(), None);
-        let two = parse(&["--watch-namespaces", "a, b"]).unwrap().namespaces();
-        assert_eq!(two, Some(vec!["a".to_owned(), "b".to_owned()]));
+        assert_eq!(parse(&[]).unwrap().scope(), Scope::All);
+        assert_eq!(parse(&["--watch-namespaces", ""]).unwrap().scope(), Scope::All);
+        let two = parse(&["--watch-namespaces", "a, b"]).unwrap().scope();
+        assert_eq!(two, Scope::Only(vec!["a".to_owned(), "b".to_owned()]));
+    }
+
+    #[test]
+    fn an_empty_list_names_no_secret() {
+        let secrets = |list| parse(&["--broker-image-pull-secrets", list]).unwrap().pull_secrets();
+        assert!(secrets("").is_empty());
+        assert_eq!(secrets("a, b"), ["a", "b"]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::cluster::{Defaults, Turns};
 use crate::error::Error;
 use crate::liveness::Identity;
 use crate::metrics::Metrics;
+use crate::watch::ObjectName;
 
 /// Shared by all tasks; a clone is the same thing.
 #[derive(Clone)]
@@ -24,7 +25,9 @@ pub struct Context {
     pub upgrade_turns: Turns,
     /// What is counted.
     pub metrics: Metrics,
-    /// Whether this replica holds the Lease.
+    /// Namespace and name of the operator's Lease: what tells this installation from others.
+    pub lease: ObjectName,
+    /// Whether this replica holds the Lease; for the tasks of a cluster, also that no other operator has its namespace.
     pub leader: watch::Receiver<bool>,
     /// Whether every watch has brought its first list.
     pub synced: watch::Receiver<bool>,

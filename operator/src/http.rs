@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use http_body_util::Full;
@@ -35,13 +35,22 @@ pub struct Pages {
     pub metrics: Metrics,
 }
 
-/// Takes the address and serves it from a task of its own.
+/// Takes the address and serves it from a task of its own. `[::]` stands for both families, as far as the machine has them.
 ///
 /// # Errors
 /// When the address cannot be taken.
 pub async fn serve(address: SocketAddr, pages: Pages) -> io::Result<SocketAddr> {
-    let listener = TcpListener::bind(address).await?;
+    let is_any = address.ip() == Ipv6Addr::UNSPECIFIED;
+    let bind_ipv4 = |port: u16| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port));
+    let listener = match TcpListener::bind(address).await {
+        Err(error) if is_any && error.kind() != io::ErrorKind::AddrInUse => bind_ipv4(address.port()).await?,
+        bound => bound?,
+    };
     let bound = listener.local_addr()?;
+    // The port is free for IPv4 only where sockets of IPv6 serve that family alone (net.ipv6.bindv6only).
+    if is_any && let Ok(second) = bind_ipv4(bound.port()).await {
+        tokio::spawn(accept(second, pages.clone()));
+    }
     tokio::spawn(accept(listener, pages));
     Ok(bound)
 }
@@ -129,6 +138,16 @@ mod tests {
         assert!(get(address, "/readyz").await.starts_with("HTTP/1.1 200"));
         assert!(get(address, "/metrics").await.ends_with("# EOF\n"));
         assert!(get(address, "/").await.starts_with("HTTP/1.1 404"));
+    }
+
+    #[tokio::test]
+    async fn any_address_is_one_of_each_family_that_the_machine_has() {
+        let pages = Pages { synced: watch::channel(true).1, metrics: Metrics::default() };
+        let port = serve("[::]:0".parse().unwrap(), pages).await.unwrap().port();
+        assert!(get((Ipv4Addr::LOCALHOST, port).into(), "/readyz").await.starts_with("HTTP/1.1 200"));
+        if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok() {
+            assert!(get((Ipv6Addr::LOCALHOST, port).into(), "/readyz").await.starts_with("HTTP/1.1 200"));
+        }
     }
 
     #[tokio::test]

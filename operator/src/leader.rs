@@ -1,9 +1,11 @@
 //! One of several replicas works: the one that holds the Lease.
 //!
 //! Safety does not rest on it, every write is a compare-and-swap or an apply; it keeps replicas from working against
-//! each other.
+//! each other. [`Namespaces`] does the same for operators that were installed side by side.
 
 mod claim;
+mod earlier;
+mod namespaces;
 
 use std::time::Duration;
 
@@ -11,22 +13,29 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
-use kube::{Api, Client};
+use kube::{Api, ResourceExt as _};
 use milena_crds::names;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
+use crate::api::{Scope, within};
+use crate::context::Context;
 use crate::error::Error;
 use crate::logging;
 use crate::metrics::Metrics;
 use claim::{Claim, Seen};
+
+pub use namespaces::Namespaces;
+
+/// Label on the Lease of an operator that watches all namespaces.
+const WATCHES_ALL: &str = "milena.dev/watches-all-namespaces";
 
 /// A Lease that was not renewed for so long is free. A broker's lasts a second longer: a node that is lost may have both,
 /// and the next holder, which has watched brokers all along, is to work by then.
 const DURATION: Duration = Duration::from_secs(2);
 /// How often it is renewed, or looked at.
 const PERIOD: Duration = Duration::from_millis(500);
-/// A replica that could not renew for so long stops working, well before another begins.
+/// A replica that has not seen for so long that it holds the Lease stops working, well before another begins.
 const DEADLINE: Duration = Duration::from_millis(1500);
 
 /// A candidate for the Lease.
@@ -34,11 +43,11 @@ pub struct Candidate {
     api: Api<Lease>,
     name: String,
     identity: String,
-    leader: watch::Sender<bool>,
-    metrics: Metrics,
+    watches_all: bool,
+    /// Whether this replica holds the Lease, each time that the API server says so.
+    findings: watch::Sender<bool>,
     /// The Lease as it was last written by this process.
     held: Option<Lease>,
-    renewed: Instant,
     seen: Option<Seen>,
     /// The highest resourceVersion of the Lease.
     version: u64,
@@ -49,24 +58,18 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Will run for the Lease of that namespace and name.
-    pub fn new(
-        client: Client,
-        namespace: &str,
-        name: String,
-        identity: String,
-        leader: watch::Sender<bool>,
-        metrics: Metrics,
-    ) -> Self {
-        let api = Api::namespaced(client, namespace);
+    /// Will run for the operator's Lease, and tell `leader` whether this replica is to work.
+    pub fn new(context: &Context, identity: String, leader: watch::Sender<bool>) -> Self {
+        let (namespace, name) = context.lease.clone();
+        let (findings, found) = watch::channel(false);
+        tokio::spawn(follow_findings(found, leader, identity.clone(), context.metrics.clone()));
         Self {
-            api,
+            api: Api::namespaced(context.client.clone(), &namespace),
             name,
             identity,
-            leader,
-            metrics,
+            watches_all: context.scope == Scope::All,
+            findings,
             held: None,
-            renewed: Instant::now(),
             seen: None,
             version: 0,
             restored: false,
@@ -85,45 +88,61 @@ impl Candidate {
             tokio::select! {
                 _ = ticks.tick() => {}
                 () = sleep_until(free_at.unwrap_or(now)), if free_at.is_some_and(|at| at > now) => {}
-                // Sent once, at the end; or the sender is gone, which is the end too.
-                _ = stop.changed() => break,
+                () = stopped(&mut stop, Duration::ZERO) => break,
             }
-            self.round().await;
+            tokio::select! {
+                () = self.round() => {}
+                // A write that hangs is not waited for.
+                () = stopped(&mut stop, PERIOD) => break,
+            }
             if self.restored {
                 tracing::error!(
                     "the API server shows an older version of the operator's Lease than before: etcd was restored from a \
                      backup"
                 );
-                self.set(false);
+                self.findings.send_replace(false);
                 return;
             }
         }
         self.release().await;
     }
 
-    /// One attempt to hold the Lease, given up in time to stop working.
+    /// One attempt to hold the Lease, for as long as the API server answers at all.
     async fn round(&mut self) {
-        let leads = *self.leader.borrow();
-        let deadline = if leads { self.renewed + DEADLINE } else { Instant::now() + DURATION };
-        let began = Instant::now();
-        match timeout_at(deadline, self.attempt()).await {
-            Ok(Ok(true)) => {
-                // What was sent may count from when it was sent.
-                self.renewed = began;
-                self.set(true);
+        let reads = self.read_meanwhile();
+        let held = tokio::select! {
+            held = self.attempt() => held,
+            error = reads => Err(error),
+        };
+        match held {
+            Ok(holds) => {
+                self.findings.send_replace(holds);
             }
-            Ok(Ok(false)) => self.set(false),
-            Ok(Err(error)) => {
+            Err(error) => {
                 tracing::warn!(%error, "the operator's Lease could not be renewed");
                 self.held = None;
             }
-            Err(_) => {
-                tracing::warn!("the API server does not answer; the operator's Lease could not be renewed");
-                self.held = None;
-            }
         }
-        if leads && self.renewed.elapsed() >= DEADLINE {
-            self.set(false);
+    }
+
+    /// Reads the Lease while an attempt takes long, until that fails. Admission webhooks hold up writes alone, those of other replicas
+    /// as well: the holder works on for as long as it reads its own name.
+    fn read_meanwhile(&self) -> impl Future<Output = Error> + use<> {
+        let (api, name, identity) = (self.api.clone(), self.name.clone(), self.identity.clone());
+        let (findings, known) = (self.findings.clone(), self.version);
+        async move {
+            sleep(PERIOD / 2).await;
+            loop {
+                let lease = match timeout(DURATION, api.get_opt(&name)).await {
+                    Ok(Ok(lease)) => lease,
+                    Ok(Err(error)) => return error.into(),
+                    Err(_) => return Error::Silent,
+                };
+                let lease = lease.filter(|lease| version(lease).is_none_or(|version| version >= known));
+                let holder = lease.and_then(|lease| lease.spec?.holder_identity);
+                findings.send_replace(holder.as_ref() == Some(&identity));
+                sleep(PERIOD).await;
+            }
         }
     }
 
@@ -136,7 +155,7 @@ impl Candidate {
                 Err(error) => return Err(error),
             }
         }
-        let Some(lease) = self.api.get_opt(&self.name).await? else { return self.create().await };
+        let Some(lease) = within(self.api.get_opt(&self.name)).await? else { return self.create().await };
         if self.is_behind(&lease) {
             return Ok(false);
         }
@@ -164,8 +183,8 @@ impl Candidate {
 
     async fn create(&mut self) -> Result<bool, Error> {
         let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
-        let lease = Lease { metadata, spec: Some(self.spec(&LeaseSpec::default(), true)) };
-        match self.api.create(&PostParams::default(), &lease).await.map_err(Error::from) {
+        let lease = self.renewed(Lease { metadata, spec: None }, true);
+        match within(self.api.create(&PostParams::default(), &lease)).await {
             Ok(lease) if self.is_behind(&lease) => Ok(false),
             Ok(lease) => {
                 self.held = Some(lease);
@@ -177,11 +196,9 @@ impl Candidate {
     }
 
     /// Writes the Lease over the version that was read: the resourceVersion is the test.
-    async fn replace(&mut self, mut lease: Lease, new_holder: bool) -> Result<(), Error> {
-        let old = lease.spec.take().unwrap_or_default();
-        lease.spec = Some(self.spec(&old, new_holder));
-        lease.metadata.managed_fields = None;
-        let lease = self.api.replace(&self.name, &PostParams::default(), &lease).await?;
+    async fn replace(&mut self, lease: Lease, new_holder: bool) -> Result<(), Error> {
+        let lease = self.renewed(lease, new_holder);
+        let lease = within(self.api.replace(&self.name, &PostParams::default(), &lease)).await?;
         self.is_behind(&lease);
         self.held = Some(lease);
         Ok(())
@@ -190,49 +207,83 @@ impl Candidate {
     /// Whether the Lease is of an older version than one that was seen. Versions of one API server rise: what is behind is
     /// of a restored backup, and watches know nothing of that.
     fn is_behind(&mut self, lease: &Lease) -> bool {
-        let version = lease.metadata.resource_version.as_deref().and_then(|text| text.parse().ok());
-        self.restored |= version.is_some_and(|version: u64| version < self.version);
+        let version = version(lease);
+        self.restored |= version.is_some_and(|version| version < self.version);
         self.version = version.unwrap_or(self.version);
         self.restored
     }
 
-    fn spec(&self, old: &LeaseSpec, new_holder: bool) -> LeaseSpec {
-        let now = MicroTime(Timestamp::now());
-        let transitions = old.lease_transitions.unwrap_or(0);
-        LeaseSpec {
-            holder_identity: Some(self.identity.clone()),
-            lease_duration_seconds: i32::try_from(DURATION.as_secs()).ok(),
-            acquire_time: if new_holder { Some(now.clone()) } else { old.acquire_time.clone() },
-            renew_time: Some(now),
-            lease_transitions: Some(transitions.saturating_add(i32::from(new_holder))),
-            ..LeaseSpec::default()
-        }
-    }
-
-    fn set(&self, leads: bool) {
-        let changed = self.leader.send_if_modified(|held| std::mem::replace(held, leads) != leads);
-        if changed {
-            self.metrics.leader.set(i64::from(leads));
-            let what = if leads {
-                "this replica works: it holds the Lease"
-            } else {
-                "this replica waits: it does not hold the Lease"
-            };
-            tracing::info!(identity = self.identity, "{what}");
-        }
+    fn renewed(&self, lease: Lease, new_holder: bool) -> Lease {
+        let mut lease = held_by(&self.identity, lease, DURATION, new_holder);
+        match self.watches_all {
+            true => lease.labels_mut().insert(WATCHES_ALL.to_owned(), true.to_string()),
+            false => lease.labels_mut().remove(WATCHES_ALL),
+        };
+        lease
     }
 
     /// Stops working, then gives the Lease back.
     async fn release(mut self) {
-        self.set(false);
+        self.findings.send_replace(false);
         let Some(mut lease) = self.held.take() else { return };
         let Some(spec) = lease.spec.as_mut() else { return };
         spec.holder_identity = None;
         spec.lease_duration_seconds = Some(1);
         let parameters = PostParams::default();
         let released = self.api.replace(&self.name, &parameters, &lease);
-        if let Ok(Err(error)) = tokio::time::timeout(DURATION, released).await {
+        if let Ok(Err(error)) = timeout(DURATION, released).await {
             tracing::warn!(%error, "the operator's Lease could not be given back");
         }
     }
+}
+
+/// Ends so long after the operator is asked to stop.
+async fn stopped(stop: &mut watch::Receiver<bool>, after: Duration) {
+    // Where the sender is gone, that is the end too.
+    let _ = stop.wait_for(|stop| *stop).await;
+    sleep(after).await;
+}
+
+/// Lets this replica work while it is found, again and again, to hold the Lease.
+async fn follow_findings(
+    mut findings: watch::Receiver<bool>,
+    leader: watch::Sender<bool>,
+    identity: String,
+    metrics: Metrics,
+) {
+    loop {
+        let found = timeout(DEADLINE, findings.changed()).await;
+        let leads = matches!(found, Ok(Ok(()))) && *findings.borrow_and_update();
+        if leader.send_if_modified(|led| std::mem::replace(led, leads) != leads) {
+            metrics.leader.set(i64::from(leads));
+            let what = if leads {
+                "this replica works: it holds the Lease"
+            } else {
+                "this replica waits: it does not hold the Lease"
+            };
+            tracing::info!(identity, "{what}");
+        }
+        if matches!(found, Ok(Err(_))) {
+            return;
+        }
+    }
+}
+
+fn version(lease: &Lease) -> Option<u64> {
+    lease.metadata.resource_version.as_deref()?.parse().ok()
+}
+
+/// The Lease as its holder writes it now.
+fn held_by(holder: &str, mut lease: Lease, duration: Duration, is_new: bool) -> Lease {
+    let (old, now) = (lease.spec.take().unwrap_or_default(), MicroTime(Timestamp::now()));
+    lease.metadata.managed_fields = None;
+    lease.spec = Some(LeaseSpec {
+        holder_identity: Some(holder.to_owned()),
+        lease_duration_seconds: i32::try_from(duration.as_secs()).ok(),
+        acquire_time: if is_new { Some(now.clone()) } else { old.acquire_time },
+        renew_time: Some(now),
+        lease_transitions: Some(old.lease_transitions.unwrap_or(0).saturating_add(i32::from(is_new))),
+        ..LeaseSpec::default()
+    });
+    lease
 }

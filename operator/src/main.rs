@@ -12,6 +12,7 @@ mod definitions;
 mod error;
 mod hash;
 mod http;
+mod installation;
 mod leader;
 mod liveness;
 mod logging;
@@ -32,7 +33,7 @@ use kube::runtime::events::{Recorder, Reporter};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch as channel;
 
-use api::{MANAGER, Scope};
+use api::MANAGER;
 use args::Args;
 use context::Context;
 use metrics::Metrics;
@@ -48,6 +49,9 @@ async fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    if args.check {
+        return installation::check(&args).await;
+    }
     match run(args).await {
         Ok(End::Asked) => ExitCode::SUCCESS,
         Ok(End::Anew) => {
@@ -98,32 +102,29 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
     let reporter = Reporter { controller: MANAGER.to_owned(), instance: Some(args.identity.clone()) };
     let context = Context {
         client: client.clone(),
-        scope: args.namespaces().map_or(Scope::All, Scope::Only),
+        scope: args.scope(),
         defaults: cluster::Defaults {
             image: args.broker_image.clone(),
             pull_policy: args.broker_image_pull_policy,
-            pull_secrets: args.broker_image_pull_secrets.clone(),
+            pull_secrets: args.pull_secrets(),
             log: args.broker_log.clone(),
             log_format: args.broker_log_format.name(),
         },
         upgrade_turns: cluster::Turns::default(),
         metrics: metrics.clone(),
+        lease: (args.lease_namespace.clone(), args.lease_name.clone()),
         leader: leader_seen,
         synced: synced_seen,
         users_synced: users_synced_seen,
         recorder: Recorder::new(client.clone(), reporter),
         identity: liveness::Identity::new()?,
     };
+    if let Some(release) = args.adopt_definitions {
+        tokio::spawn(installation::adopt_definitions(client.clone(), args.lease_namespace, release));
+    }
     watches::start(&context, synced, users_synced, &ended);
     tokio::spawn(copies::lead_once_all_is_back(client.clone(), context.scope.clone(), holds, leader));
-    let candidate = leader::Candidate::new(
-        client,
-        &args.lease_namespace,
-        args.lease_name,
-        args.identity,
-        holder,
-        metrics,
-    );
+    let candidate = leader::Candidate::new(&context, args.identity, holder);
     let mut candidate = tokio::spawn(candidate.run(stopped));
 
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);

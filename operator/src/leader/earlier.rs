@@ -1,0 +1,62 @@
+//! Operators of version 0.1.0 claim no namespace. They show by what every operator does at once: it takes a condition that is not its
+//! own out of a KafkaCluster's status. Finding that out needs no right beyond the namespace, and disturbs no broker.
+
+use std::time::Duration;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
+use milena_crds::KafkaCluster;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::api::{MANAGER, within};
+use crate::context::Context;
+use crate::error::Error;
+
+/// The type of the condition.
+const QUESTION: &str = "OtherOperator";
+/// How often it is looked whether the condition is still there.
+const LOOK_AGAIN: Duration = Duration::from_millis(500);
+
+/// Whether another operator looks after a cluster within `patience`. This one must leave it alone meanwhile; its first status takes
+/// the condition out where no other did.
+pub async fn is_looked_after(
+    context: &Context,
+    cluster: &KafkaCluster,
+    patience: Duration,
+) -> Result<bool, Error> {
+    let api: Api<KafkaCluster> =
+        Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
+    let name = cluster.name_any();
+    let read = within(api.get(&name)).await?;
+    let version = read.resource_version();
+    let mut conditions = read.status.map(|status| status.conditions).unwrap_or_default();
+    conditions.retain(|condition| condition.type_ != QUESTION);
+    let (namespace, operator) = &context.lease;
+    conditions.push(Condition {
+        type_: QUESTION.to_owned(),
+        status: "Unknown".to_owned(),
+        reason: "Asking".to_owned(),
+        message: format!(
+            "the operator {namespace}/{operator} takes over unless another one removes this condition"
+        ),
+        observed_generation: read.metadata.generation,
+        last_transition_time: Time(Timestamp::now()),
+    });
+    let patch = json!({ "metadata": { "resourceVersion": version }, "status": { "conditions": conditions } });
+    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    let began = Instant::now();
+    within(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?;
+    // The other's write takes as long as this one.
+    let until = Instant::now() + patience + began.elapsed();
+    while Instant::now() < until {
+        sleep(LOOK_AGAIN).await;
+        let status = within(api.get(&name)).await?.status;
+        if !status.iter().flat_map(|status| &status.conditions).any(|one| one.type_ == QUESTION) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

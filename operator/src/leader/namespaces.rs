@@ -1,0 +1,340 @@
+//! One operator looks after a namespace: two would each make the brokers' pods their own way, without end. A Lease in the namespace
+//! names that installation, whichever of its replicas works. Any other stands back there, says so, and takes over once the Lease is no
+//! longer renewed.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::api::{ListParams, ObjectMeta, PostParams};
+use kube::runtime::events::EventType;
+use kube::{Api, Resource as _, ResourceExt as _};
+use milena_crds::KafkaCluster;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+
+use super::claim::{self, Claim, Seen};
+use super::{WATCHES_ALL, earlier, held_by};
+use crate::api::{Scope, within};
+use crate::cluster::is_paused;
+use crate::context::Context;
+use crate::error::Error;
+use crate::watch::name_of;
+use crate::world::Handle;
+
+/// The Lease in each namespace. With its dot it is called as no broker and no release is.
+const LEASE: &str = "milena.operator";
+/// It outlasts a restart and an upgrade of its holder, and is not given back for the same reason.
+const DURATION: Duration = Duration::from_secs(20);
+/// How often it is renewed, or looked at.
+const PERIOD: Duration = Duration::from_secs(3);
+/// Wait after the API server did not answer.
+const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// So long another operator that works takes at most to show itself.
+const TIME_TO_SHOW: Duration = Duration::from_secs(3);
+/// A cluster's condition `Members` that goes so often is taken out by another operator; once or twice it goes with a restore.
+const UNSAID_BY_ANOTHER: u32 = 3;
+/// Events are kept for an hour.
+const TELL_AGAIN: Duration = Duration::from_secs(600);
+
+/// The namespaces that this operator wants to look after. A clone is the same thing.
+#[derive(Clone)]
+pub struct Namespaces {
+    context: Context,
+    wanted: Arc<Mutex<HashMap<String, Wanted>>>,
+}
+
+struct Wanted {
+    /// Whether this replica works there.
+    works: watch::Receiver<bool>,
+    clusters: Vec<Weak<Handle>>,
+    wake: Arc<Notify>,
+}
+
+impl Namespaces {
+    /// Claims at once those that the operator was given by name.
+    pub fn claim(context: &Context) -> Self {
+        let namespaces = Self { context: context.clone(), wanted: Arc::default() };
+        if let Scope::Only(names) = &context.scope {
+            let mut wanted = namespaces.wanted();
+            for name in names {
+                wanted.entry(name.clone()).or_insert_with(|| namespaces.begin(name));
+            }
+        }
+        namespaces
+    }
+
+    /// What the tasks of a cluster work with: they may write only while its namespace is this operator's.
+    pub fn context_for(&self, handle: &Arc<Handle>) -> Context {
+        let (mut all, name) = (self.wanted(), &handle.name.0);
+        let wanted = all.entry(name.clone()).or_insert_with(|| self.begin(name));
+        wanted.clusters.push(Arc::downgrade(handle));
+        wanted.wake.notify_one();
+        Context { leader: wanted.works.clone(), ..self.context.clone() }
+    }
+
+    fn begin(&self, name: &str) -> Wanted {
+        let ((gate, works), wake) = (watch::channel(false), Arc::new(Notify::new()));
+        let (namespace, lease) = &self.context.lease;
+        let claimant = Claimant {
+            api: Api::namespaced(self.context.client.clone(), name),
+            namespaces: self.clone(),
+            namespace: name.to_owned(),
+            operator: format!("{namespace}/{lease}"),
+            ours: watch::Sender::new(false),
+            seen: None,
+            other: None,
+            told: HashMap::new(),
+        };
+        tokio::spawn(claimant.run(gate, Arc::clone(&wake)));
+        Wanted { works, clusters: Vec::new(), wake }
+    }
+
+    /// The clusters of a namespace whose tasks run.
+    fn clusters(&self, name: &str) -> Vec<Arc<Handle>> {
+        let all = self.wanted();
+        all.get(name).into_iter().flat_map(|wanted| &wanted.clusters).filter_map(Weak::upgrade).collect()
+    }
+
+    /// Forgets a namespace in which nothing is left to do. Answers whether it did.
+    fn forget_if_idle(&self, name: &str, is_ours: bool) -> bool {
+        let mut all = self.wanted();
+        let Some(wanted) = all.get_mut(name) else { return true };
+        wanted.clusters.retain(|handle| handle.strong_count() > 0);
+        // The tasks of a cluster that is gone clear up after it, where they may.
+        let has_work =
+            wanted.clusters.iter().filter_map(Weak::upgrade).any(|one| is_ours || !one.is_closed());
+        !has_work && self.context.scope == Scope::All && all.remove(name).is_some()
+    }
+
+    fn wanted(&self) -> MutexGuard<'_, HashMap<String, Wanted>> {
+        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Another operator that looks after the namespace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Other {
+    /// By namespace and name of its own Lease, which are those of its Deployment.
+    Named(String),
+    /// Of version 0.1.0.
+    Earlier,
+}
+
+/// Claims one namespace.
+struct Claimant {
+    api: Api<Lease>,
+    namespaces: Namespaces,
+    namespace: String,
+    /// What the Lease calls this installation.
+    operator: String,
+    ours: watch::Sender<bool>,
+    seen: Option<Seen>,
+    /// For which operator this one stands back.
+    other: Option<Other>,
+    /// When each KafkaCluster was told that, by its uid.
+    told: HashMap<String, Instant>,
+}
+
+impl Claimant {
+    async fn run(mut self, gate: watch::Sender<bool>, wake: Arc<Notify>) {
+        let (leader, ours) = (self.context().leader.clone(), self.ours.subscribe());
+        tokio::select! {
+            () = open_while_both(&gate, leader, ours) => {}
+            () = self.keep_claiming(&wake) => {}
+        }
+        gate.send_replace(false);
+    }
+
+    async fn keep_claiming(&mut self, wake: &Notify) {
+        let mut leader = self.context().leader.clone();
+        loop {
+            let leads = *leader.borrow_and_update();
+            let wait = match self.claim(leads).await {
+                // The other operator's status is written twice for each question.
+                Ok(()) if self.other == Some(Other::Earlier) => DURATION / 2,
+                Ok(()) | Err(Error::NotFound) => PERIOD,
+                // A quota, or a namespace that is being deleted, must not leave brokers without elections.
+                Err(error @ (Error::Refused(_) | Error::Terminating)) => {
+                    if !self.ours.send_replace(true) {
+                        tracing::warn!(namespace = self.namespace, %error, "the operator works in a namespace that it cannot claim");
+                    }
+                    PERIOD
+                }
+                Err(error) => {
+                    tracing::debug!(namespace = self.namespace, %error, "a namespace could not be claimed; trying again");
+                    CLAIM_RETRY_DELAY
+                }
+            };
+            let is_ours = *self.ours.borrow();
+            if self.namespaces.forget_if_idle(&self.namespace, is_ours) {
+                return;
+            }
+            tokio::select! {
+                () = sleep(wait) => {}
+                () = wake.notified(), if !is_ours => {}
+                changed = leader.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// One look at the Lease. A replica that waits only reads, so that it works at once when its turn comes.
+    async fn claim(&mut self, leads: bool) -> Result<(), Error> {
+        // After a look that failed the wait begins anew.
+        let seen = self.seen.take();
+        let lease = within(self.api.get_opt(LEASE)).await?;
+        let spec = lease.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
+        let is_contested = self.is_contested(leads);
+        let is_new = match claim::decide(&self.operator, &spec, seen, Instant::now().into_std(), DURATION) {
+            Claim::Wait(seen) => {
+                self.seen = Some(seen);
+                self.stand_back(Other::Named(spec.holder_identity.unwrap_or_default())).await;
+                return Ok(());
+            }
+            claim if !leads => {
+                self.ours.send_replace(claim == Claim::Renew);
+                return Ok(());
+            }
+            claim => claim == Claim::Take,
+        };
+        let is_beginning = is_new && !*self.ours.borrow();
+        if is_beginning && lease.is_none() && self.has_senior().await {
+            sleep(TIME_TO_SHOW).await;
+        }
+        if (is_beginning || is_contested) && self.finds_earlier_operator().await? {
+            self.stand_back(Other::Earlier).await;
+            // Whichever replica works next is to ask first, too.
+            let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
+            return self.write(Lease { spec: None, ..lease }).await;
+        }
+        if !is_new {
+            self.work();
+        }
+        let metadata = ObjectMeta { name: Some(LEASE.to_owned()), ..ObjectMeta::default() };
+        let lease = lease.unwrap_or(Lease { metadata, spec: None });
+        self.write(held_by(&self.operator, lease, DURATION, is_new)).await?;
+        self.work();
+        Ok(())
+    }
+
+    async fn write(&self, lease: Lease) -> Result<(), Error> {
+        let parameters = PostParams::default();
+        match lease.metadata.resource_version {
+            Some(_) => within(self.api.replace(LEASE, &parameters, &lease)).await.map(drop),
+            None => within(self.api.create(&parameters, &lease)).await.map(drop),
+        }
+    }
+
+    /// Whether an operator that claims nothing seems to write statuses beside this replica.
+    fn is_contested(&self, leads: bool) -> bool {
+        let works = leads && *self.ours.borrow();
+        let mut is_contested = false;
+        for handle in self.namespaces.clusters(&self.namespace) {
+            let mut state = handle.state();
+            let unsaid = &mut state.brokers.members_unsaid;
+            is_contested |= works && *unsaid >= UNSAID_BY_ANOTHER;
+            if is_contested || !works {
+                *unsaid = 0;
+            }
+        }
+        is_contested
+    }
+
+    /// Whether an operator that was installed before this one watches all namespaces, too: a new one is to be its.
+    async fn has_senior(&self) -> bool {
+        let context = self.context();
+        if context.scope != Scope::All {
+            return false;
+        }
+        let api: Api<Lease> = Api::all(context.client.clone());
+        let Ok(all) = within(api.list(&ListParams::default().labels(WATCHES_ALL))).await else {
+            return false;
+        };
+        let held = all.iter().filter(|lease| lease.spec.iter().any(|spec| spec.holder_identity.is_some()));
+        let first = held.min_by_key(|lease| (lease.creation_timestamp(), name_of(*lease)));
+        first.is_some_and(|first| name_of(first) != context.lease)
+    }
+
+    /// Stops working, and asks by a cluster that some operator has looked after.
+    async fn finds_earlier_operator(&self) -> Result<bool, Error> {
+        if !self.context().working().await {
+            return Err(Error::NotLeader);
+        }
+        let is_telling = |cluster: &Arc<KafkaCluster>| {
+            cluster.status.is_some() && cluster.metadata.deletion_timestamp.is_none() && !is_paused(cluster)
+        };
+        let Some(cluster) = self.kafka_clusters().into_iter().find(is_telling) else { return Ok(false) };
+        self.ours.send_replace(false);
+        // One that was there may be restarting.
+        let patience = if self.other == Some(Other::Earlier) { DURATION } else { TIME_TO_SHOW };
+        earlier::is_looked_after(self.context(), &cluster, patience).await
+    }
+
+    fn work(&mut self) {
+        self.ours.send_if_modified(|ours| !std::mem::replace(ours, true));
+        if self.other.take().is_some() {
+            tracing::info!(namespace = self.namespace, "the other operator is gone: this one takes over");
+        }
+    }
+
+    /// Leaves the namespace alone, and says why: in the log, and by an Event on each KafkaCluster.
+    async fn stand_back(&mut self, other: Other) {
+        self.ours.send_replace(false);
+        let which = match &other {
+            Other::Named(name) => name,
+            Other::Earlier => "of version 0.1.0",
+        };
+        let note = format!(
+            "The operator {} stands back: another operator, {which}, looks after the namespace {}. It takes over when that one is \
+             uninstalled. To keep both, give them watchNamespaces that do not overlap",
+            self.operator, self.namespace
+        );
+        if self.other.replace(other.clone()) != Some(other) {
+            tracing::warn!("{note}");
+            self.told.clear();
+        }
+        self.told.retain(|_, at| at.elapsed() < TELL_AGAIN);
+        if self.context().may_write().is_err() {
+            return;
+        }
+        for cluster in self.kafka_clusters() {
+            let uid = cluster.uid().unwrap_or_default();
+            if !self.told.contains_key(&uid) {
+                let about = cluster.object_ref(&());
+                self.context()
+                    .tell(&about, EventType::Warning, "OtherOperator", "StandBack", note.clone())
+                    .await;
+                self.told.insert(uid, Instant::now());
+            }
+        }
+    }
+
+    fn kafka_clusters(&self) -> Vec<Arc<KafkaCluster>> {
+        let handles = self.namespaces.clusters(&self.namespace);
+        handles.iter().filter_map(|handle| handle.state().cluster.clone()).collect()
+    }
+
+    fn context(&self) -> &Context {
+        &self.namespaces.context
+    }
+}
+
+/// Keeps `gate` true while both are, until one of them ends.
+async fn open_while_both(
+    gate: &watch::Sender<bool>,
+    mut one: watch::Receiver<bool>,
+    mut other: watch::Receiver<bool>,
+) {
+    loop {
+        let both = *one.borrow_and_update() & *other.borrow_and_update();
+        gate.send_if_modified(|open| std::mem::replace(open, both) != both);
+        let changed = tokio::select! {
+            changed = one.changed() => changed,
+            changed = other.changed() => changed,
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}

@@ -24,6 +24,7 @@ use crate::cluster;
 use crate::context::Context;
 use crate::copies;
 use crate::definitions::{Definition, KINDS};
+use crate::leader::Namespaces;
 use crate::partitions;
 use crate::secrets::{Component, rights};
 use crate::users;
@@ -36,11 +37,12 @@ const SECRETS: Duration = Duration::from_secs(5);
 /// Starts every watch. `synced` becomes true when each has brought its first list, but for those of users and their Secrets: for
 /// them `users_synced` does. `ended`: a definition was deleted, and with it what is watched here.
 pub fn start(context: &Context, synced: Sender<bool>, users_synced: Sender<bool>, ended: &Sender<bool>) {
-    let (begin, clock) = (context.clone(), Clock::start());
+    let (claimed, clock) = (Namespaces::claim(context), Clock::start());
     let (namespaces, new_namespaces) = mpsc::unbounded_channel();
     let listed = Sender::new(BTreeSet::new());
     let known = listed.subscribe();
     let world = Arc::new(World::new(clock, move |handle| {
+        let begin = claimed.context_for(&handle);
         // The receiver lives as long as the operator.
         let _ = namespaces.send(handle.name.0.clone());
         tokio::spawn(cluster::run(Arc::clone(&handle), begin.clone()));

@@ -1,10 +1,17 @@
 # Values of the milena chart. values.schema.json says what each may be; a wrong one is refused.
 
+# The objects are called RELEASE-milena, or as the release where that has "milena" in it. nameOverride stands for "milena" in this;
+# fullnameOverride is the whole name.
+nameOverride: ""
+fullnameOverride: ""
+
 operator:
   image:
     repository: milena.dev/operator
     # Empty: the version of the chart.
     tag: ""
+    # sha256:…; with it the tag decides nothing.
+    digest: ""
     pullPolicy: IfNotPresent
   # One at a time holds a Lease and works; the other takes over within 4 s where its node is lost: brokers that were lost
   # with it wait for that, or, with one replica, until Kubernetes runs it elsewhere, which by its defaults takes 5 minutes.
@@ -19,6 +26,8 @@ operator:
     format: text
   podAnnotations: {}
   podLabels: {}
+  # Laid over runAsNonRoot and the runtime's seccomp profile. No user is named: the image has 65532, and OpenShift picks its own.
+  podSecurityContext: {}
   nodeSelector: {}
   tolerations: []
   affinity: {}
@@ -29,13 +38,15 @@ broker:
   image:
     repository: milena.dev/broker
     tag: ""
+    digest: ""
     pullPolicy: IfNotPresent
   log:
     # What brokers log, as above. A change restarts them, one by one.
     level: info
     format: text
 
-# Secrets with credentials for the images' registry, by name, for the operator's pod.
+# Secrets with credentials for the images' registry, by name: [{name: registry}]. For the operator's pod and for brokers, so they
+# are needed in the release's namespace and in each that has KafkaClusters.
 imagePullSecrets: []
 
 # Namespaces in which KafkaClusters are looked after. Empty: all of them.
@@ -62,7 +73,17 @@ rbac:
 crds:
   # false: the custom resource definitions are installed by other means.
   # They are upgraded with the chart, and stay, with all objects, when it is uninstalled.
+  # Those that another release left behind are taken over.
   install: true
+
+# A FlowSchema and a priority level in the API server, for Leases and elections.
+flowControl:
+  # true or false. null: where the chart makes roles that are in no namespace, too.
+  enabled: null
+  # Namespaces with KafkaClusters: Leases of all their ServiceAccounts get that level. Empty: watchNamespaces, and without any all.
+  namespaces: []
+  # Its part of the API server's seats; Kubernetes' own levels have 245 together.
+  shares: 20
 
 # For the Prometheus operator and Grafana; their definitions must be installed before.
 monitoring:

@@ -1,10 +1,9 @@
+{{/* Values that came after the first release may be missing: `helm upgrade --reuse-values` takes no new defaults. */}}
+
 {{- define "milena.name" -}}
-{{- $name := .Release.Name -}}
-{{- if contains .Chart.Name $name -}}
-{{- trunc 50 $name | trimSuffix "-" -}}
-{{- else -}}
-{{- printf "%s-%s" $name .Chart.Name | trunc 50 | trimSuffix "-" -}}
-{{- end -}}
+{{- $chart := .Values.nameOverride | default .Chart.Name -}}
+{{- $name := contains $chart .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $chart) -}}
+{{- .Values.fullnameOverride | default $name | trunc 50 | trimSuffix "-" -}}
 {{- end -}}
 
 {{- define "milena.serviceAccount" -}}
@@ -23,12 +22,104 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
+{{/* Takes the values of an image and the chart's version. */}}
+{{- define "milena.image" -}}
+{{- $image := first . -}}
+{{- if $image.digest -}}
+{{- $image.repository }}{{ with $image.tag }}:{{ splitList "@" . | first }}{{ end }}@{{ $image.digest -}}
+{{- else -}}
+{{- $image.repository }}:{{ $image.tag | default (last .) -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "milena.operatorImage" -}}
-{{- printf "%s:%s" .Values.operator.image.repository (default .Chart.AppVersion .Values.operator.image.tag) -}}
+{{- include "milena.image" (list .Values.operator.image .Chart.AppVersion) -}}
 {{- end -}}
 
 {{- define "milena.brokerImage" -}}
-{{- printf "%s:%s" .Values.broker.image.repository (default .Chart.AppVersion .Values.broker.image.tag) -}}
+{{- include "milena.image" (list .Values.broker.image .Chart.AppVersion) -}}
+{{- end -}}
+
+{{/* Where and as whom a pod with the operator's image runs. The image names its user, and OpenShift gives it another. */}}
+{{- define "milena.pod" -}}
+{{- $security := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") -}}
+serviceAccountName: {{ include "milena.serviceAccount" . }}
+securityContext:
+  {{- .Values.operator.podSecurityContext | default dict | mergeOverwrite $security | toYaml | nindent 2 }}
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.operator.priorityClassName }}
+priorityClassName: {{ . }}
+{{- end }}
+{{- with .Values.operator.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.operator.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* The container with that image, up to the variables that say which installation it belongs to. */}}
+{{- define "milena.container" -}}
+image: {{ include "milena.operatorImage" . | quote }}
+imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
+resources:
+  {{- toYaml .Values.operator.resources | nindent 2 }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+env:
+- {name: MILENA_WATCH_NAMESPACES, value: {{ join "," .Values.watchNamespaces | quote }}}
+- {name: MILENA_LEASE_NAME, value: {{ include "milena.name" . }}}
+- {name: MILENA_LEASE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+{{- end -}}
+
+{{/*
+Whose the definition in a file is; takes the file's path and the chart's scope. Helm installs over nothing but its release's own.
+  own     this release's, or not there yet
+  other   of another release that is installed
+  left    left behind by an uninstall, or applied by hand: the operator gives it to this release
+*/}}
+{{- define "milena.definitionOwner" -}}
+{{- $release := (last .).Release -}}
+{{- $name := printf "%s.milena.dev" (first . | base | trimSuffix ".yaml") -}}
+{{- $found := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name -}}
+{{- $owner := dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found -}}
+{{- $namespace := dig "metadata" "annotations" "meta.helm.sh/release-namespace" "" $found -}}
+{{- if or (not $found) (and (eq $owner $release.Name) (eq $namespace $release.Namespace)) -}}
+own
+{{- else -}}
+{{- $whose := "left" -}}
+{{- if and $owner $namespace -}}
+{{- range (lookup "v1" "Secret" $namespace "").items -}}
+{{- $labels := .metadata.labels | default dict -}}
+{{- if eq (printf "%v %v %v" $labels.owner $labels.name $labels.status) (printf "helm %s deployed" $owner) -}}
+{{- $whose = "other" -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- $whose -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty where the operator is to take definitions over. */}}
+{{- define "milena.adoptsDefinitions" -}}
+{{- if .Values.crds.install -}}
+{{- range $path, $_ := .Files.Glob "files/crds/*.yaml" -}}
+{{- if eq (include "milena.definitionOwner" (list $path $)) "left" }}yes{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty where the chart gives rights beyond namespaces: whoever installs it then may make objects that are in none. */}}
+{{- define "milena.isClusterWide" -}}
+{{- $rbac := .Values.rbac -}}
+{{- if and $rbac.create (or (not .Values.watchNamespaces) $rbac.nodes $rbac.tokenReviews $rbac.aggregate) }}yes{{ end -}}
 {{- end -}}
 
 {{/* What the operator may do with Secrets of a namespace that has KafkaClusters. */}}

@@ -22,28 +22,8 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "milena.serviceAccount" . }}
+      {{- include "milena.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 10
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.operator.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      {{- with .Values.operator.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.operator.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
       affinity:
         {{- if .Values.operator.affinity }}
         {{- toYaml .Values.operator.affinity | nindent 8 }}
@@ -59,20 +39,23 @@ spec:
         {{- end }}
       containers:
       - name: operator
-        image: {{ include "milena.operatorImage" . | quote }}
-        imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
-        env:
+        {{- include "milena.container" . | nindent 8 }}
         - {name: MILENA_BROKER_IMAGE, value: {{ include "milena.brokerImage" . | quote }}}
         - {name: MILENA_BROKER_IMAGE_PULL_POLICY, value: {{ .Values.broker.image.pullPolicy }}}
+        {{- with .Values.imagePullSecrets }}
+        {{- $names := list }}
+        {{- range . }}{{ $names = append $names .name }}{{ end }}
+        - {name: MILENA_BROKER_IMAGE_PULL_SECRETS, value: {{ join "," $names | quote }}}
+        {{- end }}
         - {name: MILENA_BROKER_LOG, value: {{ .Values.broker.log.level | quote }}}
         - {name: MILENA_BROKER_LOG_FORMAT, value: {{ .Values.broker.log.format }}}
-        - {name: MILENA_WATCH_NAMESPACES, value: {{ join "," .Values.watchNamespaces | quote }}}
-        - {name: MILENA_LEASE_NAME, value: {{ include "milena.name" . }}}
-        - {name: MILENA_LEASE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
         - {name: MILENA_IDENTITY, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: MILENA_LOG, value: {{ .Values.operator.log.level | quote }}}
         - {name: MILENA_LOG_FORMAT, value: {{ .Values.operator.log.format }}}
-        - {name: MILENA_HTTP_LISTEN, value: "0.0.0.0:8080"}
+        - {name: MILENA_HTTP_LISTEN, value: "[::]:8080"}
+        {{- if include "milena.adoptsDefinitions" . }}
+        - {name: MILENA_ADOPT_DEFINITIONS, value: {{ .Release.Name | quote }}}
+        {{- end }}
         ports:
         - {name: http, containerPort: 8080}
         startupProbe:
@@ -86,12 +69,6 @@ spec:
         readinessProbe:
           httpGet: {path: /readyz, port: http}
           periodSeconds: 2
-        resources:
-          {{- toYaml .Values.operator.resources | nindent 10 }}
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities: {drop: [ALL]}
 {{- if gt (int .Values.operator.replicas) 1 }}
 ---
 apiVersion: policy/v1

@@ -68,7 +68,8 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Rele
 subjects:
 {{ $subject }}
 {{- end }}
-{{- if or (not .Values.watchNamespaces) .Values.rbac.nodes .Values.rbac.tokenReviews .Values.rbac.aggregate }}
+{{- $adopts := include "milena.adoptsDefinitions" . }}
+{{- if or (include "milena.isClusterWide" .) $adopts }}
 ---
 # Objects that went with their definitions are nobody's wish to delete them: the operator makes them again once those are back.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -81,7 +82,12 @@ rules:
 - apiGroups: [apiextensions.k8s.io]
   resources: [customresourcedefinitions]
   resourceNames: [kafkaclusters.milena.dev, kafkapartitions.milena.dev, kafkatopics.milena.dev, kafkausers.milena.dev]
+  {{- if $adopts }}
+  # Until the next upgrade: it takes over those that another release left behind.
+  verbs: [get, patch]
+  {{- else }}
   verbs: [get]
+  {{- end }}
 {{- if not .Values.watchNamespaces }}
 {{ include "milena.restoreRules" . }}
 {{- end }}

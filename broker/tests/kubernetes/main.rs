@@ -7,6 +7,7 @@ mod cut;
 mod deleted;
 mod logins;
 mod process;
+mod renewals;
 mod scene;
 #[path = "../support/mod.rs"]
 mod support;

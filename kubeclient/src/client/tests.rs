@@ -80,13 +80,14 @@ impl Server {
         let key = PrivateKeyDer::from_pem_slice(identity.key.0.as_bytes()).unwrap();
         let certificate = rustls::pki_types::CertificateDer::from_pem_slice(&identity.certificates).unwrap();
         let tls = TlsAcceptor::from(Arc::new(builder.with_single_cert(vec![certificate], key).unwrap()));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
+        let listener =
+            TcpListener::bind(if name == "::1" { "[::1]:0" } else { "127.0.0.1:0" }).await.unwrap();
+        let address = listener.local_addr().unwrap();
         let asked = Arc::default();
         tokio::spawn(serve(listener, tls, Arc::clone(&asked)));
         let access = Access {
             trust: Trust::Authorities(authority.pem()),
-            ..Access::to(format!("https://127.0.0.1:{port}/below").parse().unwrap())
+            ..Access::to(format!("https://{address}/below").parse().unwrap())
         };
         Server { access, asked }
     }
@@ -166,6 +167,22 @@ async fn requests_go_below_the_servers_path_with_token_and_agent() {
     assert_eq!(ask(&client, "/api?watch=1").await.unwrap(), "/below/api?watch=1 Bearer one, test/1");
     fs::write(token.path(), "two").unwrap();
     assert_eq!(ask(&client, "/api").await.unwrap(), "/below/api Bearer two, test/1");
+}
+
+#[tokio::test]
+async fn a_pod_reaches_a_server_at_an_address_of_ipv6() {
+    if TcpListener::bind("[::1]:0").await.is_err() {
+        return;
+    }
+    let (authority, mount) = (Authority::new(), tempfile::tempdir().unwrap());
+    let port = Server::start(&authority, "::1", None).await.access.server.port_u16().unwrap();
+    for (file, text) in
+        [("ca.crt", authority.pem()), ("token", b"one".to_vec()), ("namespace", b"a".to_vec())]
+    {
+        fs::write(mount.path().join(file), text).unwrap();
+    }
+    let access = crate::pod::access("::1", &port.to_string(), mount.path()).unwrap();
+    assert_eq!(ask(&connect(&access), "/api").await.unwrap(), "/api Bearer one, test/1");
 }
 
 #[tokio::test]

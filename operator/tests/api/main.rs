@@ -4,9 +4,12 @@
 #[path = "../../../crds/tests/api/control_plane.rs"]
 mod control_plane;
 mod definitions;
+mod hanging;
+mod installing;
 mod operator;
 mod paused;
 mod rights;
+mod rivals;
 mod users;
 
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -23,6 +23,11 @@ pub struct Operator {
 
 impl Operator {
     pub fn start(kubeconfig: &str, identity: &str) -> Self {
+        Self::start_with(kubeconfig, identity, &[])
+    }
+
+    /// With these environment variables.
+    pub fn start_with(kubeconfig: &str, identity: &str, variables: &[(&str, &str)]) -> Self {
         let directory = TempDir::new().unwrap();
         let path = directory.path().join("kubeconfig");
         std::fs::write(&path, kubeconfig).unwrap();
@@ -30,6 +35,7 @@ impl Operator {
         let process = Command::new(env!("CARGO_BIN_EXE_milena-operator"))
             .args(["--http-listen", &format!("127.0.0.1:{port}"), "--identity", identity, "--log", "info"])
             .env("KUBECONFIG", &path)
+            .envs(variables.iter().copied())
             .env_remove("KUBERNETES_SERVICE_HOST")
             .stdin(Stdio::null())
             .spawn()

@@ -1,10 +1,14 @@
-//! What the chart carries along is what the repository says.
+//! What the chart carries along is what the repository says, and what Helm makes of its values.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test ends where something is missing")]
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde::Deserialize as _;
+use serde_json::{Value, json};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -47,4 +51,115 @@ fn the_chart_has_the_version_of_the_workspace() {
     for field in ["version", "appVersion"] {
         assert_eq!(chart[field].as_str(), Some(env!("CARGO_PKG_VERSION")), "{field}");
     }
+}
+
+/// The Helm beside the API server of other tests, or else that of the PATH; without such a folder these are left out, but not in CI.
+struct Helm(PathBuf);
+
+impl Helm {
+    fn find() -> Option<Self> {
+        let assets = std::env::var_os("KUBEBUILDER_ASSETS");
+        assert!(
+            assets.is_some() || std::env::var_os("CI").is_none(),
+            "KUBEBUILDER_ASSETS names no folder with helm"
+        );
+        let beside = Path::new(&assets?).join("helm");
+        Some(Self(if beside.exists() { beside } else { "helm".into() }))
+    }
+
+    /// The objects of the release `kafka`, or why there are none.
+    fn template(&self, arguments: &[&str]) -> Result<Vec<Value>, String> {
+        let mut helm = Command::new(&self.0);
+        helm.args(["template", "kafka"]).arg(root().join("charts/milena"));
+        let done =
+            helm.args(["--namespace=system", "--set=crds.install=false"]).args(arguments).output().unwrap();
+        if !done.status.success() {
+            return Err(String::from_utf8(done.stderr).unwrap());
+        }
+        Ok(serde_yaml::Deserializer::from_slice(&done.stdout)
+            .map(|one| Value::deserialize(one).unwrap())
+            .collect())
+    }
+
+    fn object(&self, kind: &str, values: &str) -> Option<Value> {
+        self.template(&["--set", values]).unwrap().into_iter().find(|one| one["kind"] == kind)
+    }
+}
+
+fn variable<'a>(pod: &'a Value, name: &str) -> &'a Value {
+    let all = pod["containers"][0]["env"].as_array().unwrap();
+    &all.iter().find(|one| one["name"] == name).unwrap()["value"]
+}
+
+#[test]
+fn kubernetes_is_1_31_or_newer_whatever_its_suffix() {
+    let Some(helm) = Helm::find() else { return };
+    for version in ["1.31.0", "v1.31.2-eks-7f9249a", "v1.31.0-gke.1000", "v1.33.1+k3s1"] {
+        helm.template(&["--kube-version", version]).unwrap();
+    }
+    assert!(helm.template(&["--kube-version", "v1.30.9-eks-1"]).unwrap_err().contains("kubeVersion"));
+}
+
+#[test]
+fn names_are_overridden_and_the_selector_stays() {
+    let Some(helm) = Helm::find() else { return };
+    for (values, name) in [
+        ("nameOverride=", "kafka-milena"),
+        ("nameOverride=operator", "kafka-operator"),
+        ("nameOverride=kafka", "kafka"),
+        ("nameOverride=operator,fullnameOverride=streams", "streams"),
+    ] {
+        let deployment = helm.object("Deployment", values).unwrap();
+        assert_eq!(deployment["metadata"]["name"], name);
+        assert_eq!(variable(&deployment["spec"]["template"]["spec"], "MILENA_LEASE_NAME"), name);
+        let selector =
+            json!({ "app.kubernetes.io/name": "milena-operator", "app.kubernetes.io/instance": "kafka" });
+        assert_eq!(deployment["spec"]["selector"]["matchLabels"], selector);
+    }
+}
+
+#[test]
+fn digests_and_pull_secrets_reach_the_operator_and_the_brokers() {
+    let Some(helm) = Helm::find() else { return };
+    let digest = format!("sha256:{}", "5c".repeat(32));
+    let values = format!(
+        "operator.image.digest={digest},broker.image.tag=v7,broker.image.digest={digest},imagePullSecrets[0].name=a,imagePullSecrets[1].name=b"
+    );
+    let pod = &helm.object("Deployment", &values).unwrap()["spec"]["template"]["spec"];
+    assert_eq!(pod["containers"][0]["image"], format!("milena.dev/operator@{digest}"));
+    assert_eq!(*variable(pod, "MILENA_BROKER_IMAGE"), format!("milena.dev/broker:v7@{digest}"));
+    assert_eq!(variable(pod, "MILENA_BROKER_IMAGE_PULL_SECRETS"), "a,b");
+    assert_eq!(pod["imagePullSecrets"], json!([{ "name": "a" }, { "name": "b" }]));
+    assert!(helm.template(&["--set=broker.image.digest=5c5c"]).unwrap_err().contains("digest"));
+}
+
+#[test]
+fn pods_name_no_user_unless_they_are_told_to() {
+    let Some(helm) = Helm::find() else { return };
+    let mut security = json!({ "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } });
+    // Without that value, as after `helm upgrade --reuse-values`.
+    let deployment = helm.object("Deployment", "operator.podSecurityContext=null").unwrap();
+    assert_eq!(deployment["spec"]["template"]["spec"]["securityContext"], security);
+    let test = helm.object("Pod", "operator.podSecurityContext.runAsUser=1000").unwrap();
+    security["runAsUser"] = json!(1000);
+    assert_eq!(test["spec"]["securityContext"], security);
+    assert_eq!(test["metadata"]["annotations"]["helm.sh/hook"], "test");
+    assert_ne!(test["metadata"]["labels"]["app.kubernetes.io/name"], "milena-operator");
+}
+
+#[test]
+fn there_is_a_flow_schema_where_the_installer_can_make_one() {
+    let Some(helm) = Helm::find() else { return };
+    let in_namespaces =
+        "watchNamespaces={shop},rbac.nodes=false,rbac.tokenReviews=false,rbac.aggregate=false";
+    for (values, has) in
+        [("flowControl=null", true), ("flowControl.enabled=false", false), (in_namespaces, false)]
+    {
+        assert_eq!(helm.object("FlowSchema", values).is_some(), has, "{values}");
+    }
+    let schema = helm.object("FlowSchema", &format!("{in_namespaces},flowControl.enabled=true")).unwrap();
+    assert_eq!(
+        schema["spec"]["rules"][1]["subjects"][0]["serviceAccount"],
+        json!({ "name": "*", "namespace": "shop" })
+    );
 }

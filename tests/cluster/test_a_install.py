@@ -21,6 +21,8 @@ def test_lint_passes():
         ("operator.image.pullPolicy=Sometimes", "pullPolicy"),
         ("operator.log.format=xml", "format"),
         ("broker.image.repository=Not A Name", "repository"),
+        ("broker.image.digest=latest", "digest"),
+        ("fullnameOverride=Not_A_Name", "fullnameOverride"),
         ("brokr.image.tag=x", "brokr"),
         ("watchNamespaces={Bad_Name}", "watchNamespaces"),
         ("networkPolicy.clients[0].pods=all", "networkPolicy"),
@@ -35,6 +37,11 @@ def test_a_wrong_value_is_refused_with_a_message(value, says):
 def test_notes_say_what_to_do_next():
     notes = helm("get", "notes", "milena", "-n", SYSTEM)
     assert "kubectl apply" in notes and "demo-bootstrap:9092" in notes
+
+
+def test_helm_test_passes():
+    assert "Succeeded" in helm("test", "milena", "-n", SYSTEM)
+    kubectl("-n", SYSTEM, "delete", "pod", "milena-test")
 
 
 def test_rights_are_the_least():

@@ -1,7 +1,11 @@
 """Uninstalling the operator leaves everything else. Comes last."""
+import json
+
+import pytest
 from harness import operators
 from harness.client import ask, write_and_read
-from harness.kube import helm, topic
+from harness.kube import helm, kubectl, topic
+from harness.wait import until
 
 
 def test_uninstall_keeps_definitions_clusters_and_data(demo):
@@ -17,3 +21,35 @@ def test_uninstall_keeps_definitions_clusters_and_data(demo):
     demo.wait_ready("kafkacluster", "demo")
     assert "stays" in ask("topics")
     demo.delete("kafkatopic", "stays", "groups-are-there")
+
+
+def owner_of_definitions():
+    definition = json.loads(kubectl("get", "crd", "kafkausers.milena.dev", "-o", "json"))
+    return definition["metadata"]["annotations"]["meta.helm.sh/release-name"]
+
+
+@pytest.mark.long
+def test_a_second_release_stands_back_and_takes_over(demo):
+    def brokers():
+        return {pod["metadata"]["uid"] for pod in demo.list("pods", "milena.dev/cluster=demo")}
+
+    def said():
+        return demo.run("get", "events", "--field-selector=reason=OtherOperator", "-o", "name")
+
+    before = brokers()
+    second = ("second", operators.CHART, "-n", "second", "--create-namespace", *operators.VALUES, "--wait")
+    helm("install", *second)
+    try:
+        until("the second says that it stands back", said)
+        helm("uninstall", "milena", "-n", operators.SYSTEM, "--wait")
+        demo.apply(topic("taken-over"))
+        demo.wait_ready("kafkatopic", "taken-over")
+        helm("upgrade", *second)
+        until("the definitions are the second's", lambda: owner_of_definitions() == "second")
+    finally:
+        helm("uninstall", "second", "-n", "second", "--wait")
+        operators.upgrade("--install", *operators.VALUES)
+    until("the definitions are the first's again", lambda: owner_of_definitions() == "milena")
+    operators.await_decisions(demo, "demo")
+    demo.delete("kafkatopic", "taken-over")
+    assert brokers() == before

@@ -1,0 +1,143 @@
+//! What the Leases of many brokers cost the API server. Each broker is its whole control plane, without logs or clients.
+//! `MILENA_SIMULATED_BROKERS=100` with `--nocapture` gives the figures of docs/installing.md.
+
+use std::time::Instant;
+
+use futures::future::join_all;
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::{
+    ResourceExt as _,
+    api::{Patch, PatchParams, PostParams},
+};
+use milena_control::ControlPlane as _;
+use milena_control_kubernetes::{Kubernetes, Place};
+use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
+use milena_internal::introduction::members;
+use milena_storage::{LogDirs, Owner};
+use serde_json::json;
+
+use crate::{
+    control_plane,
+    scene::{GENERATION, Scene, sees, wait_for},
+};
+
+/// What the API server has counted.
+#[derive(Clone, Copy, Debug)]
+struct Counts {
+    requests: f64,
+    renewals: f64,
+    events: f64,
+}
+
+impl Scene {
+    async fn start_control_plane(&self, id: i32) -> (Kubernetes, LogDirs) {
+        let owner = Owner { cluster_id: None, node_id: id };
+        let dirs = LogDirs::open(&[self.data_dir.path().join(format!("broker-{id}"))], owner).unwrap();
+        let (cluster, namespace, pod) = ("demo".into(), "default".into(), names::lease("demo", id));
+        let place =
+            Place { cluster, namespace, pod, broker: id, pod_ip: Some("127.0.0.1".into()), rack: None };
+        let access = self.plane.access.clone();
+        (Kubernetes::start(place, GENERATION, &dirs, names::INTERNAL_PORT, access).await.unwrap(), dirs)
+    }
+
+    /// What an operator of this version says in the status, and one of 0.1.0 does not.
+    async fn say_members_are_known(&self, are_known: bool) {
+        let condition = json!({
+            "type": members::CONDITION, "status": "True", "reason": "Known", "message": "",
+            "lastTransitionTime": "2026-01-01T00:00:00Z",
+        });
+        let status = json!({ "status": { "conditions": Vec::from_iter(are_known.then_some(condition)) } });
+        self.api::<KafkaCluster>()
+            .patch_status("demo", &PatchParams::default(), &Patch::Merge(status))
+            .await
+            .unwrap();
+    }
+
+    async fn counts(&self) -> Counts {
+        let request = hyper::Request::get("/metrics").body(Vec::new()).unwrap();
+        let text = self.plane.client.request_text(request).await.unwrap();
+        let sum = |name: &str, labels: &[&str]| {
+            let lines = text
+                .lines()
+                .filter(|line| line.starts_with(name) && labels.iter().all(|one| line.contains(one)));
+            lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+        };
+        Counts {
+            requests: sum("apiserver_request_total{", &[]),
+            renewals: sum("apiserver_request_total{", &["\"leases\"", "\"PUT\""]),
+            events: sum("apiserver_watch_events_total{", &["coordination.k8s.io"]),
+        }
+    }
+
+    /// Watch events of Leases for each renewal, over so many.
+    async fn events_per_renewal(&self, renewals: i32) -> f64 {
+        let (before, began) = (self.counts().await, Instant::now());
+        let after = wait_for("Leases are renewed", async || {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            let now = self.counts().await;
+            if now.renewals - before.renewals >= f64::from(renewals) { Ok(now) } else { Err(now) }
+        })
+        .await;
+        let rate = |of: fn(Counts) -> f64| (of(after) - of(before)) / began.elapsed().as_secs_f64();
+        let [requests, renewals, events] =
+            [rate(|all| all.requests), rate(|all| all.renewals), rate(|all| all.events)];
+        println!(
+            "a second: {requests:.0} requests, {renewals:.0} of them renewals, {events:.0} watch events"
+        );
+        events / renewals
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn brokers_see_the_news_in_each_others_leases_and_no_renewals() {
+    let Some(assets) = control_plane::assets() else { return };
+    let simulated = std::env::var("MILENA_SIMULATED_BROKERS").ok().map(|count| count.parse().unwrap());
+    // Figures take in that every watch is begun anew twice a minute.
+    let (count, renewals): (i32, i32) = simulated.map_or((4, 8), |count| (count, count * 30));
+    let scene = Scene::new(&assets).await;
+    let spec = KafkaPartitionsSpec { cluster: "demo".into(), ..KafkaPartitionsSpec::default() };
+    let object = KafkaPartitions::new(&members::object_name("demo"), spec);
+    scene.api::<KafkaPartitions>().create(&PostParams::default(), &object).await.unwrap();
+    scene.say_members_are_known(true).await;
+    let mut brokers = join_all((1..count).map(|id| scene.start_control_plane(id))).await;
+    wait_for("renewals are sent to no broker", async || match scene.events_per_renewal(renewals).await {
+        0.0 => Ok(()),
+        events => Err(events),
+    })
+    .await;
+
+    // One that starts now finds the others, although they do nothing but renew; and they find it.
+    brokers.insert(0, scene.start_control_plane(0).await);
+    let (first, second) = (&brokers[0].0, &brokers[1].0);
+    for broker in [first, second] {
+        sees(broker, |image| image.brokers.values().filter(|one| one.alive).count() == brokers.len()).await;
+    }
+    let key = format!("{}/0", uuid::Uuid::new_v4());
+    second.cannot_serve(1, [key.parse().unwrap()].into());
+    sees(first, |image| image.brokers[&1].offline.to_string() == key).await;
+    second.release().await;
+    sees(first, |image| !image.brokers[&1].alive).await;
+    brokers.remove(1);
+    drop(brokers.remove(1));
+    // The operator's word on a broker that went without one.
+    let mark = json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::BELIEVED_DEAD: "1" } } });
+    let (leases, first) = (scene.api::<Lease>(), &brokers[0].0);
+    wait_for("it is believed dead", async || {
+        leases.patch("demo-2", &PatchParams::default(), &Patch::Merge(&mark)).await.unwrap();
+        // It is beyond the two that the KafkaCluster asks for.
+        if first.image().borrow().brokers.contains_key(&2) {
+            Err(leases.get("demo-2").await.unwrap().annotations().clone())
+        } else {
+            Ok(())
+        }
+    })
+    .await;
+
+    // Under an operator of 0.1.0 all is as it is between brokers of that version.
+    scene.say_members_are_known(false).await;
+    wait_for("renewals are sent to every broker", async || match scene.events_per_renewal(renewals).await {
+        events if events >= f64::from(count - 2) / 2.0 => Ok(()),
+        events => Err(events),
+    })
+    .await;
+}

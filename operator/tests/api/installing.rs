@@ -1,0 +1,204 @@
+//! The chart, installed by Helm into a real API server. That runs no pods: the test starts the operator as its Deployment says, with
+//! the rights of its ServiceAccount.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::authentication::v1::TokenRequest;
+use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
+use k8s_openapi::api::flowcontrol::v1::FlowSchema;
+use k8s_openapi::api::rbac::v1::{ClusterRoleBinding, RoleBinding};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::{Api, ResourceExt as _};
+use milena_crds::names;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use crate::control_plane::{self, ControlPlane};
+use crate::operator::{Operator, apply, until};
+
+const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena");
+const TOPICS: &str = "kafkatopics.milena.dev";
+
+struct World {
+    plane: ControlPlane,
+    helm: PathBuf,
+}
+
+fn file_with(text: &str) -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, text).unwrap();
+    file
+}
+
+impl World {
+    /// Each release is in a namespace of its name.
+    fn helm(&self, command: &str, release: &str, more: &[&str]) -> String {
+        let kubeconfig = file_with(&self.plane.kubeconfig());
+        let mut helm = Command::new(&self.helm);
+        helm.args(command.split(' ')).args([release, "--namespace", release]).args(more);
+        let done =
+            tokio::task::block_in_place(|| helm.env("KUBECONFIG", kubeconfig.path()).output().unwrap());
+        assert!(done.status.success(), "helm {command}: {}", String::from_utf8_lossy(&done.stderr));
+        String::from_utf8(done.stdout).unwrap()
+    }
+
+    async fn token(&self, namespace: &str, account: &str) -> String {
+        let accounts: Api<ServiceAccount> = Api::namespaced(self.plane.client.clone(), namespace);
+        let request: TokenRequest =
+            serde_json::from_value(json!({ "metadata": {}, "spec": { "audiences": [] } })).unwrap();
+        accounts
+            .create_token_request(account, &PostParams::default(), &request)
+            .await
+            .unwrap()
+            .status
+            .unwrap()
+            .token
+    }
+
+    /// The kubeconfig and the variables of a release's operator.
+    async fn pod_of(&self, release: &str) -> (String, Vec<(String, String)>) {
+        let deployments: Api<Deployment> = Api::namespaced(self.plane.client.clone(), release);
+        let deployment = deployments.get(&format!("{release}-milena")).await.unwrap();
+        let mut pod = deployment.spec.unwrap().template.spec.unwrap();
+        let mut kubeconfig: Value = serde_json::from_str(&self.plane.kubeconfig()).unwrap();
+        kubeconfig["users"][0]["user"]["token"] =
+            json!(self.token(release, &pod.service_account_name.unwrap()).await);
+        let variables = pod.containers.remove(0).env.unwrap().into_iter().map(|variable| {
+            let of_pod = if variable.value_from.is_some() { release } else { "" };
+            (variable.name, variable.value.unwrap_or_else(|| of_pod.to_owned()))
+        });
+        (kubeconfig.to_string(), variables.collect())
+    }
+
+    async fn start_operator(&self, release: &str) -> Operator {
+        let (kubeconfig, variables) = self.pod_of(release).await;
+        let variables: Vec<_> =
+            variables.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        Operator::start_with(&kubeconfig, release, &variables)
+    }
+
+    /// What the pod of `helm test` does: whether it succeeds, and what it says.
+    async fn check(&self, release: &str) -> (bool, String) {
+        let (kubeconfig, variables) = self.pod_of(release).await;
+        let kubeconfig = file_with(&kubeconfig);
+        let mut check = Command::new(env!("CARGO_BIN_EXE_milena-operator"));
+        check.arg("--check").envs(variables).env("KUBECONFIG", kubeconfig.path());
+        let done = tokio::task::block_in_place(|| check.output().unwrap());
+        (done.status.success(), String::from_utf8([done.stdout, done.stderr].concat()).unwrap())
+    }
+
+    /// Renewals of the operator and of brokers have the chart's priority level.
+    async fn leases_have_their_priority(&self, release: &str) {
+        let schemas: Api<FlowSchema> = Api::all(self.plane.client.clone());
+        let uid = schemas.get(&format!("{release}-{release}-milena")).await.unwrap().uid().unwrap();
+        let schema_of = async |namespace: &str, account: &str, path: &str| {
+            let mut access = self.plane.access.clone();
+            access.token = milena_kubeclient::Token::Fixed(milena_kubeclient::Secret(
+                self.token(namespace, account).await,
+            ));
+            let request = hyper::Request::get(path).body(Vec::new().into()).unwrap();
+            let answer = milena_kubeclient::client(&access, "test").unwrap().send(request).await.unwrap();
+            answer.headers()["x-kubernetes-pf-flowschema-uid"].to_str().unwrap().to_owned()
+        };
+        let lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/demo-0";
+        until("the FlowSchema counts", async || {
+            (schema_of("default", "demo-broker", lease).await == uid).then_some(())
+        })
+        .await;
+        assert_eq!(schema_of(release, &format!("{release}-milena"), lease).await, uid);
+        assert_ne!(schema_of("default", "demo-broker", "/api/v1/namespaces/default/pods").await, uid);
+    }
+
+    /// Argo CD takes what has the label of an application and no owner for its own, and prunes it unless it says otherwise.
+    async fn nothing_would_be_pruned(&self) {
+        let tracked = ListParams::default().labels(&format!("{}=demo", names::APP_INSTANCE));
+        let kinds = [
+            ("", "Secret"),
+            ("", "ConfigMap"),
+            ("", "Service"),
+            ("", "ServiceAccount"),
+            ("apps", "StatefulSet"),
+            ("rbac.authorization.k8s.io", "RoleBinding"),
+            ("rbac.authorization.k8s.io", "ClusterRoleBinding"),
+        ];
+        for (group, kind) in kinds {
+            let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
+            let api: Api<DynamicObject> = Api::all_with(self.plane.client.clone(), &resource);
+            for object in api.list(&tracked).await.unwrap() {
+                let options = object.annotations().get("argocd.argoproj.io/sync-options");
+                let stays =
+                    !object.owner_references().is_empty() && options.is_some_and(|all| all == "Prune=false");
+                assert!(stays, "{kind} {}", object.name_any());
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_release_takes_over_what_an_uninstall_leaves() {
+    let Some(assets) = control_plane::assets() else { return };
+    let helm = Some(assets.join("helm")).filter(|beside| beside.exists()).unwrap_or_else(|| "helm".into());
+    let world = World { plane: ControlPlane::start(&assets).await, helm };
+    let client = world.plane.client.clone();
+    world.helm("install", "first", &[CHART, "--create-namespace", "--set=crds.install=false"]);
+    until("the check misses the definitions", async || {
+        let (passes, says) = world.check("first").await;
+        (!passes && says.contains("is not installed")).then_some(())
+    })
+    .await;
+    world.helm("upgrade", "first", &[CHART, "--set=crds.install=true"]);
+    let first = world.start_operator("first").await;
+    until("the check passes", async || world.check("first").await.0.then_some(())).await;
+    let listeners = json!([{ "name": "pods", "port": 9093, "tls": true, "authentication": { "type": "serviceaccount" } }]);
+    apply(&client, "KafkaCluster", "demo", json!({ "storage": { "size": "1Gi" }, "listeners": listeners }))
+        .await;
+    until("the cluster is made", async || {
+        Api::<ClusterRoleBinding>::all(client.clone()).get_opt("milena:default:demo").await.unwrap()?;
+        Api::<Secret>::default_namespaced(client.clone()).get_opt("demo-copies").await.unwrap()?;
+        Api::<k8s_openapi::api::apps::v1::StatefulSet>::default_namespaced(client.clone())
+            .get_opt("demo")
+            .await
+            .unwrap()
+    })
+    .await;
+    world.leases_have_their_priority("first").await;
+    world.nothing_would_be_pruned().await;
+
+    let adopts = async |release| {
+        world.pod_of(release).await.1.iter().any(|(name, _)| name == "MILENA_ADOPT_DEFINITIONS")
+    };
+    world.helm("install", "second", &[CHART, "--create-namespace"]);
+    assert!(!adopts("second").await, "they are the first's");
+    drop(first);
+    world.helm("uninstall", "first", &[]);
+    world.helm("uninstall", "second", &[]);
+    // As an earlier version left them.
+    let definitions: Api<CustomResourceDefinition> = Api::all(client.clone());
+    let older = Patch::Merge(json!({ "spec": { "names": { "shortNames": null } } }));
+    definitions.patch(TOPICS, &PatchParams::default(), &older).await.unwrap();
+    let shorter = Patch::Merge(json!({ "spec": { "leaseDurationSeconds": 1 } }));
+    let leases: Api<k8s_openapi::api::coordination::v1::Lease> = Api::default_namespaced(client.clone());
+    leases.patch("milena.operator", &PatchParams::default(), &shorter).await.unwrap();
+
+    world.helm("install", "third", &[CHART, "--create-namespace"]);
+    let _third = world.start_operator("third").await;
+    until("the definitions are the new release's", async || {
+        let all = definitions.list(&ListParams::default()).await.unwrap();
+        all.iter().all(|one| one.annotations()["meta.helm.sh/release-name"] == "third").then_some(())
+    })
+    .await;
+    assert_eq!(definitions.get(TOPICS).await.unwrap().spec.names.short_names.unwrap(), ["kt"]);
+    let bindings: Api<RoleBinding> = Api::default_namespaced(client.clone());
+    until("the new operator may read the cluster's Secrets", async || {
+        let binding = bindings.get_opt("demo-operator-secrets").await.unwrap()?;
+        binding.role_ref.name.starts_with("third-").then_some(())
+    })
+    .await;
+    world.helm("upgrade", "third", &[CHART]);
+    assert!(world.helm("get manifest", "third", &[]).contains("kind: CustomResourceDefinition"));
+    assert!(!adopts("third").await);
+}

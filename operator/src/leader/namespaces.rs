@@ -183,7 +183,8 @@ impl Claimant {
     async fn claim(&mut self, leads: bool) -> Result<(), Error> {
         // After a look that failed the wait begins anew.
         let seen = self.seen.take();
-        let lease = within(self.api.get_opt(LEASE)).await?;
+        // Not even a refusal says that no other operator is there.
+        let lease = within(self.api.get_opt(LEASE)).await.map_err(|_| Error::Silent)?;
         let spec = lease.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
         let is_contested = self.is_contested(leads);
         let is_new = match claim::decide(&self.operator, &spec, seen, Instant::now().into_std(), DURATION) {

@@ -93,10 +93,14 @@ async fn the_second_operator_stands_back_until_the_first_is_gone() {
     world.await_image("both", "asked-for").await;
 
     // One of version 0.1.0 comes, which stands back for nobody.
-    let earlier = tokio::spawn(keep_own_conditions(world.0.client.clone(), "other"));
-    world.await_event("other", "of version 0.1.0").await;
-    world.await_claim("other", None).await;
-    earlier.abort();
+    let stands_back = async {
+        world.await_event("other", "of version 0.1.0").await;
+        world.await_claim("other", None).await;
+    };
+    tokio::select! {
+        () = stands_back => {}
+        () = keep_own_conditions(world.0.client.clone(), "other") => {}
+    }
 }
 
 /// What an operator of version 0.1.0 does to a status, whenever it differs.

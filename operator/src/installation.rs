@@ -76,7 +76,10 @@ async fn find_working_replica(args: &Args) -> Result<String, String> {
     for kind in kinds {
         for api in args.scope().dynamic(&client, &kind) {
             within(api.list(&ListParams::default().limit(1))).await.map_err(|error| match error {
-                Error::NotFound => format!("the definition of {} is not installed", kind.kind),
+                // That answer is plain text, without a reason.
+                Error::Api(kube::Error::Api(status)) if status.code == 404 => {
+                    format!("the definition of {} is not installed", kind.kind)
+                }
                 error => format!("the operator cannot list {}: {error}", kind.plural),
             })?;
         }

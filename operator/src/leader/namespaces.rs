@@ -282,9 +282,10 @@ impl Claimant {
     /// Leaves the namespace alone, and says why: in the log, and by an Event on each KafkaCluster.
     async fn stand_back(&mut self, other: Other) {
         self.ours.send_replace(false);
-        let which = match &other {
-            Other::Named(name) => name,
-            Other::Earlier => "of version 0.1.0",
+        // Events of one reason and action count as one, with the first one's note.
+        let (which, action) = match &other {
+            Other::Named(name) => (name.as_str(), "StandBack"),
+            Other::Earlier => ("of version 0.1.0", "GiveWay"),
         };
         let note = format!(
             "The operator {} stands back: another operator, {which}, looks after the namespace {}. It takes over when that one is \
@@ -303,9 +304,7 @@ impl Claimant {
             let uid = cluster.uid().unwrap_or_default();
             if !self.told.contains_key(&uid) {
                 let about = cluster.object_ref(&());
-                self.context()
-                    .tell(&about, EventType::Warning, "OtherOperator", "StandBack", note.clone())
-                    .await;
+                self.context().tell(&about, EventType::Warning, "OtherOperator", action, note.clone()).await;
                 self.told.insert(uid, Instant::now());
             }
         }

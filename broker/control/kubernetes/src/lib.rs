@@ -155,8 +155,9 @@ impl Kubernetes {
         let api_server =
             Access { connect: CONNECT, answer: Some(ANSWER), silence: Some(SILENCE), ..api_server };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
-        // For the writes that a cluster cannot do without, however long admission webhooks take.
-        let api_server = Access { answer: Some(LONGEST_WRITE), ..api_server };
+        // For the writes that a cluster cannot do without, however long admission webhooks take. Each has a limit of its own:
+        // silence would count from the answer before.
+        let api_server = Access { answer: Some(LONGEST_WRITE), silence: None, ..api_server };
         let patient = milena_kubeclient::client(&api_server, AGENT)?;
         let left = lease::left_behind(&client, &place).await;
         if let Some(epoch) = left.as_ref().and_then(|left| lease::outdated(left.as_ref()?, dirs.opened())) {

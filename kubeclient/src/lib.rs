@@ -10,6 +10,7 @@ mod backoff;
 mod client;
 mod guarded;
 mod kubeconfig;
+mod patience;
 mod plugin;
 mod pod;
 mod tls;
@@ -22,6 +23,7 @@ pub use annotation::Annotation;
 pub use backoff::WatchBackoff;
 pub use client::{builder, client, never_connected};
 pub use guarded::Guarded;
+pub use patience::{LONGEST_WRITE, Patience};
 pub use plugin::Plugin;
 
 /// Why there is no client of the API server.

@@ -9,6 +9,7 @@ mod logins;
 mod networks;
 mod plugins;
 mod process;
+mod renewals;
 mod scene;
 mod snapshots;
 #[path = "../support/mod.rs"]

@@ -5,12 +5,15 @@ mod backup;
 #[path = "../../../crds/tests/api/control_plane.rs"]
 mod control_plane;
 mod definitions;
+mod hanging;
 mod installed;
+mod installing;
 mod namespaces;
 mod operator;
 mod paused;
 mod restore;
 mod rights;
+mod rivals;
 mod users;
 
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -52,7 +52,7 @@ use milena_crds::{
     partition::{Generation, Offline, PartitionKey, PartitionState},
 };
 use milena_internal::{Endpoint, KeyPair, keys::NoKeyPair};
-use milena_kubeclient::Access;
+use milena_kubeclient::{Access, LONGEST_WRITE};
 use milena_storage::LogDirs;
 use parking_lot::{Mutex, RwLock};
 use tokio::{
@@ -151,6 +151,10 @@ impl Kubernetes {
         let api_server =
             Access { connect: CONNECT, answer: Some(ANSWER), silence: Some(SILENCE), ..api_server };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
+        // For the writes that a cluster cannot do without, however long admission webhooks take. Each has a limit of its own:
+        // silence would count from the answer before.
+        let api_server = Access { answer: Some(LONGEST_WRITE), silence: None, ..api_server };
+        let patient = milena_kubeclient::client(&api_server, AGENT)?;
         let (memory, found) =
             (Memory::open(Home::in_all(dirs), place.broker, generation)?, Found::new(dirs, generation));
         let mut left = lease::left_behind(&client, &place).await;
@@ -183,7 +187,7 @@ impl Kubernetes {
         let known_users = dirs.opened().first().map(|dir| KnownUsers::of(dir.path()));
         let (first, seen) = oneshot::channel();
         let objects = Arc::new(RwLock::default());
-        let isr = Isr::new(client.clone(), &place, Arc::clone(&objects));
+        let isr = Isr::new(patient.clone(), &place, Arc::clone(&objects));
         let picture = Picture::new(place.clone(), endpoint, index, objects);
         let reporter = registration.reporter();
         let mut tasks = JoinSet::new();
@@ -192,7 +196,7 @@ impl Kubernetes {
         }
         let follower =
             Follower { picture, memory, known_users, images, reporter, unchecked, first: Some(first) };
-        tasks.spawn(follower.run(client.clone(), place.clone(), registration.state()));
+        tasks.spawn(follower.run(client.clone(), patient, place.clone(), registration.state()));
         seen.await.map_err(|_| StartError::Ended)?;
         let main = dirs.opened().first().ok_or(StartError::Ended)?;
         let listeners = Listeners::remembered(main.path());

@@ -1,6 +1,34 @@
 //! The operator's own monotonic clock, by which Leases are judged, and the time of day.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+/// The machine's clock is believed while it differs by no more from the API server's.
+const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(15);
+
+/// What the API server's clock said last, and when that was heard.
+static API_SERVER_TIME: Mutex<Option<(Timestamp, Instant)>> = Mutex::new(None);
+
+/// Takes the API server's time from an object that this process has just changed.
+pub fn note_api_server_time(written: &ObjectMeta) {
+    let stamps = written.managed_fields.iter().flatten().filter_map(|entry| Some(entry.time.as_ref()?.0));
+    if let Some(time) = stamps.max() {
+        *API_SERVER_TIME.lock().unwrap_or_else(PoisonError::into_inner) = Some((time, Instant::now()));
+    }
+}
+
+/// The time of day by which deleted topics expire: a node's clock that is days ahead would end their day at once.
+pub fn checked_now() -> Timestamp {
+    let heard = *API_SERVER_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    check_time(Timestamp::now(), heard.and_then(|(time, at)| time.checked_add(at.elapsed()).ok()))
+}
+
+fn check_time(own: Timestamp, of_api_server: Option<Timestamp>) -> Timestamp {
+    of_api_server.filter(|other| own.duration_since(*other).abs() > CLOCK_TOLERANCE).unwrap_or(own)
+}
 
 /// Seconds since 1970 by the machine's clock: for certificates, which live by it.
 pub fn unix_time() -> i64 {
@@ -25,5 +53,19 @@ impl Clock {
     #[must_use]
     pub fn now(&self) -> Duration {
         self.start.elapsed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_is_far_from_the_api_servers_is_not_believed() {
+        let at = |minutes: i64| Timestamp::from_second(1_800_000_000 + minutes * 60).unwrap();
+        for (own, believed) in [(10, 10), (-10, -10), (3 * 24 * 60, 0), (-3 * 24 * 60, 0)] {
+            assert_eq!(check_time(at(own), Some(at(0))), at(believed));
+        }
+        assert_eq!(check_time(at(5), None), at(5));
     }
 }

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
 use crate::api::{Scope, within};
+use crate::clock::note_api_server_time;
 use crate::context::Context;
 use crate::error::Error;
 use crate::logging;
@@ -200,6 +201,7 @@ impl Candidate {
         let lease = self.renewed(lease, new_holder);
         let lease = within(self.api.replace(&self.name, &PostParams::default(), &lease)).await?;
         self.is_behind(&lease);
+        note_api_server_time(&lease.metadata);
         self.held = Some(lease);
         Ok(())
     }

@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::clock::Clock;
+use crate::clock::{Clock, checked_now};
 use crate::context::Context;
 use crate::error::Error;
 use crate::liveness::{Gone, Liveness};
@@ -301,9 +301,10 @@ impl Task {
         // No plan is made for a cluster that is being deleted, so a time that has come would stay due.
         let is_deleted =
             state.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some());
-        let deadline = state.controller.next_deadline().filter(|_| !is_deleted).map(|deadline| {
-            Duration::try_from(deadline.duration_since(Timestamp::now())).unwrap_or_default()
-        });
+        let deadline =
+            state.controller.next_deadline().filter(|_| !is_deleted).map(|deadline| {
+                Duration::try_from(deadline.duration_since(checked_now())).unwrap_or_default()
+            });
         let due = deadline.into_iter().chain(self.told.next_look().map(until)).min();
         let wait = expiry.min(due.unwrap_or(LONGEST_WAIT)).clamp(SHORTEST_WAIT, LONGEST_WAIT);
         (wait, due.is_some_and(|due| due <= wait))
@@ -312,6 +313,6 @@ impl Task {
 
 /// The time by the clock on the wall, to the second, as the API server keeps times.
 fn seconds() -> Timestamp {
-    let now = Timestamp::now();
+    let now = checked_now();
     Timestamp::from_second(now.as_second()).unwrap_or(now)
 }

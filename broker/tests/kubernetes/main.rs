@@ -12,6 +12,7 @@ mod process;
 mod renewals;
 mod scene;
 mod snapshots;
+mod strangers;
 #[path = "../support/mod.rs"]
 mod support;
 mod usage;
@@ -84,6 +85,12 @@ async fn a_process_is_a_broker_as_the_operator_starts_it() {
 async fn a_process_tells_the_operator_of_its_disks_and_its_traffic() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.a_process_tells_its_usage().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_right_to_write_leases_makes_no_broker() {
+    let Some(assets) = control_plane::assets() else { return };
+    Scene::new(&assets).await.a_lease_makes_no_broker().await;
 }
 
 /// How the attempts have ended, in their order.

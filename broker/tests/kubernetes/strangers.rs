@@ -44,9 +44,11 @@ impl Scene {
         let isr = isr.join(",");
         let state = format!("replicas=6,7 leader=6 leaderEpoch=1 partitionEpoch=1 isr={isr} elr=");
         self.write_states([(format!("{topic}/0"), state)].into()).await;
-        wait_for("a record is on both: they know each other", async || match produce(&mut led.connect(), topic) {
-            (0, ..) => Ok(()),
-            other => Err(other),
+        wait_for("a record is on both: they know each other", async || {
+            match produce(&mut led.connect(), topic) {
+                (0, ..) => Ok(()),
+                other => Err(other),
+            }
         })
         .await;
 
@@ -70,7 +72,10 @@ impl Scene {
         }
         greet(at, &operator, Member::Operator).await.unwrap();
         let listed = followed.connect().ask(9, &MetadataRequest::default()).brokers;
-        assert!(listed.iter().all(|broker| broker.node_id.0 != stranger), "clients are sent there: {listed:?}");
+        assert!(
+            listed.iter().all(|broker| broker.node_id.0 != stranger),
+            "clients are sent there: {listed:?}"
+        );
         self.members_are_of_an_earlier_release().await;
     }
 

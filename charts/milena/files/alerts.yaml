@@ -71,6 +71,13 @@ groups:
         annotations:
           summary: "A broker has cut what it could not read from the end of a log"
           description: "It is kept beside the log for a week. The broker's log names the files, and what was wrong."
+      - alert: MilenaClockAhead
+        expr: milena_clock_ahead_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of a broker's node is far ahead of the API server's"
+          description: "Retention goes by the API server's meanwhile; tokens and certificates do not. Set the node's clock."
       - alert: MilenaListenerRefused
         expr: milena_refused_listeners > 0
         for: 5m

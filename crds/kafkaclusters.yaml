@@ -74,11 +74,51 @@ spec:
               balance:
                 description: 'Whether leaders and replicas move where disks or traffic of brokers differ for long. Left out: they do.'
                 properties:
+                  afterSeconds:
+                    default: 900
+                    description: For how many seconds a difference has to last before anything moves.
+                    format: int32
+                    maximum: 604800.0
+                    minimum: 10.0
+                    type: integer
+                  diskFloorPercent:
+                    default: 30
+                    description: Nothing moves off a broker for its disks while less than this percentage of them is used.
+                    format: int32
+                    maximum: 100.0
+                    minimum: 0.0
+                    type: integer
+                  diskTolerancePercent:
+                    default: 15
+                    description: 'By how many percentage points a broker''s disks may be fuller than the emptiest broker''s. 100: nothing moves for disks.'
+                    format: int32
+                    maximum: 100.0
+                    minimum: 1.0
+                    type: integer
                   enabled:
+                    default: true
                     description: 'false: nothing moves for load.'
                     type: boolean
-                required:
-                - enabled
+                  movesAtATime:
+                    default: 3
+                    description: Most partitions that move at a time.
+                    format: int32
+                    maximum: 32.0
+                    minimum: 1.0
+                    type: integer
+                  trafficFloorBytesPerSecond:
+                    default: 1048576
+                    description: Nothing moves for traffic while brokers differ by fewer bytes a second, from producers and to consumers together.
+                    format: int64
+                    minimum: 1.0
+                    type: integer
+                  trafficTolerancePercent:
+                    default: 30
+                    description: 'By what percentage of a broker''s traffic that of the quietest broker may be lower. 100: nothing moves for traffic.'
+                    format: int32
+                    maximum: 100.0
+                    minimum: 1.0
+                    type: integer
                 type: object
               brokers:
                 default: 1
@@ -1832,8 +1872,17 @@ spec:
               namespaces:
                 description: 'Other namespaces that may have KafkaTopics and KafkaUsers of this cluster. Left out: none.'
                 properties:
+                  rights:
+                    default: Own
+                    description: Which rights and quotas those namespaces can give to their users.
+                    enum:
+                    - Own
+                    - Any
+                    type: string
                   selector:
-                    description: Labels of those namespaces.
+                    description: |-
+                      Labels of those namespaces; {} is all. Where a namespace is no longer among them, its topics stay and its users lose their
+                      passwords and rights.
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
@@ -1865,6 +1914,7 @@ spec:
                 required:
                 - selector
                 type: object
+                x-kubernetes-map-type: atomic
               pod:
                 description: Where the brokers' pods run and what they carry.
                 properties:

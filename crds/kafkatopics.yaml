@@ -61,13 +61,15 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A topic of a KafkaCluster in the same namespace. Topics that Kafka clients create appear here too.
+        description: A topic of a KafkaCluster. Topics that Kafka clients create appear here too.
         properties:
           spec:
             description: What the user wants of a topic.
             properties:
               cluster:
-                description: Name of the KafkaCluster, in the same namespace. A topic that has partitions stays in its cluster.
+                description: |-
+                  Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
+                  A topic that has partitions stays in its cluster.
                 maxLength: 253
                 minLength: 1
                 type: string

@@ -34,7 +34,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A user of a KafkaCluster in the same namespace: how they log in, what they may do, how much they may use. What kafka-acls.sh and kafka-configs.sh set for users appears here too.'
+        description: 'A user of a KafkaCluster: how they log in, what they may do, how much they may use. What kafka-acls.sh and kafka-configs.sh set for users appears here too.'
         properties:
           spec:
             description: What a user of a KafkaCluster logs in with and may do.
@@ -169,8 +169,8 @@ spec:
                 type: object
               cluster:
                 description: |-
-                  Name of the KafkaCluster, in the same namespace. A user who is there stays in that cluster: for another one make a
-                  new KafkaUser.
+                  Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
+                  A user who is there stays in that cluster: for another one make a new KafkaUser.
                 maxLength: 253
                 minLength: 1
                 type: string

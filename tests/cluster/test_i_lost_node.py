@@ -2,7 +2,7 @@
 import time
 
 import pytest
-from harness import machine, operators, replicas
+from harness import machine, replicas
 from harness.checker import Checker
 from harness.clusters import await_reason, pods
 from harness.kube import Namespace, cluster, kubectl, topic
@@ -17,12 +17,12 @@ WAYS = {
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_a_broker_begins_anew_on_another_node(operator, space, way):
+def test_a_broker_begins_anew_on_another_node(space, way):
     space.apply(cluster("local", 3), topic("kept", "local", 6, replicas=3))
     space.wait_ready("kafkacluster", "local")
     replicas.await_whole(space, "local")
-    busy = operators.busy_nodes(operator) | {
-        pod["spec"]["nodeName"] for pod in Namespace("local-path-storage").list("pods")}
+    # Names and volumes have one pod each; the operator has two.
+    busy = {pod["spec"]["nodeName"] for one in ("kube-system", "local-path-storage") for pod in Namespace(one).list("pods")}
     name, node = next((name, pod["spec"]["nodeName"]) for name, pod in pods(space, "local").items()
                       if pod["spec"]["nodeName"] not in busy)
     claim = space.get("pvc", f"data-{name}")["metadata"]["uid"]

@@ -3,6 +3,7 @@
 mod forward;
 mod listener;
 pub mod operator;
+mod pods;
 
 use std::{env, sync::Arc, time::Duration};
 
@@ -14,6 +15,7 @@ use serde::Deserialize;
 use crate::{Stop, connect::NO_BROKER_ADVICE};
 use forward::Forward;
 use listener::Listener;
+use pods::{Pods, Pool};
 
 const USER_AGENT: &str = concat!("milena/", env!("CARGO_PKG_VERSION"));
 /// How long the API server may take to answer.
@@ -21,7 +23,7 @@ const API_SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The port of brokers whose KafkaCluster names none.
 const POD_CLIENT_PORT: u16 = 9092;
 /// Brokers to begin at: some may be away.
-const BOOTSTRAP_PODS: i32 = 5;
+const BOOTSTRAP_PODS: usize = 5;
 
 const NOT_LOGGED_IN: &str = "the API server does not accept the kubeconfig's credentials (401 Unauthorized): log in again, as you do for kubectl";
 
@@ -49,6 +51,8 @@ struct Metadata {
 struct Spec {
     #[serde(default = "one")]
     brokers: i32,
+    #[serde(default)]
+    pools: Vec<Pool>,
     listeners: Option<Vec<Listener>>,
 }
 
@@ -141,9 +145,12 @@ pub async fn find(
     properties.set("ssl.endpoint.identification.algorithm", "");
     let mut config = Config::from_properties(&properties)?;
     let port = listener.port;
-    let entrance = |id| Endpoint { broker: Some(id), host: format!("{name}-{id}.{namespace}"), port };
-    config.bootstrap = (0..cluster.spec.brokers.min(BOOTSTRAP_PODS)).map(entrance).collect();
-    config.dial = Arc::new(Forward::new(client, namespace, name, port));
+    let pods =
+        Pods { cluster: name.clone(), brokers: cluster.spec.brokers, pools: cluster.spec.pools.clone() };
+    let entrance =
+        |id| Endpoint { broker: Some(id), host: format!("{}.{namespace}", pods.name_of(id)), port };
+    config.bootstrap = pods.ids().take(BOOTSTRAP_PODS).map(entrance).collect();
+    config.dial = Arc::new(Forward::new(client, namespace, pods, port));
     Ok((config, found))
 }
 

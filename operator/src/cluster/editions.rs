@@ -118,7 +118,7 @@ pub fn unrecorded(cluster: &Resolved, live: &Sets) -> Result<Templates, serde_js
 }
 
 /// The basis of a StatefulSet, by what each edition has added.
-fn basis_of(set: &DynamicObject) -> Option<Basis> {
+pub fn basis_of(set: &DynamicObject) -> Option<Basis> {
     let template = set.data.pointer("/spec/template")?;
     let annotations = template.pointer("/metadata/annotations")?;
     let spread = template.pointer("/spec/topologySpreadConstraints").and_then(Value::as_array);

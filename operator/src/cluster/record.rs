@@ -50,8 +50,10 @@ impl Record {
         let mut as_before = cluster.clone();
         as_before.record.images = Images::running(image, live.total("readyReplicas") > 0);
         let file = config_map.and_then(|map| map.data.get("data")?.get(build::FILE)).and_then(Value::as_str);
+        let of_pods =
+            || live.iter().find_map(|(_, set)| editions::basis_of(set)).map(|basis| basis.restart_settings);
         Ok(Self {
-            settings: file.map_or_else(|| build::properties(&cluster.spec.config), str::to_owned),
+            settings: file.map(str::to_owned).or_else(of_pods).unwrap_or_default(),
             templates: editions::unrecorded(&as_before, live)?,
             ..as_before.record
         })

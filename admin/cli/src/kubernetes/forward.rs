@@ -17,6 +17,7 @@ use tokio_tungstenite::{
     tungstenite::{Message, protocol::Role},
 };
 
+use super::pods::Pods;
 use crate::output::escape;
 
 /// The channel of the bytes themselves.
@@ -30,18 +31,18 @@ const FORWARD_BUFFER_BYTES: usize = 256 << 10;
 pub struct Forward {
     client: Client,
     namespace: String,
-    cluster: String,
+    pods: Pods,
     port: u16,
 }
 
 impl Forward {
     /// To that port of the pods of a KafkaCluster.
-    pub fn new(client: Client, namespace: &str, cluster: &str, port: u16) -> Forward {
-        Forward { client, namespace: namespace.to_owned(), cluster: cluster.to_owned(), port }
+    pub fn new(client: Client, namespace: &str, pods: Pods, port: u16) -> Forward {
+        Forward { client, namespace: namespace.to_owned(), pods, port }
     }
 
     async fn open(&self, broker: i32) -> io::Result<DuplexStream> {
-        let pod = format!("{}-{broker}", self.cluster);
+        let pod = self.pods.name_of(broker);
         let path =
             format!("/api/v1/namespaces/{}/pods/{pod}/portforward?ports={}", self.namespace, self.port);
         let mut key = [0; 16];

@@ -143,7 +143,10 @@ pub async fn release(
         present.owner_references.iter().flatten().cloned().partition(is_given_by_operator);
     if !given.is_empty() {
         tracing::info!(namespace, kind = kind.kind, name, "an object is to outlive its KafkaCluster");
-        write(context, &api, &present, with(others)).await?;
+        // Without an owner Argo CD would prune it.
+        let annotations =
+            Some(names::NOT_FROM_GIT.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        write(context, &api, &present, ObjectMeta { annotations, ..with(others) }).await?;
     }
     Ok(())
 }

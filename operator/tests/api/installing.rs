@@ -130,8 +130,8 @@ impl World {
             let api: Api<DynamicObject> = Api::all_with(self.plane.client.clone(), &resource);
             for object in api.list(&tracked).await.unwrap() {
                 let options = object.annotations().get("argocd.argoproj.io/sync-options");
-                let stays =
-                    !object.owner_references().is_empty() && options.is_some_and(|all| all == "Prune=false");
+                // Secrets that last as long as the volumes have no owner, and none has one after a restore.
+                let stays = options.is_some_and(|all| all == "Prune=false");
                 assert!(stays, "{kind} {}", object.name_any());
             }
         }

@@ -102,12 +102,13 @@ fn enough_others_have_to_be_in_sync_and_up() {
 
 #[test]
 fn disks_of_a_lost_node_go_while_another_broker_leads() {
-    let mut world = World::new(2);
+    let mut world = World::new(3);
     let config = [("min.insync.replicas".to_owned(), "2".into())].into();
-    world.create_with("a", KafkaTopicSpec { replicas: Some(2), config, ..World::spec(2) }, None);
+    world.create_with("a", KafkaTopicSpec { replicas: Some(3), config, ..World::spec(3) }, None);
     settle(&mut world);
     let lost = |world: &World| world.controller.replace(1, None, claims("old"), Some("node"));
     world.kill(1);
+    world.kill(2);
     settle(&mut world);
     assert!(matches!(step(&world, None, "old"), Step::Blocked(_)), "the broker may come back");
     assert!(matches!(lost(&world), Step::Remember(Replacing { lost_node: Some(_), .. })));

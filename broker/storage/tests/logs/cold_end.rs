@@ -17,6 +17,9 @@ fn make_cold(path: &Path) -> bool {
     let file = File::open(path).unwrap();
     fadvise(&file, 0, None, Advice::DontNeed).unwrap();
     let read = preadv2(&file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT);
+    // That look has begun to read the file in again.
+    std::fs::read(path).unwrap();
+    fadvise(&file, 0, None, Advice::DontNeed).unwrap();
     read == Err(Errno::AGAIN)
 }
 

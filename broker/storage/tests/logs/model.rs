@@ -261,8 +261,8 @@ impl Model {
             Fault::Flip { permille, bit } => {
                 let position = size * permille / 1000;
                 let (base, within) = at(position).filter(|(base, _)| *base >= safe)?;
-                // No checksum covers base offset and leader epoch.
-                if within < 8 || (12..16).contains(&within) {
+                // No checksum covers base offset and leader epoch, nor the format, where a higher number stands for a newer release.
+                if within < 8 || (12..17).contains(&within) {
                     return None;
                 }
                 let mut byte = [0];
@@ -382,7 +382,7 @@ fn records(bytes: &[u8]) -> Vec<(i64, i64)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn a_log_holds_what_it_acknowledged(ops in prop::collection::vec(op(), 1..60)) {

@@ -66,7 +66,7 @@ class Issuer:
         public = {"kty": "RSA", "use": "sig", "alg": "RS256", "e": "AQAB", "n": b64(bytes.fromhex(modulus))}
         self.keys.append((path, {**public, "kid": f"key-{len(self.keys)}"}))
 
-    def token(self, user="alice", lifetime=600, **claims):
+    def token(self, user="alice", lifetime=86400, **claims):
         """A token of that user, which lasts for so many seconds."""
         path, public = self.keys[-1]
         now = int(time.time())

@@ -45,8 +45,9 @@ mod writer;
 
 pub use brokers::{Broker, Overview};
 pub use clients::ConnectedClient;
-pub use cluster::Cluster;
+pub use cluster::{Cluster, Topics};
 pub use config::{Config, Properties, Sasl, Tls};
+pub use connection::Connection;
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{Error, Kafka, Result};
 pub use groups::{

@@ -21,6 +21,7 @@ pub mod logging;
 pub mod login;
 pub mod memory;
 pub mod metrics;
+pub mod mirrors;
 pub mod node;
 mod page;
 pub mod peers;

@@ -113,6 +113,7 @@ impl Running {
         for kind in &coordinators::KINDS {
             tokio::spawn((kind.follow)(broker.coordinators.clone(), stop.subscribe()));
         }
+        tokio::spawn(broker.mirrors.clone().follow_plans(stop.subscribe()));
         let members =
             internal.map(|listener| serve_internal_port(listener, broker.clone(), stop.subscribe()));
         let clients = serve_clients(listeners, broker.clone(), stop.subscribe());

@@ -65,7 +65,7 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
         .iter()
         .map(|(name, value)| (name.clone(), settings::canonical(name, value.as_str()).into()));
     let (replicas, config) = (replicas.map(i32::from), config.collect());
-    Ok(NewTopic { name: asked.name, partitions, replicas, assignment, config, earlier: None })
+    Ok(NewTopic { name: asked.name, partitions, replicas, assignment, config, earlier: None, mirrored: None })
 }
 
 /// The replicas that are named for partitions, and how many of both that makes; nothing where none are named.

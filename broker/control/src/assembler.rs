@@ -220,6 +220,7 @@ impl Assembler {
         let held = &self.image.held;
         let acts = |partition| !held.contains(&PartitionKey { topic_id: id, partition });
         let topic = Topic {
+            mirror: None,
             id,
             name: named.name.clone(),
             config: named.config.clone(),

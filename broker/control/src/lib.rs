@@ -161,6 +161,17 @@ pub struct NewTopic {
     pub config: Config,
     /// The deleted topic that comes back by it, with all that it had.
     pub earlier: Option<Earlier>,
+    /// Where it follows a topic of another cluster.
+    pub mirrored: Option<Mirrored>,
+}
+
+/// What a topic follows.
+#[derive(Clone, Debug)]
+pub struct Mirrored {
+    /// Name of the KafkaMirror.
+    pub mirror: String,
+    /// The topic's id at the source, which it has here, too; none where the source has no ids.
+    pub id: Option<Uuid>,
 }
 
 /// A deleted topic that is to come back.

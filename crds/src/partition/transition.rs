@@ -52,8 +52,17 @@ impl PartitionState {
         let leader = isr.first().map(|member| member.broker);
         let elr = Vec::new();
         let (adding, removing) = (Vec::new(), Vec::new());
-        let state =
-            Self { replicas, leader, leader_epoch: 0, partition_epoch: 0, isr, elr, adding, removing };
+        let state = Self {
+            replicas,
+            leader,
+            leader_epoch: 0,
+            partition_epoch: 0,
+            isr,
+            elr,
+            adding,
+            removing,
+            mirror: None,
+        };
         if leader.is_none() {
             return Err(NotPossible::Invalid("no replica is in sync"));
         }

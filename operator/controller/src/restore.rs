@@ -230,6 +230,7 @@ impl Controller {
             elr: Vec::new(),
             adding: Vec::new(),
             removing: Vec::new(),
+            mirror: None,
         })
     }
 

@@ -7,6 +7,7 @@ use imbl::{HashMap, HashSet, OrdMap, ordmap::DiffItem};
 use milena_crds::{
     KafkaClusterSpec,
     deleted::DeletedTopic,
+    mirror::MirrorPlans,
     names,
     partition::{Offline, PartitionKey, PartitionState},
     settings::{Config, usual},
@@ -50,6 +51,8 @@ pub struct ClusterImage {
     pub settings: Arc<Settings>,
     /// Users, their rights, quotas and passwords.
     pub users: Arc<Users>,
+    /// KafkaMirrors of this cluster.
+    pub mirrors: Arc<MirrorPlans>,
 }
 
 /// What settings are of, as `kafka-configs.sh` names it.
@@ -156,6 +159,8 @@ pub struct Topic {
     pub replicas: Option<i32>,
     /// By partition number; none where the state is not known (yet).
     pub partitions: Vec<Option<PartitionState>>,
+    /// The KafkaMirror that it belongs to, before the cut and after it.
+    pub mirror: Option<Arc<str>>,
 }
 
 impl Topic {
@@ -265,7 +270,14 @@ mod tests {
         for (id, name, replicas) in topics {
             let (id, name) = (Uuid::from_u128(*id), Arc::from(*name));
             let (config, partitions) = (Config::default(), Vec::new());
-            image.put_topic(Arc::new(Topic { id, name, config, replicas: Some(*replicas), partitions }));
+            image.put_topic(Arc::new(Topic {
+                id,
+                name,
+                config,
+                replicas: Some(*replicas),
+                partitions,
+                mirror: None,
+            }));
         }
         image
     }

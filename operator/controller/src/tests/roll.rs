@@ -197,6 +197,7 @@ fn state(replicas: &[i32], isr: &[i32]) -> PartitionState {
         elr: Vec::new(),
         adding: Vec::new(),
         removing: Vec::new(),
+        mirror: None,
     }
 }
 

@@ -368,6 +368,7 @@ impl Record {
         let most = usize::try_from(MAX_PARTITIONS).unwrap_or(usize::MAX);
         let state = |text: &Option<String>| text.as_deref().and_then(|text| text.parse().ok());
         Some(Topic {
+            mirror: None,
             id: *id,
             name: Arc::from(name.as_str()),
             config: config.clone(),

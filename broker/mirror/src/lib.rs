@@ -1,0 +1,1 @@
+//! What a broker decides while it follows another Kafka cluster, the source. Time and the source's answers come as arguments.

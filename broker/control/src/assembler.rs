@@ -16,7 +16,10 @@ use milena_crds::{
 use tracing::warn;
 use uuid::Uuid;
 
-use crate::cluster::{BrokerInfo, ClusterImage, Settings, Topic, Users};
+use crate::{
+    cluster::{BrokerInfo, ClusterImage, Settings, Topic, Users},
+    mirrored::{Origin, read_annotations},
+};
 
 /// Keeps what the objects say and the picture that follows from it.
 #[derive(Default)]
@@ -34,6 +37,8 @@ struct Named {
     name: Arc<str>,
     config: Config,
     replicas: Option<i32>,
+    mirror: Option<Arc<str>>,
+    origin: Option<Origin>,
 }
 
 #[derive(Default)]
@@ -103,10 +108,13 @@ impl Assembler {
     /// A KafkaTopic that was made or changed.
     pub fn apply_topic(&mut self, topic: &KafkaTopic) {
         let Some(id) = topic.topic_id() else { return };
+        let (mirror, origin) = read_annotations(topic);
         let named = Named {
             name: Arc::from(topic.topic_name()),
             config: topic.spec.config.clone(),
             replicas: topic.spec.replicas,
+            mirror,
+            origin,
         };
         self.topics.insert(id, named);
         self.rebuild(id);
@@ -220,7 +228,8 @@ impl Assembler {
         let held = &self.image.held;
         let acts = |partition| !held.contains(&PartitionKey { topic_id: id, partition });
         let topic = Topic {
-            mirror: None,
+            mirror: named.mirror.clone(),
+            origin: named.origin.clone(),
             id,
             name: named.name.clone(),
             config: named.config.clone(),

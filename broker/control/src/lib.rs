@@ -10,6 +10,7 @@ use std::{
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use milena_crds::{
+    KafkaUserSpec,
     elections::Wish,
     moves::Moves,
     names,
@@ -27,12 +28,14 @@ use crate::{
     users::{AclChanges, CredentialEdit},
 };
 
+pub use mirrored::{Mirrored, Origin};
 pub use spelling::check_spelling;
 
 pub mod assembler;
 pub mod cluster;
 pub mod embedded;
 pub mod listeners;
+pub mod mirrored;
 #[cfg(test)]
 #[path = "../../storage/tests/support/mutate.rs"]
 mod mutate;
@@ -61,6 +64,12 @@ pub trait ControlPlane: Send + Sync {
 
     /// Sets (some) or resets (none) topic settings; settings that are not named stay.
     fn alter_topic(&self, name: &str, changes: ConfigChanges) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Makes a topic that exists a mirror's. It keeps its id and its records.
+    fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Writes a whole KafkaUser of this cluster, or deletes it (none).
+    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Sets (some) or resets (none) settings of one broker, or of all where none is named; settings that are not named stay.
     fn alter_brokers(
@@ -165,15 +174,6 @@ pub struct NewTopic {
     pub mirrored: Option<Mirrored>,
 }
 
-/// What a topic follows.
-#[derive(Clone, Debug)]
-pub struct Mirrored {
-    /// Name of the KafkaMirror.
-    pub mirror: String,
-    /// The topic's id at the source, which it has here, too; none where the source has no ids.
-    pub id: Option<Uuid>,
-}
-
 /// A deleted topic that is to come back.
 #[derive(Clone, Debug)]
 pub struct Earlier {
@@ -192,6 +192,9 @@ impl NewTopic {
     pub fn annotations(&self) -> Option<BTreeMap<String, String>> {
         if let Some(earlier) = &self.earlier {
             return Some(earlier.annotations.clone());
+        }
+        if let Some(mirrored) = &self.mirrored {
+            return Some(mirrored.annotations());
         }
         let assignment = (!self.assignment.0.is_empty()).then(|| self.assignment.to_string())?;
         Some([(names::ASSIGN.to_owned(), assignment)].into())

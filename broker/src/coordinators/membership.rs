@@ -159,6 +159,7 @@ mod tests {
         let state = milena_crds::partition::PartitionState { leader: Some(leader), ..state.as_ref().clone() };
         let topic = Topic {
             mirror: None,
+            origin: None,
             id: leads(4).topic_id,
             name: TRANSACTIONS_TOPIC.into(),
             config: Default::default(),

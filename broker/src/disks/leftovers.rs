@@ -138,6 +138,7 @@ mod tests {
             image.known.insert(id);
             image.put_topic(Arc::new(Topic {
                 mirror: None,
+                origin: None,
                 id,
                 name: name.into(),
                 config: Config::new(),

@@ -221,6 +221,7 @@ mod tests {
                 replicas,
                 partitions: Vec::new(),
                 mirror: None,
+                origin: None,
             };
             let mut image = ClusterImage::default();
             image.put_topic(Arc::new(topic));

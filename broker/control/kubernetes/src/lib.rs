@@ -40,13 +40,14 @@ use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use kube::Client;
 use milena_control::{
-    Answered, ConfigChanges, ControlPlane, IsrChange, NewTopic, Refusal,
+    Answered, ConfigChanges, ControlPlane, IsrChange, Mirrored, NewTopic, Refusal,
     cluster::{ClusterImage, Entity, Topic},
     listeners::WantedListeners,
     quotas::{QuotaChanges, QuotaEntity},
     users::{AclChanges, CredentialEdit, UserEdit},
 };
 use milena_crds::{
+    KafkaUserSpec,
     elections::Wish,
     moves::Moves,
     partition::{Generation, Offline, PartitionKey, PartitionState},
@@ -293,6 +294,15 @@ impl ControlPlane for Kubernetes {
     fn alter_topic(&self, name: &str, changes: ConfigChanges) -> BoxFuture<'_, Result<(), Refusal>> {
         let id = self.topic_id(name);
         async move { self.topics.alter(id?, &changes).await }.boxed()
+    }
+
+    fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>> {
+        async move { self.topics.give_to_mirror(topic, &mirrored).await }.boxed()
+    }
+
+    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
+        let object = object.to_owned();
+        async move { self.users.put(&object, spec).await }.boxed()
     }
 
     fn alter_brokers(

@@ -7,7 +7,7 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions},
 };
-use milena_control::{ConfigChanges, Earlier, NewTopic, Refusal, wanted};
+use milena_control::{ConfigChanges, Earlier, Mirrored, NewTopic, Refusal, wanted};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, moves::Moves, names};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -130,6 +130,14 @@ impl Topics {
             }
         })
         .await
+    }
+
+    /// Makes a topic a mirror's.
+    ///
+    /// # Errors
+    /// As [`Topics::create`].
+    pub async fn give_to_mirror(&self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
+        self.change(id, |_| Ok(Some(Merge::Annotations(json!(mirrored.annotations()))))).await
     }
 
     /// Asks the operator, by an annotation, to move partitions. What was asked before and has not begun is kept.

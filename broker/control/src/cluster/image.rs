@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Features, Users};
-use crate::ConfigChanges;
+use crate::{ConfigChanges, Origin};
 
 /// Brokers, topics and settings at one moment.
 #[derive(Clone, Debug, Default)]
@@ -161,6 +161,8 @@ pub struct Topic {
     pub partitions: Vec<Option<PartitionState>>,
     /// The KafkaMirror that it belongs to, before the cut and after it.
     pub mirror: Option<Arc<str>>,
+    /// The topic that it follows at that mirror's source.
+    pub origin: Option<Origin>,
 }
 
 impl Topic {
@@ -168,6 +170,11 @@ impl Topic {
     #[inline]
     pub fn is_internal(&self) -> bool {
         names::is_internal(&self.name)
+    }
+
+    /// The id by which a mirror's source knows the topic. Mostly it is ours.
+    pub fn source_id(&self) -> Uuid {
+        self.origin.as_ref().and_then(|origin| origin.id).unwrap_or(self.id)
     }
 
     /// Whether a broker leads any of its partitions.
@@ -277,6 +284,7 @@ mod tests {
                 replicas: Some(*replicas),
                 partitions,
                 mirror: None,
+                origin: None,
             }));
         }
         image

@@ -19,7 +19,7 @@ use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use milena_controller::{Broker, Liveness};
 use milena_crds::{
-    KafkaCluster,
+    KafkaCluster, KafkaUserSpec,
     elections::Wish,
     moves::Moves,
     partition::{Generation, Member, PartitionKey, Report},
@@ -35,7 +35,7 @@ use tokio::{
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{Answered, ConfigChanges, ControlPlane, IsrChange, NewTopic, Refusal};
+use super::{Answered, ConfigChanges, ControlPlane, IsrChange, Mirrored, NewTopic, Refusal};
 use crate::{
     cluster::{BrokerInfo, ClusterImage, Entity},
     listeners::WantedListeners,
@@ -306,6 +306,23 @@ impl ControlPlane for Embedded {
                     }
                     Ok(())
                 })
+            })
+        })
+    }
+
+    fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move { self.change(|store| store.give_to_mirror(topic, &mirrored)) })
+    }
+
+    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
+        let object = object.to_owned();
+        Box::pin(async move {
+            self.change(|store| {
+                let cluster = store.cluster().metadata.name.clone().unwrap_or_default();
+                Ok(match spec {
+                    Some(spec) => store.put_user(&object, KafkaUserSpec { cluster, ..spec }),
+                    None => store.remove_user(&object),
+                }?)
             })
         })
     }

@@ -369,6 +369,7 @@ impl Record {
         let state = |text: &Option<String>| text.as_deref().and_then(|text| text.parse().ok());
         Some(Topic {
             mirror: None,
+            origin: None,
             id: *id,
             name: Arc::from(name.as_str()),
             config: config.clone(),

@@ -54,8 +54,8 @@ pub struct Cli {
     #[arg(long = "config", env = "MILENA_CONFIG", value_name = "KEY=VALUE", value_delimiter = '\n', value_parser = key_value)]
     pub config: Vec<(String, String)>,
 
-    /// A YAML file of KafkaCluster and KafkaTopic objects, as kubectl apply takes it. May be repeated; in the
-    /// environment one a line.
+    /// A YAML file of Milena's objects and their Secrets, as kubectl apply takes it. KafkaMirrors are followed as the
+    /// file changes. May be repeated; in the environment one a line.
     #[arg(long, env = "MILENA_APPLY", value_name = "FILE", value_delimiter = '\n')]
     pub apply: Vec<PathBuf>,
 

@@ -4,17 +4,19 @@
 
 mod patterns;
 mod plan;
+mod record;
 mod report;
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use patterns::Patterns;
 pub use plan::{ClientProperties, MirrorPlan, MirrorPlans, Phase};
+pub use record::{MIRRORS_KEY, MirrorRecord, MirrorRecords, plans_of};
 pub use report::{Lag, MirrorReport, PartReport, ReadyPartition, Trouble};
 
 use crate::ConfigValue;
@@ -68,6 +70,19 @@ use crate::ConfigValue;
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
         description = "Why, in one word"
+    ),
+    printcolumn(
+        name = "Topics",
+        type_ = "integer",
+        json_path = ".status.topicCount",
+        description = "How many topics it has"
+    ),
+    printcolumn(
+        name = "Furthest-Behind",
+        type_ = "string",
+        json_path = ".status.topics[0].name",
+        description = "The first of status.topics",
+        priority = 1
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
@@ -131,16 +146,43 @@ pub enum Serving {
 pub struct KafkaMirrorStatus {
     /// Conditions; the one of type Ready says whether the mirror does what its spec says, and if not what to do.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+    /// The generation of the spec that this status speaks of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// How far a cut, or the way back, has come.
+    pub phase: Phase,
     /// Which cluster takes records now.
     pub serving: Serving,
     /// Records that only the source has.
     pub records_behind: i64,
     /// How long ago the topic that is furthest behind had all that the source had.
     pub seconds_behind: i64,
-    /// The same topic by topic, those first that are furthest behind.
+    /// How many topics the mirror has.
+    pub topic_count: i32,
+    /// The 200 topics that are furthest behind, in that order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<MirroredTopic>,
+    /// After a cut without the source: what only the source may have, of the 200 topics that were furthest behind.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub may_be_missing: Vec<MissingRecords>,
+}
+
+/// Records of one topic that a cut without the source may have left there.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MissingRecords {
+    /// Kafka's name of the topic.
+    pub topic: String,
+    /// How many records are known to be missing.
+    pub records: i64,
+    /// Whatever the source took after this time may be missing. Left out where no broker could say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<Time>,
+    /// The first offset that may be missing, by partition: 0:120,1:98. Left out where the status has no room for it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub from_offsets: String,
 }
 
 /// How far one topic is behind.

@@ -1,5 +1,6 @@
 //! The state of one partition: its text in KafkaPartitions, and the changes that the coordination rules allow.
 
+mod mirror;
 mod offline;
 mod reassign;
 mod removal;

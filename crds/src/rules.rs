@@ -5,7 +5,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::CustomResourceExt as _;
 
-use crate::{KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser};
+use crate::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser};
 
 /// A rule on the field at `path`; the object itself where the path is empty.
 struct Rule {
@@ -179,6 +179,7 @@ const USER: &[Rule] = &[
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     vec![
         [CLUSTER, LISTENERS, POOLS, ZOOKEEPER].into_iter().fold(KafkaCluster::crd(), with_rules),
+        with_rules(KafkaMirror::crd(), &[]),
         with_rules(KafkaPartitions::crd(), &[]),
         with_rules(KafkaTopic::crd(), TOPIC),
         with_rules(KafkaUser::crd(), USER),

@@ -9,6 +9,7 @@ use std::{
 use milena_crds::{
     KafkaPartitions, KafkaPartitionsSpec, KafkaTopic,
     deleted::DeletedTopic,
+    mirror::MirrorPlans,
     partition::{PartitionKey, PartitionState},
     settings::Config,
     topic::MAX_PARTITIONS,
@@ -77,6 +78,13 @@ impl Assembler {
     pub fn set_settings(&mut self, settings: Settings) {
         if *self.image.settings != settings {
             self.image.settings = Arc::new(settings);
+        }
+    }
+
+    /// The plans of mirrors.
+    pub fn set_mirrors(&mut self, plans: MirrorPlans) {
+        if *self.image.mirrors != plans {
+            self.image.mirrors = Arc::new(plans);
         }
     }
 
@@ -228,7 +236,8 @@ impl Assembler {
         let held = &self.image.held;
         let acts = |partition| !held.contains(&PartitionKey { topic_id: id, partition });
         let topic = Topic {
-            mirror: named.mirror.clone(),
+            // A KafkaTopic that has lost its annotation stays the mirror's until the cut.
+            mirror: named.mirror.clone().or_else(|| states.values().find_map(|state| state.mirror.clone())),
             origin: named.origin.clone(),
             id,
             name: named.name.clone(),

@@ -10,8 +10,9 @@ use std::{
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use milena_crds::{
-    KafkaUserSpec,
+    KafkaMirror, KafkaUserSpec,
     elections::Wish,
+    mirror::Serving,
     moves::Moves,
     names,
     partition::{PartitionKey, PartitionState},
@@ -36,6 +37,7 @@ pub mod cluster;
 pub mod embedded;
 pub mod listeners;
 pub mod mirrored;
+pub mod mirrors;
 #[cfg(test)]
 #[path = "../../storage/tests/support/mutate.rs"]
 mod mutate;
@@ -70,6 +72,17 @@ pub trait ControlPlane: Send + Sync {
 
     /// Writes a whole KafkaUser of this cluster, or deletes it (none).
     fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// The KafkaMirrors of this cluster with their status, without `spec.source.config`.
+    fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>>;
+
+    /// Says which cluster is to serve a mirror's topics, and whether a cut may do without the source.
+    fn set_serving(
+        &self,
+        mirror: &str,
+        serving: Serving,
+        without_source: bool,
+    ) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Sets (some) or resets (none) settings of one broker, or of all where none is named; settings that are not named stay.
     fn alter_brokers(

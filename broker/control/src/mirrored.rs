@@ -20,6 +20,19 @@ pub struct Origin {
     pub id: Option<Uuid>,
 }
 
+impl Origin {
+    /// As the annotation has it, and a broker's memory.
+    pub fn text(&self) -> String {
+        format!("{}/{}", self.cluster, self.id.map(|id| id.to_string()).unwrap_or_default())
+    }
+
+    /// The origin in such a text.
+    pub fn read(text: &str) -> Option<Origin> {
+        let (cluster, id) = text.rsplit_once('/')?;
+        Some(Origin { cluster: cluster.into(), id: Uuid::parse_str(id).ok() })
+    }
+}
+
 /// What a topic follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mirrored {
@@ -34,9 +47,7 @@ pub struct Mirrored {
 impl Mirrored {
     /// What the KafkaTopic says of it.
     pub fn annotations(&self) -> BTreeMap<String, String> {
-        let there = self.origin.id.map(|id| id.to_string()).unwrap_or_default();
-        let origin = format!("{}/{there}", self.origin.cluster);
-        let all = [(names::MIRROR, self.mirror.clone()), (MIRROR_OF, origin)];
+        let all = [(names::MIRROR, self.mirror.clone()), (MIRROR_OF, self.origin.text())];
         let id = self.id.map(|id| (names::TOPIC_ID, id.to_string()));
         all.into_iter().chain(id).map(|(name, value)| (name.to_owned(), value)).collect()
     }
@@ -45,8 +56,7 @@ impl Mirrored {
 /// The mirror that a KafkaTopic names, and the topic that it follows.
 pub fn read_annotations(topic: &KafkaTopic) -> (Option<Arc<str>>, Option<Origin>) {
     let annotations = topic.annotations();
-    let origin = annotations.get(MIRROR_OF).and_then(|text| text.rsplit_once('/'));
-    let origin = origin.map(|(cluster, id)| Origin { cluster: cluster.into(), id: Uuid::parse_str(id).ok() });
+    let origin = annotations.get(MIRROR_OF).and_then(|text| Origin::read(text));
     (annotations.get(names::MIRROR).map(|name| name.as_str().into()), origin)
 }
 

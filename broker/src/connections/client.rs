@@ -162,7 +162,7 @@ impl Client {
         }
         self.answer_waiting().await?;
         if let Some(question) = peers::question_of_first_release(&self.broker.peers, &frame.bytes) {
-            let answer = reports::answer(&self.broker.node, &question?);
+            let answer = reports::answer(&self.broker, &question?);
             return write_bytes(&self.connection, &self.broker.node, &answer).await;
         }
         self.answer_request(frame, timer).await

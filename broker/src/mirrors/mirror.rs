@@ -99,6 +99,6 @@ impl Mirror {
         if phase.is_none() {
             found.ready.clear();
         }
-        MirrorReport { name: plan.name.clone(), phase, round: plan.round, found }
+        MirrorReport { name: plan.name.clone(), phase, round: plan.round, found, ends: Vec::new() }
     }
 }

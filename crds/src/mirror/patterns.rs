@@ -26,6 +26,43 @@ impl Patterns {
         };
         is_taken && !left_out.any(|pattern| fits(pattern, name))
     }
+
+    /// A name that these patterns and the others both take, with `~` for any text.
+    #[must_use]
+    pub fn common_name(&self, other: &Self) -> Option<String> {
+        let (ours, theirs) = (self.taking(), other.taking());
+        let pairs = ours.iter().flat_map(|one| theirs.iter().map(move |other| (*one, *other)));
+        pairs
+            .map(|(one, other)| name_for_both(one, other))
+            .find(|name| self.matches(name) && other.matches(name))
+    }
+
+    /// The patterns that take names.
+    fn taking(&self) -> Vec<&str> {
+        let taking = self.0.iter().map(String::as_str).filter(|pattern| !pattern.starts_with('!'));
+        let taking: Vec<&str> = taking.map(|pattern| if pattern == ".*" { "*" } else { pattern }).collect();
+        if taking.is_empty() { vec!["*"] } else { taking }
+    }
+}
+
+/// The most general name that fits both patterns, if any name does.
+fn name_for_both(one: &str, other: &str) -> String {
+    fn parts(pattern: &str) -> Option<(&str, &str, &str)> {
+        let (start, rest) = pattern.split_once('*')?;
+        let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+        Some((start, middle, end))
+    }
+    match (parts(one), parts(other)) {
+        (None, _) => one.to_owned(),
+        (_, None) => other.to_owned(),
+        (Some(one), Some(other)) => {
+            let start = if one.0.len() > other.0.len() { one.0 } else { other.0 };
+            let end = if one.2.len() > other.2.len() { one.2 } else { other.2 };
+            let middle = [one.1, other.1].into_iter().filter(|middle| !middle.is_empty());
+            let middle: String = middle.map(|middle| format!("{}~", middle.replace('*', "~"))).collect();
+            format!("{start}~{middle}{end}")
+        }
+    }
 }
 
 fn fits(pattern: &str, name: &str) -> bool {
@@ -43,6 +80,23 @@ fn fits(pattern: &str, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_is_found_that_two_mirrors_would_take() {
+        let patterns = |text: &str| Patterns(text.split_whitespace().map(str::to_owned).collect());
+        for (one, other, common) in [
+            ("*", ".*", Some("~")),
+            ("*", "", None),
+            ("orders", "* !orders", None),
+            ("orders shop", "!orders", Some("shop")),
+            ("a-*", "b-*", None),
+            ("a-*", "*-v1", Some("a-~-v1")),
+            ("a-*", "* !a-*", None),
+            ("a-* !a-1", "*x*", Some("a-~x~")),
+        ] {
+            assert_eq!(patterns(one).common_name(&patterns(other)).as_deref(), common, "{one} | {other}");
+        }
+    }
 
     #[test]
     fn names_are_taken_and_left_out() {

@@ -16,6 +16,8 @@ pub type MirrorPlans = BTreeMap<String, MirrorPlan>;
 pub struct MirrorPlan {
     /// Name of the KafkaMirror.
     pub name: String,
+    /// Its uid: one that is made again under the name is another mirror.
+    pub uid: String,
     /// How the source is reached.
     pub client: ClientProperties,
     /// Which topics follow.
@@ -28,6 +30,8 @@ pub struct MirrorPlan {
     pub phase: Phase,
     /// Rises with each attempt at one: what was ready in an earlier round does not count.
     pub round: i64,
+    /// Whether the cut is made, or was made, without the source.
+    pub without_source: bool,
     /// Most bytes a second that all brokers together fetch.
     pub bytes_per_second: Option<i64>,
     /// Whether the source is written to after the cut.

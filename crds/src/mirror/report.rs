@@ -19,6 +19,8 @@ pub struct MirrorReport {
     pub round: i64,
     /// What its parts have found, together.
     pub found: PartReport,
+    /// In a cut without the source: topic id, number and high watermark of each partition that the broker leads.
+    pub ends: Vec<(Uuid, i32, i64)>,
 }
 
 /// What one part of a broker has found.

@@ -204,6 +204,10 @@ fn judge(old: &PartitionState, new: &PartitionState, min_insync_replicas: usize)
     if old.partition_epoch.checked_add(1) != Some(new.partition_epoch) {
         return Err("a change adds one to the partition epoch");
     }
+    if old.mirror != new.mirror {
+        let alone = old.with_mirror(new.mirror.clone()).is_ok_and(|alone| alone == *new);
+        return if alone { Ok(()) } else { Err("nothing else changes where the mirror does") };
+    }
     let placed = |state: &PartitionState| [&state.replicas, &state.adding, &state.removing].map(Clone::clone);
     if placed(old) != placed(new) {
         return reassign::judge(old, new);

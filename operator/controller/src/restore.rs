@@ -230,7 +230,7 @@ impl Controller {
             elr: Vec::new(),
             adding: Vec::new(),
             removing: Vec::new(),
-            mirror: None,
+            mirror: stored.mirror.clone(),
         })
     }
 

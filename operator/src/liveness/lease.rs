@@ -17,6 +17,8 @@ const LISTS_TOPICS: u32 = 2;
 const KEEPS_DELETED: u32 = 3;
 /// From this version on they can say how full their disks are and how much traffic they have.
 const TELLS_USAGE: u32 = 4;
+/// From this version on they follow KafkaMirrors.
+const FOLLOWS_MIRRORS: u32 = 5;
 
 /// A Lease as it was read.
 #[derive(Clone, Debug)]
@@ -82,6 +84,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         node: None,
         keeps_deleted: understands >= KEEPS_DELETED,
         tells_usage: understands >= TELLS_USAGE,
+        follows_mirrors: understands >= FOLLOWS_MIRRORS,
         deleted_for_good: note(names::DELETED_FOR_GOOD)
             .and_then(|text| text.parse().ok())
             .unwrap_or_default(),

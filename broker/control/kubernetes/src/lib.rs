@@ -13,12 +13,14 @@ mod known_users;
 mod lease;
 mod listeners;
 pub mod memory;
+mod mirrors;
 #[cfg(test)]
 #[path = "../../../storage/tests/support/mutate.rs"]
 mod mutate;
 mod outage;
 mod picture;
 mod place;
+mod plans;
 mod refusal;
 mod settings;
 mod topics;
@@ -47,8 +49,9 @@ use milena_control::{
     users::{AclChanges, CredentialEdit, UserEdit},
 };
 use milena_crds::{
-    KafkaUserSpec,
+    KafkaMirror, KafkaUserSpec,
     elections::Wish,
+    mirror::Serving,
     moves::Moves,
     partition::{Generation, Offline, PartitionKey, PartitionState},
 };
@@ -68,7 +71,9 @@ use known_users::KnownUsers;
 use lease::{Registration, record::Life, snapshots::Found};
 use listeners::Listeners;
 use memory::{Home, Memory, Remembered};
+use mirrors::Mirrors;
 use picture::Picture;
+use plans::KnownPlans;
 use settings::Settings;
 use topics::Topics;
 use users::Users;
@@ -120,6 +125,7 @@ pub struct Kubernetes {
     topics: Topics,
     settings: Settings,
     users: Users,
+    mirrors: Mirrors,
     isr: Isr,
     registration: Registration,
     /// The key by which the others know this broker.
@@ -195,11 +201,12 @@ impl Kubernetes {
         if let Some(known_users) = known_users.clone() {
             tasks.spawn(known_users.follow(shown.clone()));
         }
+        let main = dirs.opened().first().ok_or(StartError::Ended)?;
+        let plans = KnownPlans::remembered(main.path());
         let follower =
-            Follower { picture, memory, known_users, images, reporter, unchecked, first: Some(first) };
+            Follower { picture, memory, known_users, plans, images, reporter, unchecked, first: Some(first) };
         tasks.spawn(follower.run(client.clone(), patient, place.clone(), registration.state()));
         seen.await.map_err(|_| StartError::Ended)?;
-        let main = dirs.opened().first().ok_or(StartError::Ended)?;
         let listeners = Listeners::remembered(main.path());
         let wanted = listeners.wanted();
         tasks.spawn(listeners.start(&client, &place, &registration.state()).await);
@@ -211,6 +218,7 @@ impl Kubernetes {
             topics,
             settings,
             users,
+            mirrors: Mirrors::new(client, &place),
             isr,
             registration,
             key,
@@ -303,6 +311,20 @@ impl ControlPlane for Kubernetes {
     fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
         let object = object.to_owned();
         async move { self.users.put(&object, spec).await }.boxed()
+    }
+
+    fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>> {
+        self.mirrors.list().boxed()
+    }
+
+    fn set_serving(
+        &self,
+        mirror: &str,
+        serving: Serving,
+        without_source: bool,
+    ) -> BoxFuture<'_, Result<(), Refusal>> {
+        let mirror = mirror.to_owned();
+        async move { self.mirrors.set_serving(&mirror, serving, without_source).await }.boxed()
     }
 
     fn alter_brokers(

@@ -11,7 +11,7 @@ use std::{
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use milena_crds::{
-    GROUP, KafkaCluster, KafkaTopic, KafkaUser, VERSION, names,
+    GROUP, KafkaCluster, KafkaMirror, KafkaTopic, KafkaUser, VERSION, names,
     partition::MAX_REPLICAS,
     settings::{self, Config, Scope, SettingError},
     topic::MAX_PARTITIONS,
@@ -40,6 +40,8 @@ pub enum Manifest {
     Topic(Box<KafkaTopic>),
     /// A user.
     User(Box<KafkaUser>),
+    /// Another cluster to follow.
+    Mirror(Box<KafkaMirror>),
     /// What others refer to; it is not kept. All of it is in `data`.
     Secret(Box<Secret>),
 }
@@ -136,9 +138,15 @@ impl Document<'_> {
                 self.check_user(file, &user)?;
                 Manifest::User(Box::new(user))
             }
+            "KafkaMirror" => {
+                let mirror: KafkaMirror = self.object(file, value)?;
+                self.no_unknown_fields(file, value, &mirror)?;
+                self.check_mirror(file, &mirror)?;
+                Manifest::Mirror(Box::new(mirror))
+            }
             other => {
                 let message = format!(
-                    "'{other}' is not taken here; allowed: KafkaCluster, KafkaTopic, KafkaUser, Secret"
+                    "'{other}' is not taken here; allowed: KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, Secret"
                 );
                 return Err(self.wrong(file, &["kind"], &message));
             }
@@ -158,7 +166,7 @@ impl Document<'_> {
             };
             let message = match value.get("kind").and_then(Value::as_str) {
                 // What stands there may be a password.
-                Some("Secret" | "KafkaUser") => yaml::without_value(&message),
+                Some("Secret" | "KafkaUser" | "KafkaMirror") => yaml::without_value(&message),
                 _ => message,
             };
             self.wrong(file, &field, &(message + hint))
@@ -266,6 +274,15 @@ impl Document<'_> {
         Ok(())
     }
 
+    fn check_mirror(&self, file: &Path, mirror: &KafkaMirror) -> Result<(), ManifestError> {
+        self.check_name(file, mirror.metadata.name.as_deref())?;
+        if let Some(rate) = mirror.spec.bytes_per_second.filter(|rate| *rate < 1) {
+            let message = format!("{rate} is out of range; allowed: 1 and more, or leave it out");
+            return Err(self.wrong(file, &["spec", "bytesPerSecond"], &message));
+        }
+        Ok(())
+    }
+
     fn check_shared_quotas(&self, file: &Path, shared: &SharedQuotas) -> Result<(), ManifestError> {
         self.check_quotas(file, &["spec", "quotas", "users"], shared.users.as_ref())?;
         for (field, clients) in [("clients", &shared.clients), ("clientsOfUsers", &shared.clients_of_users)] {
@@ -367,6 +384,16 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
         "KafkaUser" => {
             &["cluster", "userName", "authentication", "authorization", "quotas", "quotasByClient"]
         }
+        "KafkaMirror" => &[
+            "cluster",
+            "source",
+            "topics",
+            "groups",
+            "transactionalIds",
+            "serving",
+            "bytesPerSecond",
+            "keepSourceInStep",
+        ],
         _ => &[
             "brokers",
             "storage",

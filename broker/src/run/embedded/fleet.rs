@@ -56,8 +56,8 @@ impl Fleet {
         fleet
     }
 
-    /// What is asked over HTTP.
-    pub fn probed(&self) -> Arc<dyn BrokerProcess> {
+    /// What is asked over HTTP, and for reports on mirrors.
+    pub fn probed(&self) -> Arc<Probes> {
         self.probed.clone()
     }
 
@@ -198,7 +198,14 @@ impl Fleet {
 
 /// Probes of all brokers in this process.
 #[derive(Default)]
-struct Probes(Mutex<Vec<Arc<Broker>>>);
+pub struct Probes(Mutex<Vec<Arc<Broker>>>);
+
+impl Probes {
+    /// The brokers that run.
+    pub fn running(&self) -> Vec<Arc<Broker>> {
+        self.0.lock().clone()
+    }
+}
 
 impl BrokerProcess for Probes {
     fn not_ready(&self) -> Option<String> {

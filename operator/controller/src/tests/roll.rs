@@ -220,6 +220,7 @@ fn controller(brokers: i32, down: &[i32], states: &[PartitionState], least: usiz
             node: None,
             keeps_deleted: false,
             tells_usage: false,
+            follows_mirrors: false,
             deleted_for_good: Default::default(),
         };
         controller.apply_broker(id, Some(broker));

@@ -6,7 +6,7 @@ use kube::ResourceExt as _;
 use milena_crds::{KafkaTopic, names};
 use uuid::Uuid;
 
-/// Annotation of a mirror's KafkaTopic: the source's cluster id, a slash, and the topic's id there.
+/// Annotation of a mirror's KafkaTopic: the source's cluster id, the topic's id there and the KafkaMirror's uid, with slashes between them.
 const MIRROR_OF: &str = "milena.dev/mirror-of";
 /// The names of a mirror's KafkaUsers begin so.
 const USER_PREFIX: &str = "mirror.";
@@ -18,18 +18,26 @@ pub struct Origin {
     pub cluster: Arc<str>,
     /// The topic's id there; none where the source has no ids.
     pub id: Option<Uuid>,
+    /// The uid of the KafkaMirror that made or claimed the topic.
+    pub mirror_uid: Arc<str>,
 }
 
 impl Origin {
     /// As the annotation has it, and a broker's memory.
     pub fn text(&self) -> String {
-        format!("{}/{}", self.cluster, self.id.map(|id| id.to_string()).unwrap_or_default())
+        format!(
+            "{}/{}/{}",
+            self.cluster,
+            self.id.map(|id| id.to_string()).unwrap_or_default(),
+            self.mirror_uid
+        )
     }
 
     /// The origin in such a text.
     pub fn read(text: &str) -> Option<Origin> {
-        let (cluster, id) = text.rsplit_once('/')?;
-        Some(Origin { cluster: cluster.into(), id: Uuid::parse_str(id).ok() })
+        let (there, mirror_uid) = text.rsplit_once('/')?;
+        let (cluster, id) = there.rsplit_once('/')?;
+        Some(Origin { cluster: cluster.into(), id: Uuid::parse_str(id).ok(), mirror_uid: mirror_uid.into() })
     }
 }
 

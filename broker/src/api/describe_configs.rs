@@ -4,6 +4,7 @@ mod connections;
 mod deleted_topics;
 mod json_list;
 mod offsets_reached;
+mod peer_cluster;
 
 use std::borrow::Cow;
 
@@ -138,6 +139,9 @@ fn describe(
                 let message = format!("There is no topic '{name}'.");
                 Refusal::new(ResponseError::UnknownTopicOrPartition, message)
             })?;
+            if peer_cluster::is_asked(resource) {
+                return Ok(peer_cluster::describe(call, &view.image, topic));
+            }
             Ok(topic_settings(&call.node.config(), &topic.config, &topic.partitions))
         }
         BROKER => {

@@ -14,12 +14,18 @@ use milena_control::{ConfigChanges, Refusal};
 use milena_crds::settings::SettingType;
 
 use super::{Call, config_changes, config_changes::Subject};
+use crate::mirrors::Mirrors;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
+pub async fn handle(
+    call: &Call,
+    mirrors: &Mirrors,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
     let jobs = request.resources.iter().map(|resource| async {
         let changed = config_changes::apply(
             call,
+            mirrors,
             resource.resource_type,
             &resource.resource_name,
             request.validate_only,

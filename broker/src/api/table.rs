@@ -106,7 +106,7 @@ macro_rules! is_unstable {
 apis! {
     Fetch 0..=18 FetchRequest => fetch::handle(fetch_sessions) as records, needs [Read Topic];
     ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(), needs [Describe Topic];
-    Metadata 0..=13 MetadataRequest => metadata::handle(peers),
+    Metadata 0..=13 MetadataRequest => metadata::handle(peers, mirrors),
         needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
     OffsetCommit 0..=9 OffsetCommitRequest => offset_commit::handle(coordinators), needs [Read Group, Read Topic];
     OffsetFetch 0..=9 OffsetFetchRequest => offset_fetch::handle(coordinators),
@@ -122,12 +122,12 @@ apis! {
         needs [Describe Cluster, Describe Group];
     SaslHandshake 0..=1 SaslHandshakeRequest => sasl_handshake::handle();
     ApiVersions 0..=4 ApiVersionsRequest => api_versions::handle();
-    CreateTopics 0..=7 CreateTopicsRequest => create_topics::handle(),
+    CreateTopics 0..=7 CreateTopicsRequest => create_topics::handle(mirrors),
         needs [Create Cluster, Create Topic, DescribeConfigs Topic, Describe Topic, Read Topic, Delete Cluster,
             Delete Topic];
-    DeleteTopics 0..=6 DeleteTopicsRequest => delete_topics::handle(),
+    DeleteTopics 0..=6 DeleteTopicsRequest => delete_topics::handle(mirrors),
         needs [Delete Cluster, Delete Topic, Describe Topic];
-    DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(), needs [Delete Topic];
+    DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(mirrors), needs [Delete Topic];
     InitProducerId 0..=5 InitProducerIdRequest => init_producer_id::handle(coordinators),
         needs [Write TransactionalId, TwoPhaseCommit TransactionalId, IdempotentWrite Cluster, Write Topic],
         next unstable;
@@ -147,16 +147,16 @@ apis! {
     DeleteAcls 0..=3 DeleteAclsRequest => acls::delete(), only for Alter;
     DescribeConfigs 0..=4 DescribeConfigsRequest => describe_configs::handle(coordinators),
         needs [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Topic, Describe Group];
-    AlterConfigs 0..=2 AlterConfigsRequest => alter_configs::handle(),
+    AlterConfigs 0..=2 AlterConfigsRequest => alter_configs::handle(mirrors),
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
     AlterReplicaLogDirs 0..=2 AlterReplicaLogDirsRequest => alter_replica_log_dirs::handle(moves),
         only for Alter;
     DescribeLogDirs 0..=4 DescribeLogDirsRequest => describe_log_dirs::handle(moves), only for Describe;
     SaslAuthenticate 0..=2 SaslAuthenticateRequest => sasl_authenticate::handle();
-    CreatePartitions 0..=3 CreatePartitionsRequest => create_partitions::handle(), needs [Alter Topic];
+    CreatePartitions 0..=3 CreatePartitionsRequest => create_partitions::handle(mirrors), needs [Alter Topic];
     DeleteGroups 0..=2 DeleteGroupsRequest => delete_groups::handle(coordinators), needs [Delete Group];
     ElectLeaders 0..=2 ElectLeadersRequest => elect_leaders::handle(), only for Alter;
-    IncrementalAlterConfigs 0..=1 IncrementalAlterConfigsRequest => incremental_alter_configs::handle(),
+    IncrementalAlterConfigs 0..=1 IncrementalAlterConfigsRequest => incremental_alter_configs::handle(mirrors),
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
     AlterPartitionReassignments 0..=1 AlterPartitionReassignmentsRequest
         => alter_partition_reassignments::handle(), only for Alter;

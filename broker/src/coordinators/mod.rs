@@ -78,6 +78,11 @@ impl Coordinators {
             peers,
         }
     }
+
+    /// The way to other brokers.
+    pub fn peers(&self) -> &Arc<Peers> {
+        &self.peers
+    }
 }
 
 /// What a state machine asks of this broker.

@@ -22,6 +22,8 @@ pub struct Mirror {
     /// With the settings that it was connected by.
     source: Mutex<Option<(ClientProperties, Cluster)>>,
     parts: Mutex<BTreeMap<&'static str, NotedPart>>,
+    /// Shared by changes of topics that are on their way to the source.
+    pub(super) passing_on: Arc<tokio::sync::RwLock<()>>,
 }
 
 /// What a task has found, and under which plan.
@@ -39,6 +41,7 @@ impl Mirror {
             plan: watch::Sender::new(Arc::new(plan.clone())),
             source: Mutex::default(),
             parts: Mutex::default(),
+            passing_on: Arc::default(),
         }
     }
 

@@ -1,6 +1,8 @@
 //! This broker's part in KafkaMirrors: one [`Mirror`] for each plan in the picture of the cluster, with tasks of its own.
 
 mod mirror;
+mod topics;
+mod way_back;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,6 +11,7 @@ use milena_crds::mirror::{MirrorPlans, MirrorReport};
 use tokio::{sync::watch, task::JoinSet};
 
 pub use mirror::Mirror;
+pub use topics::{ask::PEER_SETTING, pass_on::TopicPassage};
 
 use crate::{coordinators::Coordinators, node::Node};
 
@@ -79,6 +82,7 @@ impl Mirrors {
         // Groups and transactions.
 
         // Topics, settings and rights.
+        topics::start(mirror, self.coordinators.peers(), &mut tasks);
 
         tasks
     }

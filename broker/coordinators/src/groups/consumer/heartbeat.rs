@@ -17,7 +17,7 @@ use crate::groups::{Config, Error};
 
 impl HeartbeatRequest {
     /// What the member says about itself now; what it leaves out is as it was.
-    fn metadata(self, last: MemberMetadata) -> MemberMetadata {
+    pub(super) fn metadata(self, last: MemberMetadata) -> MemberMetadata {
         let subscription = match (self.topics, self.regex) {
             (None, None) => last.subscription,
             (topics, regex) => Arc::new(Subscription {

@@ -17,6 +17,7 @@
 pub mod assignor;
 mod classic_member;
 mod convert;
+mod copy;
 mod describe;
 mod embedded;
 mod heartbeat;

@@ -1,5 +1,6 @@
 //! This broker's part in KafkaMirrors: one [`Mirror`] for each plan in the picture of the cluster, with tasks of its own.
 
+pub mod coordinators;
 mod mirror;
 mod topics;
 mod way_back;
@@ -17,6 +18,8 @@ use crate::{coordinators::Coordinators, node::Node};
 
 /// The mirrors that this broker works for.
 pub struct Mirrors {
+    /// Passes requests of groups and transactions on.
+    pub relay: Arc<coordinators::Relay>,
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
     running: ArcSwap<BTreeMap<String, Arc<Mirror>>>,
@@ -25,7 +28,8 @@ pub struct Mirrors {
 impl Mirrors {
     /// None yet.
     pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Mirrors {
-        Mirrors { node, coordinators, running: ArcSwap::default() }
+        let relay = coordinators::Relay::new(node.clone(), coordinators.clone());
+        Mirrors { relay, node, coordinators, running: ArcSwap::default() }
     }
 
     /// The mirror of that name. The picture may name one a moment before it is here.
@@ -80,6 +84,7 @@ impl Mirrors {
         // Records.
 
         // Groups and transactions.
+        tasks.spawn(coordinators::follow(self.relay.clone(), mirror.clone()));
 
         // Topics, settings and rights.
         topics::start(mirror, self.coordinators.peers(), &mut tasks);

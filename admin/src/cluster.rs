@@ -211,6 +211,17 @@ impl Cluster {
         Err(first.unwrap_or_else(|| Error::Setting("bootstrap.servers names no broker".to_owned())))
     }
 
+    /// Gives up the broker that is asked where any will do, for it keeps silent: another one is looked for.
+    pub fn leave_entrance(&self) {
+        let slot = self.known(|known| {
+            let entrance = known.entrance.take()?;
+            known.connections.remove(&Endpoint { broker: None, ..entrance })
+        });
+        if let Some(connection) = slot.and_then(|slot| slot.try_lock().ok()?.clone()) {
+            connection.close("it keeps silent");
+        }
+    }
+
     async fn connection(&self, endpoint: &Endpoint) -> Result<Connection> {
         // An address to begin at is mostly that of a broker, too.
         let place = Endpoint { broker: None, ..endpoint.clone() };

@@ -69,6 +69,9 @@ impl Partition {
         if !self.is_leader() {
             return Err(self.not_leader());
         }
+        if self.is_mirrored() {
+            return Err(PartitionError::diverted(self.index));
+        }
         let now_ms = clock::now_ms();
         let config = self.config.load();
         let accepted = aside(records.len() > LONG_CHECK, || accept(records, &config, version, now_ms))
@@ -143,6 +146,9 @@ impl Partition {
         let mut log = self.log.lock();
         let Some(open) = &mut *log else { return Err(self.not_leader()) };
         let epoch = self.epoch_to_append_in(all)?;
+        if !self.mirroring.admits(&batch.header, origin, open.producers()) {
+            return Err(PartitionError::diverted(self.index));
+        }
         if !guard::admits(guard, &batch.header, open.producers(), epoch) {
             return Err(match guard {
                 // Clients come again after that, and the coordinator is asked again.
@@ -182,7 +188,7 @@ impl Partition {
     }
 
     /// The leader epoch of what is appended now. `all`: enough replicas have to be in sync.
-    fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
+    pub(super) fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
         let replica = self.replica.lock();
         let Some(leader) = replica.leader() else { return Err(self.not_leader()) };
         if all && !leader.has_enough_in_sync() {
@@ -198,7 +204,7 @@ impl Partition {
     }
 
     /// The log has come further, or is as durable as asked further on.
-    fn advance(&self) {
+    pub(super) fn advance(&self) {
         let mut replica = self.replica.lock();
         let moved = self.note_ends(&mut replica, &self.reader());
         self.publish(&replica, moved);

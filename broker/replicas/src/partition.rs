@@ -23,6 +23,7 @@ use super::{
     exchanges::{Exchanges, FollowerSlot},
     leadership::LeadershipEpochs,
     log_view::Seen,
+    mirror::Mirroring,
     overtaking::EarlyBatches,
     waiters::Waiters,
     watch::{Mailbox, Watchers},
@@ -79,6 +80,8 @@ pub struct Partition {
     pub(super) is_copy_noted: AtomicBool,
     /// Batches of producers that the log does not know.
     pub(super) early: EarlyBatches,
+    /// What a KafkaMirror means for appends.
+    pub(super) mirroring: Mirroring,
 }
 
 impl Partition {
@@ -90,8 +93,12 @@ impl Partition {
         me: Member,
         config: Arc<TopicConfig>,
         state: PartitionState,
-        log: Log,
+        mut log: Log,
     ) -> Partition {
+        let mirroring = Mirroring::of(&state);
+        if state.mirror.is_some() {
+            log.set_config(mirroring.log_config(&config));
+        }
         let reader = log.reader();
         // In what is there this broker may have led (rule 10).
         let remembered = log.latest_epoch().map_or(-1, |latest| latest.epoch);
@@ -118,6 +125,7 @@ impl Partition {
             isr_queued: AtomicBool::new(false),
             is_copy_noted: AtomicBool::new(false),
             early: EarlyBatches::default(),
+            mirroring,
             flush_waiters: Waiters::default(),
             watchers: Watchers::default(),
         }
@@ -171,7 +179,7 @@ impl Partition {
     pub fn set_config(&self, config: Arc<TopicConfig>) {
         let mut log = self.log.lock();
         if let Some(log) = &mut *log {
-            log.set_config(Arc::new(config.log.clone()));
+            log.set_config(self.mirroring.log_config(&config));
         }
         let mut replica = self.replica.lock();
         let min_in_sync = config.min_in_sync.of(&self.state());
@@ -188,6 +196,10 @@ impl Partition {
     pub fn delete_records(&self, offset: i64) -> Result<i64, PartitionError> {
         let mut log = self.log.lock();
         let Some(log) = log.as_mut().filter(|_| self.is_leader()) else { return Err(self.not_leader()) };
+        if self.is_mirrored() {
+            let message = "the partition follows the source of a KafkaMirror; delete the records there";
+            return Err(self.error(ResponseError::PolicyViolation, message));
+        }
         let high_watermark = self.high_watermark();
         let offset = if offset == -1 { high_watermark } else { offset };
         if !(0..=high_watermark).contains(&offset) {
@@ -278,7 +290,7 @@ impl Partition {
         let mut guard = self.log.lock();
         let Some(log) = &mut *guard else { return Ok(None) };
         let mut new = swap(log)?;
-        new.set_config(Arc::new(self.config.load().log.clone()));
+        new.set_config(self.mirroring.log_config(&self.config.load()));
         self.listen(&new);
         self.reader.store(Arc::new(new.reader()));
         let old = std::mem::replace(log, new);

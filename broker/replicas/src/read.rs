@@ -216,7 +216,9 @@ impl Partition {
         let log_end = self.reader().log_end_offset();
         let start = self.reader().log_start_offset();
         let diverging = self.divergence(from)?;
-        if diverging.is_none() && !(start..=log_end).contains(&from.offset) {
+        // A group's committed offset is the source's, which may be ahead: the consumer waits for it.
+        let furthest = if self.is_mirrored() { i64::MAX } else { log_end };
+        if diverging.is_none() && !(start..=furthest).contains(&from.offset) {
             let message = format!("offset {} is out of range: the log is [{start}, {log_end})", from.offset);
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }

@@ -7,6 +7,7 @@ use milena_crds::mirror::{ClientProperties, MirrorPlan, MirrorReport, PartReport
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::records::Records;
 use crate::node::Node;
 
 /// A broker of the source that takes no connection within this time is tried again later.
@@ -18,6 +19,8 @@ pub struct Mirror {
     pub node: Arc<Node>,
     /// Name of the KafkaMirror.
     pub name: Arc<str>,
+    /// Its partitions that this broker leads.
+    pub(super) records: Records,
     plan: watch::Sender<Arc<MirrorPlan>>,
     /// With the settings that it was connected by.
     source: Mutex<Option<(ClientProperties, Cluster)>>,
@@ -38,6 +41,7 @@ impl Mirror {
         Mirror {
             node,
             name: plan.name.as_str().into(),
+            records: Records::default(),
             plan: watch::Sender::new(Arc::new(plan.clone())),
             source: Mutex::default(),
             parts: Mutex::default(),

@@ -2,6 +2,7 @@
 
 pub mod coordinators;
 mod mirror;
+mod records;
 mod topics;
 mod way_back;
 
@@ -12,6 +13,7 @@ use milena_crds::mirror::{MirrorPlans, MirrorReport};
 use tokio::{sync::watch, task::JoinSet};
 
 pub use mirror::Mirror;
+pub use records::{Admission, Outgoing, Passage, Passed, Relay, Terms};
 pub use topics::{ask::PEER_SETTING, pass_on::TopicPassage};
 
 use crate::{coordinators::Coordinators, node::Node};
@@ -82,6 +84,7 @@ impl Mirrors {
         let mut tasks = JoinSet::new();
 
         // Records.
+        records::start(mirror, &mut tasks);
 
         // Groups and transactions.
         tasks.spawn(coordinators::follow(self.relay.clone(), mirror.clone()));

@@ -225,6 +225,7 @@ async fn reconcile(
             return Ok(true);
         }
     };
+    cluster.has_mirrors = handle.state().had_mirrors;
     let (rests, volumes) = match apply_all(handle, context, observed, &mut cluster, memory, findings).await {
         Ok(applied) => applied,
         Err(problem) => {

@@ -6,6 +6,7 @@ mod control_plane;
 mod cut;
 mod deleted;
 mod logins;
+mod mirrors;
 mod networks;
 mod plugins;
 mod process;
@@ -85,6 +86,12 @@ async fn a_process_is_a_broker_as_the_operator_starts_it() {
 async fn a_process_tells_the_operator_of_its_disks_and_its_traffic() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.a_process_tells_its_usage().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_gets_the_plans_of_mirrors_and_remembers_them() {
+    let Some(assets) = control_plane::assets() else { return };
+    Scene::new(&assets).await.mirrors_are_planned_and_remembered().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -26,7 +26,7 @@ use scene::Scene;
 pub(crate) use partitions::Mirrored;
 pub use partitions::Switch;
 pub use source::{SecretData, client_properties, refuse_files};
-pub use status::is_status_due;
+pub use status::{is_status_due, new_troubles};
 
 /// Brokers are asked so often while nothing is under way.
 const CALM_LOOK: Duration = Duration::from_secs(2);
@@ -127,6 +127,27 @@ impl Mirrors {
             self.step_one(mirror, &scene, now, &mut step);
         }
         step
+    }
+
+    /// The statuses of mirrors that cannot take a step.
+    #[must_use]
+    pub fn statuses(
+        controller: &Controller,
+        wanted: &[WantedMirror],
+        records: &MirrorRecords,
+        now: Now,
+    ) -> BTreeMap<String, KafkaMirrorStatus> {
+        let reports = Reports::new();
+        let status = |mirror: &WantedMirror| {
+            let name = name_of(&mirror.object);
+            let scene = Scene::of(controller, name, records, &reports);
+            let (_, refused) = admission::admit(mirror, &scene, records);
+            (
+                name.to_owned(),
+                status::of_mirror(&mirror.object, records.get(name), &scene, refused, None, now.wall),
+            )
+        };
+        wanted.iter().map(status).collect()
     }
 
     fn step_one(&mut self, mirror: &WantedMirror, scene: &Scene<'_>, now: Now, step: &mut MirrorStep) {

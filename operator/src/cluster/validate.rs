@@ -60,6 +60,8 @@ pub struct Resolved {
     pub record: Record,
     /// The platform gives each pod its user and groups, and refuses others.
     pub assigns_users: bool,
+    /// It has a KafkaMirror, or had one lately.
+    pub has_mirrors: bool,
     /// What the operator was installed with.
     pub defaults: Defaults,
     /// Why `spec.zookeeper` is left out, where it is.
@@ -195,6 +197,7 @@ pub fn validate(
         upgrade,
         windows,
         assigns_users: false,
+        has_mirrors: false,
         defaults: defaults.clone(),
     })
 }

@@ -11,7 +11,7 @@ use milena_crds::{KafkaMirror, KafkaMirrorStatus};
 
 use super::rounds::is_caught_up;
 use super::scene::Scene;
-use super::{Obstacle, missing};
+use super::{MirrorNote, Obstacle, missing};
 
 /// Most topics that a status names.
 const MAX_TOPICS: usize = 200;
@@ -121,6 +121,40 @@ fn condition(
         observed_generation: object.metadata.generation,
         last_transition_time: before.map_or(now, |before| before.last_transition_time.clone()),
     }
+}
+
+/// What a new status says is wrong and the old one did not, for Events. What passes by itself is left out, and what rounds tell.
+#[must_use]
+pub fn new_troubles(
+    mirror: &str,
+    old: Option<&KafkaMirrorStatus>,
+    new: &KafkaMirrorStatus,
+) -> Vec<MirrorNote> {
+    const QUIET: [&str; 11] = [
+        "Following",
+        "Here",
+        "CaughtUp",
+        "NotKnown",
+        "CatchingUp",
+        "WaitingForBrokers",
+        "Cutting",
+        "Returning",
+        "CutGivenUp",
+        "ReturnGivenUp",
+        "CutWithoutSource",
+    ];
+    let mut told: Vec<&str> =
+        old.iter().flat_map(|old| &old.conditions).map(|one| one.reason.as_str()).collect();
+    told.extend(QUIET);
+    let mut notes = Vec::new();
+    for Condition { reason, message, .. } in &new.conditions {
+        if !told.contains(&reason.as_str()) {
+            told.push(reason);
+            let (mirror, reason, message) = (mirror.to_owned(), reason.clone(), message.clone());
+            notes.push(MirrorNote { mirror, warning: true, reason, message });
+        }
+    }
+    notes
 }
 
 /// Whether `new` is to be written in the place of a status that was written so long ago.

@@ -15,10 +15,12 @@ pub fn service_account(cluster: &Resolved) -> ServiceAccount {
 
 /// Brokers read what concerns them, write topics and settings for Kafka clients, their partitions' state and their own Lease.
 /// Where clients say who they are, or have rights, brokers also read how to serve them, write users for Kafka's tools, and ask
-/// Kubernetes who may do what.
+/// Kubernetes who may do what. A mirror takes the same, for its plan and the source's rights, and its cut for Kafka's tools.
 pub fn role(cluster: &Resolved) -> Role {
     let mut role = role_without_users(cluster);
-    if cluster.spec.listeners.is_none() && cluster.spec.authorization.is_none() {
+    if cluster.has_mirrors {
+        role.rules.get_or_insert_default().push(rule(GROUP, &["kafkamirrors"], &["list", "patch"]));
+    } else if cluster.spec.listeners.is_none() && cluster.spec.authorization.is_none() {
         return role;
     }
     let (listeners, credentials) =

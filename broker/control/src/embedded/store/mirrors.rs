@@ -88,15 +88,16 @@ impl Store {
         let (serving, without_source) = wish_of(given);
         let applied = Applied { name: name.clone(), client, serving, without_source };
         let known = self.mirrors.all.get(&name);
-        let mut object =
-            known.map_or_else(|| new_mirror(&name, given), |known| known.object.as_ref().clone());
         let is_as_before = |known: &&StoredMirror| {
             (known.applied.serving, known.applied.without_source) == (serving, without_source)
         };
         let wish =
             known.filter(is_as_before).map_or((serving, without_source), |known| wish_of(&known.object));
         let cluster = self.cluster.metadata.name.clone().unwrap_or_default();
-        set_spec(&mut object, KafkaMirrorSpec { cluster, serving: wish.0, ..given.spec.clone() }, wish.1);
+        let spec = KafkaMirrorSpec { cluster, serving: wish.0, ..given.spec.clone() };
+        let mut object =
+            known.map_or_else(|| new_mirror(&name, spec.clone()), |known| known.object.as_ref().clone());
+        set_spec(&mut object, spec, wish.1);
         let done = match known {
             Some(known) if *known.object == object && known.applied == applied => return Ok(None),
             Some(_) => "configured",
@@ -191,8 +192,8 @@ fn set_spec(object: &mut KafkaMirror, spec: KafkaMirrorSpec, without_source: boo
 }
 
 /// A KafkaMirror as the API server would make it: with a uid and the time.
-fn new_mirror(name: &str, given: &KafkaMirror) -> KafkaMirror {
-    let mut object = KafkaMirror::new(name, given.spec.clone());
+fn new_mirror(name: &str, spec: KafkaMirrorSpec) -> KafkaMirror {
+    let mut object = KafkaMirror::new(name, spec);
     object.metadata.uid = Some(Uuid::new_v4().to_string());
     object.metadata.creation_timestamp = Some(Time(Timestamp::now()));
     object.metadata.generation = Some(1);

@@ -140,7 +140,7 @@ class Mirroring(Broker):
         return sum(float(line.split()[-1]) for line in found) if found else None
 
 
-def _ask_leader(server, api, version, head, topic, body):
+def ask_leader(server, api, version, head, topic, body):
     """What follows the error code in the answer of whichever broker has no error for the partition; else None."""
     request = head + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">i", 1) + body
     for address in server.bootstrap.split(","):
@@ -154,7 +154,7 @@ def _ask_leader(server, api, version, head, topic, body):
 
 def offset(server, topic, partition=0, at=LATEST):
     """Where a partition ends or begins; None where no broker leads it."""
-    answer = _ask_leader(server, LIST_OFFSETS, 2, struct.pack(">ib", -1, 0), topic, struct.pack(">iq", partition, at))
+    answer = ask_leader(server, LIST_OFFSETS, 2, struct.pack(">ib", -1, 0), topic, struct.pack(">iq", partition, at))
     return answer and struct.unpack_from(">qq", answer)[1]
 
 
@@ -167,7 +167,7 @@ def batches(server, topic, partition=0):
     found, head = [], struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0)
     while start < end:
         body = struct.pack(">iqi", partition, start, 1 << 20)
-        answer = wait.until(lambda body=body: _ask_leader(server, FETCH, 4, head, topic, body), "records")
+        answer = wait.until(lambda body=body: ask_leader(server, FETCH, 4, head, topic, body), "records")
         (aborted,) = struct.unpack_from(">i", answer, 16)
         data = answer[24 + 16 * max(aborted, 0) :]
         while len(data) >= 27 and len(data) >= (size := 12 + struct.unpack_from(">i", data, 8)[0]):

@@ -13,7 +13,7 @@ use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError};
 
-use super::{super::Call, find};
+use super::{super::Call, find, rights::transactional_id};
 use crate::coordinators::{Codes, Membership};
 
 /// From this version on the first write makes a partition part of the transaction (KIP-890).
@@ -51,7 +51,9 @@ impl Asking {
         batch: &BatchHeader,
     ) -> Guard {
         let (adds, unasked) = (call.head.api_version >= ADDS_PARTITIONS, guard(call, request));
-        let asks = batch.is_transactional() && (adds || unasked != Guard::Epoch);
+        let asks = batch.is_transactional()
+            && transactional_id(request).is_some()
+            && (adds || unasked != Guard::Epoch);
         let Some(now) = asks.then(|| replica.guard(writer(batch))).flatten() else { return unasked };
         self.add(replica, batch);
         if adds { unasked } else { now }
@@ -75,7 +77,7 @@ impl Asking {
         let adds = call.head.api_version >= ADDS_PARTITIONS;
         Some(Membership {
             producer: self.producer?,
-            id: std::str::from_utf8(&request.transactional_id).ok().filter(|id| !id.is_empty())?.to_owned(),
+            id: transactional_id(request)?.to_owned(),
             partitions: self.partitions,
             generation: if adds { Generation::EpochPerTransaction } else { Generation::First },
         })

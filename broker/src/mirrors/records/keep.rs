@@ -60,27 +60,21 @@ pub(super) async fn keep_slots(mirror: Arc<Mirror>) {
         shown: BTreeSet::new(),
         told: BTreeSet::new(),
     };
-    let mut has_changed = true;
     loop {
         let plan = plans.borrow_and_update().clone();
         views.mark_unchanged();
         let view = keeper.mirror.node.view();
+        keeper.share_rate(&plan, &view);
         keeper.follow_leaders(&view);
-        if has_changed {
-            keeper.share_rate(&plan, &view);
-        }
         keeper.hold_writes(&plan, &view);
         keeper.report(&plan);
         drop(view);
         let clients_wait = matches!(plan.phase, Phase::Holding | Phase::Returning);
-        has_changed = tokio::select! {
-            () = sleep(if clients_wait { INTERVAL.1 } else { INTERVAL.0 }) => false,
-            Ok(()) = plans.changed() => true,
-            Ok(()) = views.changed() => {
-                sleep(GATHER).await;
-                true
-            }
-        };
+        tokio::select! {
+            () = sleep(if clients_wait { INTERVAL.1 } else { INTERVAL.0 }) => {}
+            Ok(()) = plans.changed() => {}
+            Ok(()) = views.changed() => sleep(GATHER).await,
+        }
     }
 }
 
@@ -163,7 +157,8 @@ impl Keeper {
         slots.sort_by(|a, b| (&a.replica.topic, a.replica.index).cmp(&(&b.replica.topic, b.replica.index)));
         let mut has_silent_link = false;
         for slot in &slots {
-            let (replica, status) = (&slot.replica, slot.status.lock());
+            let (replica, mut status) = (&slot.replica, slot.status.lock());
+            note_undecided(replica, &mut status, now);
             let mut fault = fault_of(slot, &status, now);
             has_silent_link |=
                 status.route.as_ref().is_some_and(|route| route.link.waits_for(now) > GRACE_MS);
@@ -219,8 +214,8 @@ impl Keeper {
 
 /// What people have to know of a partition.
 fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
-    let (reader, link) = (slot.replica.reader(), status.route.as_ref().map(|route| &route.link));
-    let end = reader.log_end_offset();
+    let (end, link) =
+        (slot.replica.reader().log_end_offset(), status.route.as_ref().map(|route| &route.link));
     let silent = link.filter(|link| link.waits_for(now) > SILENT_MS).map(|link| {
         Fault::Unreachable(format!("broker {} of the source gives no answer, or is very slow", link.broker))
     });
@@ -238,11 +233,18 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     if status.lag.stuck_since().is_some_and(is_withheld) {
         return Some(Fault::Withheld { offset: end });
     }
-    // The log has all that the source has, and a transaction is open here that has ended there.
-    let has_all = status.lag.source_end() == Some(end) && slot.replica.high_watermark() == end;
-    let offset = reader.last_stable_offset(slot.replica.high_watermark());
-    let is_undecided = has_all && offset < status.source_stable.min(end) && offset >= status.source_start;
-    silent.or(is_undecided.then_some(Fault::Undecided { offset }))
+    let undecided = status.undecided.filter(|(_, since)| now - since > GRACE_MS);
+    silent.or(undecided.map(|(offset, _)| Fault::Undecided { offset }))
+}
+
+/// Notes a transaction that is open here and has ended at the source, although the log has all that the source has.
+fn note_undecided(replica: &Partition, status: &mut Status, now: i64) {
+    let (reader, committed) = (replica.reader(), replica.high_watermark());
+    let first = reader.last_stable_offset(committed);
+    let has_all = status.unsure_since.is_none() && status.lag.source_end() == Some(committed);
+    let has_ended = has_all && (status.source_start..status.source_stable.min(committed)).contains(&first);
+    status.undecided =
+        status.undecided.filter(|(offset, _)| *offset == first).or(has_ended.then_some((first, now)));
 }
 
 fn readiness(slot: &Slot, status: &Status, plan: &MirrorPlan, now: i64) -> Readiness {

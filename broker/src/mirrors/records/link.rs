@@ -133,16 +133,14 @@ impl Fetcher {
             self.add(added);
             let ended = self.fetch().await;
             self.link.asked_at.store(NEVER, Ordering::Relaxed);
-            // What waits was routed by what the source said before it broke off.
-            self.take_news();
-            let fault = ended.err().map(|error| fault_of(&error));
-            for (_, entry) in self.session.entries() {
-                fault.iter().for_each(|fault| entry.slot.fail(entry.ticket, fault.clone()));
-            }
-            if fault.is_some() || self.session.is_empty() {
-                (self.session, self.rewritten) = Default::default();
+            if let Err(error) = ended {
+                // What waits was routed by what the source said before it broke off.
+                self.take_news();
+                let fault = fault_of(&error);
+                self.session.entries().for_each(|(_, entry)| entry.slot.fail(entry.ticket, fault.clone()));
                 self.mirror.records.unrouted.notify_one();
             }
+            (self.session, self.rewritten) = Default::default();
         }
     }
 

@@ -54,6 +54,8 @@ pub(super) struct Status {
     /// The source's log start offset and last stable offset; -1 where it does not say.
     pub source_start: i64,
     pub source_stable: i64,
+    /// The first offset of a transaction whose marker seems to be gone, and since when.
+    pub undecided: Option<(i64, i64)>,
     /// Batches that were passed on and have not come back.
     pub passed_on: Vec<Fingerprint>,
     /// The end of the last batch that was none of them, and when it came.
@@ -77,6 +79,7 @@ impl Slot {
             lag: LagClock::new(replica.reader().log_end_offset(), now),
             source_start: -1,
             source_stable: -1,
+            undecided: None,
             passed_on: Vec::new(),
             of_others: None,
             asked_end: None,

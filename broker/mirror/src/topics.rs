@@ -2,6 +2,7 @@
 
 pub mod claims;
 pub mod deletions;
+pub mod first_acls;
 pub mod rights;
 pub mod settings;
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::peers::Peers;
 
 const PART: &str = "topics";
 /// Between two comparisons: so many times as long as the last one took, within these bounds.
-const PAUSE_FACTOR: u32 = 20;
+const PAUSE_FACTOR: u32 = 50;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 /// The same while a cut waits.

@@ -113,6 +113,10 @@ impl Writers {
                 report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
             }
         }
+        // The controller may not know yet that a new topic is the mirror's.
+        if plan.phase == Phase::Returning && report.ready.len() < self.running.len() {
+            report.waits_for.push("records that the source has to get".to_owned());
+        }
         report.troubles = shorten(report.troubles);
         report
     }

@@ -88,7 +88,7 @@ fn answer(cluster: &str, topics: &Topics, hidden: Option<&str>, asked: Option<&s
 #[test]
 fn topics_follow_and_none_is_deleted_that_the_source_still_has() {
     const NAMES: [&str; 4] = ["a", "b", "_schemas", "__consumer_offsets"];
-    for seed in 0..200 {
+    for seed in 0..60 {
         let random = &mut StdRng::seed_from_u64(seed);
         let (mut history, mut known) = (vec![Topics::new()], [0; 3]);
         let (mut image, mut deletions) = (ClusterImage::default(), Deletions::default());

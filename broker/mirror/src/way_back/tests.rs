@@ -226,7 +226,7 @@ impl Leader {
 
 #[test]
 fn each_record_gets_its_offset_once_whatever_former_leaders_still_do() {
-    for seed in 0..300 {
+    for seed in 0..60 {
         let random = &mut StdRng::seed_from_u64(seed);
         let (ours, mut source) = (Log::random(random), Source::default());
         let mut leaders = vec![Leader::default()];

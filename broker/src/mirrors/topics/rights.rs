@@ -11,6 +11,7 @@ use milena_auth::acl::Binding;
 use milena_control::quotas::{Quota, QuotaEntity, Whose};
 use milena_crds::mirror::{MirrorPlan, Phase, Trouble};
 use milena_mirror::topics::{
+    first_acls::AllRules,
     first_few,
     rights::{SourceQuotas, shared_quota_changes, user_changes},
     told,
@@ -20,13 +21,13 @@ use tokio::time::Instant;
 use super::{ask::check, follow::side_by_side};
 use crate::{auth::bindings, node::Node};
 
-/// The source is asked no more often, but for the last time in a cut.
-const INTERVAL: Duration = Duration::from_secs(2);
+/// A source that refuses is asked no more often, but for the last time in a cut: it logs each refusal.
+const AFTER_REFUSAL: Duration = Duration::from_secs(30);
 
 /// What was found last.
 #[derive(Default)]
 pub struct Rights {
-    asked: Option<Instant>,
+    refused: Option<Instant>,
     quotas: SourceQuotas,
     troubles: Vec<Trouble>,
 }
@@ -34,12 +35,17 @@ pub struct Rights {
 impl Rights {
     /// Brings the mirror's KafkaUsers and shared quotas in line. Nothing here holds a cut up.
     pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<Trouble> {
-        if plan.phase != Phase::Holding && self.asked.is_some_and(|asked| asked.elapsed() < INTERVAL) {
+        if plan.phase != Phase::Holding && self.refused.is_some_and(|since| since.elapsed() < AFTER_REFUSAL) {
             return self.troubles.clone();
         }
         let (mut left_out, mut troubles) = (Vec::new(), Vec::new());
         let rules = list_rules(source, &mut left_out).await;
         let quotas = list_quotas(source, &mut left_out).await;
+        self.refused = [rules.as_ref().err(), quotas.as_ref().err()]
+            .into_iter()
+            .flatten()
+            .any(is_refusal)
+            .then(Instant::now);
         let users = node.view().image.users.clone();
         // A cluster that checks no rights needs none.
         if let Some(error) = rules.as_ref().err().filter(|it| users.authorization.is_some() && is_refusal(it))
@@ -70,7 +76,7 @@ impl Rights {
                 format!("these rights and quotas of the source do not hold here: {}", first_few(left_out));
             troubles.push(told("RightsLeftOut", message));
         }
-        (self.asked, self.troubles) = (Some(Instant::now()), troubles);
+        self.troubles = troubles;
         self.troubles.clone()
     }
 }
@@ -100,7 +106,10 @@ async fn list_rules(source: &Cluster, left_out: &mut Vec<String>) -> Result<Vec<
         .with_host_filter(None)
         .with_operation(bindings::ANY)
         .with_permission_type(bindings::ANY);
-    let response = source.ask_any(&request, i16::MAX).await?;
+    let response = match source.ask_any(&request, i16::MAX).await {
+        Err(Error::Unsupported { .. }) => source.ask_any(&AllRules, 0).await?.0,
+        response => response?,
+    };
     check(response.error_code, response.error_message.as_deref(), "the source")?;
     let mut rules = Vec::new();
     for resource in &response.resources {

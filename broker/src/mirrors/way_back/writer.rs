@@ -1,6 +1,12 @@
 //! Keeps one partition of the source in step with this broker's log.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::Duration,
+};
 
 use kafka_protocol::ResponseError;
 use milena_admin::{Cluster, Error};
@@ -52,7 +58,7 @@ enum Stop {
     Failed(Error),
     /// It is told at once, and looked at again now and then.
     Unkept(String),
-    /// Our records lie at other offsets there: nothing more is written.
+    /// Our records lie at other offsets there.
     Misplaced { wanted: i64, got: i64 },
 }
 
@@ -69,6 +75,8 @@ pub struct Writer {
     link: Arc<Link>,
     topic: Arc<Topic>,
     epoch: i32,
+    /// Where a batch of ours was to lie at the source, and another client had written.
+    ours_up_to: AtomicI64,
     standing: Mutex<Standing>,
 }
 
@@ -85,7 +93,14 @@ impl Writer {
     pub fn new(link: Arc<Link>, topic: Arc<Topic>, replica: Arc<Partition>) -> Writer {
         let standing =
             Mutex::new(Standing { end: None, in_step: Instant::now(), ready_in: None, trouble: None });
-        Writer { epoch: replica.state().leader_epoch, replica, link, topic, standing }
+        Writer {
+            epoch: replica.state().leader_epoch,
+            ours_up_to: AtomicI64::new(i64::MAX),
+            replica,
+            link,
+            topic,
+            standing,
+        }
     }
 
     /// Whether it is still the right one.
@@ -112,11 +127,12 @@ impl Writer {
                 }
                 Stop::Unkept(why) => Some(why),
                 Stop::Misplaced { wanted, got } => {
-                    let why = format!(
-                        "offset {wanted} became {got} there, for another client has written to it. {AFRESH}"
+                    debug!(
+                        partition = self.replica.name(),
+                        wanted, got, "a batch has another offset at the source"
                     );
-                    self.standing.lock().trouble = Some(why);
-                    return;
+                    self.ours_up_to.store(wanted, Ordering::Relaxed);
+                    Some(not_ours(got))
                 }
             };
             let standing = self.standing();
@@ -183,14 +199,13 @@ impl Writer {
         let (theirs, reader) = (Log::There(session.source, session.place), self.replica.reader());
         let end = theirs.end().await?;
         if end != session.known.end() {
-            let is_ours = end <= reader.log_end_offset()
+            let is_ours = end <= reader.log_end_offset().min(self.ours_up_to.load(Ordering::Relaxed))
                 && Log::Own(&self.replica).compare_before(theirs, end).await? != Likeness::Different;
             if !is_ours {
-                return Err(Stop::Unkept(format!(
-                    "it has records before offset {end} that are not ours. {AFRESH}"
-                )));
+                return Err(Stop::Unkept(not_ours(end)));
             }
         }
+        self.ours_up_to.store(i64::MAX, Ordering::Relaxed);
         session.known.note_end(end);
         self.standing.lock().end = Some(end);
         Ok(())
@@ -296,5 +311,9 @@ impl Writer {
     }
 }
 
-/// What helps where the source's log is not a prefix of ours.
-const AFRESH: &str = "Delete the topic at the source to have it written anew, or leave it out of spec.topics";
+fn not_ours(end: i64) -> String {
+    format!(
+        "it has records before offset {end} that are not ours. Delete the topic at the source to have it written anew, or \
+         leave it out of spec.topics"
+    )
+}

@@ -171,7 +171,7 @@ impl Writer {
                 continue;
             }
             let waits = plan.phase == Phase::Returning && standing.ready_in != Some(plan.round);
-            if waits && self.replica.reader().log_end_offset() == end {
+            if waits && self.replica.held_end() == Some(end) {
                 self.look(&mut session).await?;
                 self.standing.lock().ready_in = Some(plan.round).filter(|_| session.known.end() == end);
                 continue;

@@ -161,8 +161,12 @@ impl Relay {
         stable: bool,
     ) -> Result<Vec<FetchedTopic>, NotPassed> {
         let link = self.route(Kind::Group, group_id).await?;
-        let image = link.image();
-        let is_mirrored = |name: &str| link.topic(&image, name).is_some();
+        let (image, plan) = (link.image(), link.mirror.plan());
+        // A member may be assigned a topic a moment before that is here. Without its offset it would begin anew.
+        let is_mirrored = |name: &str| match image.topic(name) {
+            Some(_) => link.topic(&image, name).is_some(),
+            None => plan.topics.matches(name),
+        };
         let mirrored: Option<Vec<FetchTopic>> =
             topics.map(|topics| topics.iter().filter(|topic| is_mirrored(&topic.name)).cloned().collect());
         // First: a transaction that ends here meanwhile has ended there, too.

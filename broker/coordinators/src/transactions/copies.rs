@@ -45,7 +45,7 @@ impl<R> Coordinator<R> {
             Some(slot) if slot.is_busy() => return Err(Error::ConcurrentTransactions),
             Some(slot) if slot.now.state == State::Ongoing => {
                 return match request.replaces {
-                    Some(_) => Err(Error::ConcurrentTransactions),
+                    Some(_) => Err(Error::ProducerFenced),
                     None => Ok(Outcome::Fence(slot.now.fenced(time_of_day))),
                 };
             }

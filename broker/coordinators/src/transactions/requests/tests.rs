@@ -158,11 +158,7 @@ fn a_producer_of_the_source_fences_the_last_one_and_its_transaction() {
     let (mut server, last) = Server::with(3);
     server.add(last).unwrap().unwrap();
     let theirs = next(next(last));
-    assert_eq!(
-        server.adopt(theirs, Some(Some(last))),
-        Err(Error::ConcurrentTransactions),
-        "no producer asks"
-    );
+    assert_eq!(server.adopt(theirs, Some(Some(last))), Err(Error::ProducerFenced), "it has gone on");
     assert_eq!(server.adopt(theirs, None), Ok(theirs));
     server.coordinator = load(&server.log);
     assert_eq!(server.add(last), Some(Err(Error::ProducerFenced)));

@@ -150,12 +150,6 @@ impl Cluster {
         Connection::open(&self.0.config, self.0.encryption.as_ref(), &endpoint).await
     }
 
-    /// The same for answers that take as long as a rebalance.
-    pub async fn apart_waiting(&self, broker: i32, answer: Duration) -> Result<Connection> {
-        let (endpoint, config) = (self.endpoint(broker).await?, Config { answer, ..self.0.config.clone() });
-        Connection::open(&config, self.0.encryption.as_ref(), &endpoint).await
-    }
-
     /// Does something until it succeeds, fails for good, or patience is over.
     pub(crate) async fn persist<T, F: Future<Output = Result<T>>>(
         &self,

@@ -151,7 +151,7 @@ impl Link {
             let broker = self.find_coordinator(kind, key).await?;
             let connection = match self.take_idle(broker) {
                 Some(connection) => connection,
-                None => self.mirror.source().await?.apart_waiting(broker, REBALANCE_TIMEOUT).await?,
+                None => self.mirror.source().await?.apart(broker).await?,
             };
             Ok(Call { connection, patience: ANSWER_TIMEOUT, link: self, broker, kind, key, is_busy: false })
         };
@@ -261,10 +261,10 @@ impl Call<'_> {
     where
         R::Response: Send,
     {
-        let connection = self.connection.clone();
+        let (connection, patience) = (self.connection.clone(), self.patience);
         let mut answer = None;
         self.run(Box::pin(async {
-            answer = Some(connection.ask(request, newest).await?);
+            answer = Some(connection.ask_within(request, newest, patience).await?);
             Ok(())
         }))
         .await?;

@@ -110,7 +110,7 @@ impl Connection {
         })?;
         if let Some(sasl) = &config.sasl {
             let refused = |reason| Error::Login { address: address.clone(), reason };
-            inner.log_in(sasl.mechanism(), Proof::new(sasl).map_err(refused)?).await?;
+            inner.log_in(sasl.mechanism(), Proof::new(sasl).await.map_err(refused)?).await?;
         }
         Ok(Connection(Arc::new(inner)))
     }

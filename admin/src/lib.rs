@@ -46,7 +46,7 @@ mod writer;
 pub use brokers::{Broker, Overview};
 pub use clients::ConnectedClient;
 pub use cluster::{Cluster, Topics};
-pub use config::{Config, Properties, Sasl, Tls};
+pub use config::{Config, Issuer, Properties, Sasl, Tls};
 pub use connection::{Connection, Pending};
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{Error, Kafka, Result};

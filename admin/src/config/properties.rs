@@ -12,6 +12,8 @@ pub struct Properties(BTreeMap<String, String>);
 const PROPERTY_SYNONYMS: &[(&str, &str)] = &[
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
+    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
+    ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
     ("socket.timeout.ms", "request.timeout.ms"),
     ("ssl.ca.location", "ssl.truststore.location"),
     ("ssl.ca.pem", "ssl.truststore.certificates"),
@@ -126,6 +128,7 @@ impl Properties {
 fn in_place(name: &str) -> &'static str {
     match name {
         "ssl.truststore.location" => "ssl.truststore.certificates",
+        "https.ca.location" => "https.ca.pem",
         _ => "ssl.keystore.key and ssl.keystore.certificate.chain",
     }
 }

@@ -121,8 +121,12 @@ impl Document<'_> {
         }
         let manifest = match text("kind") {
             "KafkaCluster" => {
-                let cluster: KafkaCluster = self.object(file, value)?;
+                let mut cluster: KafkaCluster = self.object(file, value)?;
                 self.no_unknown_fields(file, value, &cluster)?;
+                // Pools differ in machines and volumes, which one process has none of.
+                for pool in std::mem::take(&mut cluster.spec.pools) {
+                    cluster.spec.brokers = cluster.spec.brokers.saturating_add(pool.brokers);
+                }
                 self.check_cluster(file, &cluster)?;
                 Manifest::Cluster(Box::new(cluster))
             }
@@ -208,10 +212,6 @@ impl Document<'_> {
             let message =
                 format!("{} is out of range; allowed in one process: 1 to 100", cluster.spec.brokers);
             return Err(self.wrong(file, &["spec", "brokers"], &message));
-        }
-        if !cluster.spec.pools.is_empty() {
-            let message = "pools are for Kubernetes; in one process spec.brokers says how many brokers run";
-            return Err(self.wrong(file, &["spec", "pools"], message));
         }
         self.check_config(file, &["spec", "config"], &cluster.spec.config, settings::check_broker)?;
         let of_one = |name: &str, value: &str| settings::check_dynamic(Scope::OneBroker, name, value);

@@ -7,6 +7,7 @@ mod properties;
 use std::{fmt, sync::Arc, time::Duration};
 
 pub use issuer::Issuer;
+pub use jaas::options as jaas_options;
 pub use properties::Properties;
 
 use crate::{Dial, Endpoint, Error, Result, Tcp};

@@ -53,7 +53,10 @@ fn token(properties: &Properties, options: &BTreeMap<String, String>) -> Result<
 
 /// The options of a login module: `org.….PlainLoginModule required username="alice" password="secret";`. What is wrong is said
 /// without any of it: a password that is not quoted as it should be looks like other options.
-fn options(text: &str) -> Result<BTreeMap<String, String>> {
+///
+/// # Errors
+/// [`Error::Setting`] where they cannot be read.
+pub fn options(text: &str) -> Result<BTreeMap<String, String>> {
     let wrong = || {
         Error::Setting(
             "sasl.jaas.config cannot be read: it is like MODULE required username=\"…\" password=\"…\"; and a \" or \\ within \

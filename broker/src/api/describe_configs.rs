@@ -3,6 +3,7 @@
 mod connections;
 mod deleted_topics;
 mod json_list;
+mod mirrors;
 mod offsets_reached;
 mod peer_cluster;
 
@@ -63,6 +64,8 @@ pub async fn handle(
             deleted_topics::describe(call, &resource).await
         } else if connections::is_asked(&resource) {
             connections::describe(call, &resource).await
+        } else if mirrors::is_asked(&resource) {
+            mirrors::describe(call, &resource).await
         } else if offsets_reached::is_asked(&resource) {
             offsets_reached::describe(call, coordinators, &resource).await
         } else {

@@ -42,7 +42,8 @@ def test_every_query_finds_what_it_is_about(demo, operator):
 
     def all_find_something():
         found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)
-        if empty := [query for query in shown + figures if not found[query] and "elections_total" not in query]:
+        # Only a cluster with a mirror has its figures: tests/clients/test_mirror_commands.py looks for those.
+        if empty := [query for query in shown + figures if not found[query] and not re.search("elections_total|_mirror_", query)]:
             raise Refused(f"no series: {empty}")
         return found
 

@@ -85,3 +85,17 @@ groups:
         annotations:
           summary: "A broker does not serve a listener as its KafkaCluster asks"
           description: "What was there before stays. The broker's log and the conditions of the KafkaCluster say why."
+      - alert: MilenaMirrorStopped
+        expr: sum by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_stopped_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of the mirror {{ $labels.mirror }} cannot follow their source"
+          description: "Its conditions say what happened, and what to do: milena mirror describe."
+      - alert: MilenaMirrorBehind
+        expr: max by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is {{ $value }} s behind its source"
+          description: "It is new, its source is away, or it does not keep up. milena mirror describe shows the topics, and why."

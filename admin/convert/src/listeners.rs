@@ -85,15 +85,26 @@ pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
 }
 
 /// The authentication by tokens of an issuer; or why it cannot be.
-pub fn oauth(issuer: Field<'_>, keys: Field<'_>, claim: Field<'_>, tls: bool) -> Result<Value, &'static str> {
-    let keys = keys.text_up_to(1024).filter(|uri| uri.starts_with("https://"));
+pub fn oauth(
+    issuer: Option<&str>,
+    keys: Option<&str>,
+    claim: Option<&str>,
+    tls: bool,
+) -> Result<Value, &'static str> {
+    if [issuer, keys].into_iter().flatten().any(|uri| uri.len() > 1024)
+        || claim.is_some_and(|name| name.len() > 256)
+    {
+        return Err("an address of its issuer, or the name of a claim, is too long");
+    }
+    let [issuer, claim] = [issuer, claim].map(|text| text.filter(|text| !text.is_empty()));
+    let keys = keys.filter(|uri| uri.starts_with("https://"));
     let keys =
         keys.ok_or("Milena checks tokens by their issuer's keys, and no https:// address of those is given")?;
     Ok(compact(json!({
         "type": "oauth",
-        "validIssuerUri": issuer.text_up_to(1024),
+        "validIssuerUri": issuer,
         "jwksEndpointUri": keys,
-        "userNameClaim": claim.text_up_to(256),
+        "userNameClaim": claim,
         "allowPlainText": (!tls).then_some(true),
     })))
 }

@@ -43,7 +43,12 @@ pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
     }
     let lines = Properties::lines(text).map_err(unreadable)?;
     let field = |(line, name, value): (usize, String, String)| {
-        (name, Node::new(line, Content::Scalar(Value::String(value.clone()), value)))
+        // Quotes come from files for shells. Of a password they may be a part.
+        let inner = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        let value =
+            inner.filter(|_| !name.ends_with("password") && !name.ends_with("secret")).unwrap_or(&value);
+        let node = Node::new(line, Content::Scalar(Value::from(value), value.to_owned()));
+        (name, node)
     };
     let fields: Vec<_> =
         lines.into_iter().filter(|(_, name, _)| !name.starts_with("```")).map(field).collect();

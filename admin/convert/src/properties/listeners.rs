@@ -21,6 +21,9 @@ const MECHANISMS: &[(&str, &str)] = &[
     ("OAUTHBEARER", "oauth"),
 ];
 
+/// What `ssl.client.auth` says where clients come in without a certificate.
+const NO_CERTIFICATE_NEEDED: &[&str] = &["", "none", "requested"];
+
 /// A listener of the old brokers.
 pub struct Served<'a> {
     pub listener: Listener<'a>,
@@ -47,7 +50,7 @@ pub fn read(file: Field<'_>) -> Vec<Served<'_>> {
             field.leave_part(text, "a listener is like PLAINTEXT://host:9092");
             continue;
         };
-        if of_controllers.iter().any(|other| other.eq_ignore_ascii_case(name)) {
+        if of_controllers.iter().chain(&["CONTROLLER"]).any(|other| other.eq_ignore_ascii_case(name)) {
             continue;
         }
         let mapped = protocols
@@ -62,6 +65,15 @@ pub fn read(file: Field<'_>) -> Vec<Served<'_>> {
             Ok(served) => all.push(served),
             Err(why) => field.leave_part(name, why),
         }
+    }
+    let between_brokers = file.get("inter.broker.listener.name").peek().unwrap_or("PLAINTEXT");
+    let is_open = |served: &Served<'_>| served.listener.login().is_none();
+    if !all.iter().all(is_open)
+        && all.iter().any(|one| is_open(one) && one.listener.name.eq_ignore_ascii_case(between_brokers))
+    {
+        field.remark(format!(
+            "{between_brokers} asks for no login: take it out if only brokers use it, which need none here"
+        ));
     }
     all
 }
@@ -123,7 +135,9 @@ fn serve<'a>(
             );
         }
     } else if tls
-        && setting("ssl.client.auth").peek().is_some_and(|wish| wish.eq_ignore_ascii_case("required"))
+        && setting("ssl.client.auth")
+            .peek()
+            .is_some_and(|wish| !NO_CERTIFICATE_NEEDED.contains(&wish.to_lowercase().as_str()))
     {
         let asked = setting("ssl.client.auth");
         asked.take();
@@ -142,7 +156,8 @@ fn serve<'a>(
 
 fn tokens<'a>(setting: &dyn Fn(&str) -> Field<'a>, tls: bool) -> Result<Value, &'static str> {
     let keys = setting("jwks.endpoint.url");
-    let mut way = oauth(setting("expected.issuer"), keys, setting("sub.claim.name"), tls)?;
+    let mut way =
+        oauth(setting("expected.issuer").text(), keys.text(), setting("sub.claim.name").text(), tls)?;
     let expected = setting("expected.audience");
     match list(expected).as_slice() {
         [] => keys.remark(ANY_AUDIENCE),

@@ -1,5 +1,6 @@
 //! Strimzi's listeners: a list, or before v1beta2 the three fields `plain`, `tls` and `external`.
 
+use milena_admin::jaas_options;
 use serde_json::{Value, json};
 
 use super::Object;
@@ -14,6 +15,11 @@ use crate::{
 const FIXED: &[(&str, u16, bool)] = &[("plain", 9092, false), ("tls", 9093, true), ("external", 9094, true)];
 const TYPES: &[&str] =
     &["internal", "cluster-ip", "nodeport", "loadbalancer", "route", "tlsroute", "ingress"];
+
+/// The setting of a custom listener that has the options of Strimzi's OAuth.
+const OAUTH_MODULE: &str = "oauthbearer.sasl.jaas.config";
+const NO_CLAIM_CHECK: &str =
+    "Milena has no check of custom claims, and without it more tokens would be taken";
 
 /// What listeners need of their cluster.
 pub struct Context<'a, 'b> {
@@ -71,6 +77,9 @@ impl<'a> Context<'a, '_> {
             }
             Some("tls") => Err("a login by certificates needs tls: true"),
             Some("oauth") => self.oauth(field, tls),
+            Some("custom") if field.get("listenerConfig").get(OAUTH_MODULE).is_given() => {
+                custom_oauth(field, tls)
+            }
             _ => Err(
                 "its login is none of scram-sha-512, tls and oauth, and Java classes cannot be loaded here",
             ),
@@ -92,14 +101,10 @@ impl<'a> Context<'a, '_> {
 
     fn oauth(&mut self, field: Field<'a>, tls: bool) -> Result<Value, &'static str> {
         if field.get("customClaimCheck").is_given() {
-            return Err("Milena has no customClaimCheck, and without it more tokens would be taken");
+            return Err(NO_CLAIM_CHECK);
         }
-        let mut way = oauth(
-            field.get("validIssuerUri"),
-            field.get("jwksEndpointUri"),
-            field.get("userNameClaim"),
-            tls,
-        )?;
+        let text = |name| field.get(name).text();
+        let mut way = oauth(text("validIssuerUri"), text("jwksEndpointUri"), text("userNameClaim"), tls)?;
         match field.get("checkAudience").flag() {
             Some(true) => set(Some(&mut way), "audience", json!(field.get("clientId").text_up_to(1024))),
             _ => field.remark(ANY_AUDIENCE),
@@ -154,6 +159,42 @@ impl<'a> Context<'a, '_> {
             "ipFamilies": families.take(2).collect::<Vec<_>>(),
         }))
     }
+}
+
+/// OAuth as v1 has it, which has no type of that name.
+fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
+    let config = field.get("listenerConfig");
+    let module = config.get(OAUTH_MODULE);
+    let options =
+        jaas_options(module.text().unwrap_or_default()).map_err(|_| "its login module cannot be read")?;
+    let option = |name: &str| options.get(&format!("oauth.{name}")).map(String::as_str);
+    if option("custom.claim.check").is_some() {
+        return Err(NO_CLAIM_CHECK);
+    }
+    let mut way =
+        oauth(option("valid.issuer.uri"), option("jwks.endpoint.uri"), option("username.claim"), tls)?;
+    match option("client.id").filter(|_| option("check.audience") == Some("true")) {
+        Some(audience) => set(Some(&mut way), "audience", audience.into()),
+        None => module.remark(ANY_AUDIENCE),
+    }
+    for name in options.keys().filter_map(|name| name.strip_prefix("oauth.")) {
+        match name {
+            "valid.issuer.uri" | "jwks.endpoint.uri" | "username.claim" | "client.id" | "check.audience" => {}
+            _ if name.starts_with("ssl.") => {
+                module.leave_part("oauth.ssl.*", "tlsTrustedCertificates names the issuer's authority")
+            }
+            _ => module.leave_part(&format!("oauth.{name}"), "Milena has no counterpart of it"),
+        }
+    }
+    if way.to_string().contains("${") {
+        module.remark("nothing fills in ${…} here: write the value itself");
+    }
+    field.get("sasl").take();
+    config.get("oauthbearer.sasl.server.callback.handler.class").take();
+    if config.get("sasl.enabled.mechanisms").text().is_some_and(|names| names.contains(',')) {
+        config.get("sasl.enabled.mechanisms").remark("a listener has one mechanism here: OAUTHBEARER");
+    }
+    Ok(way)
 }
 
 /// Secret and key of each certificate in a list of trusted ones, which names its key or a pattern for keys.

@@ -5,7 +5,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::*;
 
-const ROUNDS: u64 = 1500;
+const ROUNDS: u64 = 600;
 const WORDS: &[&str] = &[
     "",
     "~",

@@ -135,6 +135,22 @@ fn what_is_not_carried_over_opens_nothing() {
 }
 
 #[test]
+fn a_custom_listener_with_strimzis_oauth_takes_tokens() {
+    let module = "a.B required oauth.valid.issuer.uri='https://a' oauth.jwks.endpoint.uri='https://a/keys' oauth.groups.claim='g';";
+    let custom = format!(
+        "{{type: custom, sasl: true, listenerConfig: {{oauthbearer.sasl.jaas.config: \"{module}\"}}}}"
+    );
+    let converted =
+        converted("-", sample("listed.yaml").replace("{type: custom, sasl: true}", &custom)).unwrap();
+    let way = &find(&converted, "KafkaCluster", "shop-milena")["spec"]["listeners"][3]["authentication"];
+    assert_eq!(
+        *way,
+        json!({ "type": "oauth", "validIssuerUri": "https://a", "jwksEndpointUri": "https://a/keys" })
+    );
+    assert!(notes(&converted).contains("oauth.groups.claim: Milena has no counterpart"));
+}
+
+#[test]
 fn options_say_names_and_how_the_source_is_reached() {
     let client = "bootstrap.servers=cloud:9092\nsecurity.protocol=sasl_ssl\nsasl.username=key\nsasl.password=s\nssl.ca.location=ca.pem\nacks=all";
     let options = Options {

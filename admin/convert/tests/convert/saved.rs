@@ -34,6 +34,15 @@ fn a_file_means_the_same_however_it_was_saved() {
 }
 
 #[test]
+fn quotes_around_a_setting_are_no_part_of_it() {
+    let converted = converted("-", "broker.id=1\nnum.partitions=\"3\"").unwrap();
+    assert_eq!(
+        find(&converted, "KafkaCluster", "kafka-milena")["spec"]["config"],
+        json!({ "num.partitions": 3 })
+    );
+}
+
+#[test]
 fn json_is_read_as_a_list_and_as_one_object_behind_another() {
     let text = sample("zones.yaml");
     let objects: Vec<Value> = text.split("---\n").map(|one| serde_yaml::from_str(one).unwrap()).collect();

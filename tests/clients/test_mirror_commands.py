@@ -79,7 +79,7 @@ def test_a_cut_without_the_source_names_what_may_be_missing(source):
         mirror = follow(here, source)
         source.kill()
         here.tells("SourceUnreachable")
-        wait.until(lambda: source.bootstrap in refused(*mirror, "cut", "--timeout", "0"), "what holds the cut up")
+        wait.until(lambda: source.bootstrap in refused(*mirror, "cut", "--timeout", "0s"), "what holds the cut up")
         asked = refused(*mirror, "cut", "--without-source")
         assert "orders: 0 records, and whatever else the source took" in asked and "--yes" in asked
         assert here.status()["serving"] == "Source"

@@ -29,8 +29,8 @@ pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
         let parser = Parser::new_from_str(piece);
         let mut reader = Reader { parser, lines_before, anchors: HashMap::new(), alias_bytes: 0 };
         reader.documents(&mut objects).map_err(|(line, why)| {
-            // What is wrong with the end of a line is noticed in the next one.
-            let mut near = text.lines().enumerate().take(line).skip(line.saturating_sub(2));
+            // What is wrong with the end of a line is noticed in the next one, and the other way round.
+            let mut near = text.lines().enumerate().take(line + 1).skip(line.saturating_sub(2));
             let unseen =
                 |line: &str| UNSEEN.iter().find(|(text, _)| line.contains(text)).map(|(_, what)| *what);
             near.find_map(|(before, line)| Some((before + 1, unseen(line)?.to_owned())))

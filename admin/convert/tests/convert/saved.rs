@@ -60,6 +60,7 @@ fn what_cannot_be_read_is_said_with_its_line() {
     for (text, said) in [
         ("kind: Kafka\nspec:\n\tkafka: {}".to_owned(), "f:3: there is a tabulator"),
         ("kind: Kafka\nspec:\n  replicas: {{ .Values.replicas }}".to_owned(), "f:3: this is a template"),
+        ("kind: Kafka\n\tspec: {}".to_owned(), "f:2: there is a tabulator"),
         ("kind: Kafka\nspec: {}\nkind: KafkaTopic".to_owned(), "f:3: a second object begins here"),
         ("kind: Kafka\nspec: [\n".to_owned(), "this is no YAML"),
         ("broker.id=1\nlog.dirs=C:\\users\\kafka".to_owned(), "f:2: \\u begins a letter"),

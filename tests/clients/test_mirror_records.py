@@ -4,7 +4,6 @@ import contextlib
 import shutil
 import signal
 import struct
-import subprocess
 import threading
 import time
 
@@ -12,9 +11,10 @@ import pytest
 
 from conftest import Admin
 from harness import clients, issuer, mirror, secured, segment, wait, wire
-from harness.broker import BINARY, Broker
+from harness.broker import Broker
 from harness.mirror import EARLIEST, Mirroring, batches, offset
 from harness.records import Record, contents, numbered
+from test_elections import order
 
 pytestmark = pytest.mark.own_broker
 
@@ -25,11 +25,13 @@ SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release
 SECURED = """
 listeners=PLAINTEXT://127.0.0.1:{{port}},CONTROLLER://127.0.0.1:{{controller}},SASL_SSL://127.0.0.1:{{spare}}
 advertised.listeners=PLAINTEXT://127.0.0.1:{{port}},SASL_SSL://localhost:{{spare}}
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL
 ssl.keystore.type=PEM
 ssl.keystore.location={keys}
 sasl.enabled.mechanisms=PLAIN
 connections.max.reauth.ms=4000
-listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="open";
+listener.name.sasl_ssl.plain.sasl.jaas.config=\
+org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="open";
 """
 
 
@@ -140,8 +142,8 @@ def test_holes_of_compaction_stay(source, name):
         here.restart(kill=True)
         there.produce(name, [Record(b"last", key=b"last")])
         here.has(source, name)
-        seen = Admin(here.bootstrap).read_all(name)
-        assert [record.offset for record in seen][:2] == [0, 3] and seen[-1].value == b"last"
+        seen = {record.offset: record.key for record in Admin(here.bootstrap).read_all(name)}
+        assert [seen.get(at) for at in (0, 1, 3, max(seen))] == [b"cold", None, b"warm", b"last"]
 
 
 class Writer(threading.Thread):
@@ -216,6 +218,45 @@ def test_a_retry_is_known_on_both_sides_of_the_cut(source, name):
         assert [write(here, name, b"one", sequence=sequence, **producer) for sequence in (0, 1)] == [0, 1]
 
 
+@pytest.mark.long
+def test_markers_of_the_source_do_not_fence_the_coordinator_here(start_broker, name):
+    source = start_broker(arguments=["--brokers", "3"], config=SMALL)
+    there = Admin(source.bootstrap)
+    there.call("create_topic", topic=name, partitions=1, replicas=3)
+
+    def transact(admin, value):
+        admin.call("transaction", id=name, topic=name, records=[Record(value).wire()], offsets=[], commit=True)
+
+    transact(there, b"first")
+    # An election gives the source's coordinator a higher epoch.
+    for broker in range(3):
+        order(source, "stop", broker)
+        order(source, "start", broker)
+        wait.until(lambda: all(len(isr) == 3 for _, _, isr in there.partitions("__transaction_state")), "all in sync")
+    with mirroring(source, name) as here:
+        admin = Admin(here.bootstrap)
+        here.has(source, name)
+        transact(admin, b"passed on")
+        here.cut()
+        transact(admin, b"here")
+        assert contents(admin.consume(name, count=3), "value") == [(b"first",), (b"passed on",), (b"here",)]
+        assert batches(here, name)[3] != batches(source, name)[3], "the marker had another epoch there"
+
+
+@pytest.mark.long
+def test_many_partitions(source, name):
+    there, partitions = Admin(source.bootstrap), range(300)
+    there.create(name, partitions=len(partitions))
+    each = [Record(bytes(20_000), partition=partition) for partition in partitions]
+    there.produce(name, each)
+    with mirroring(source, name, brokers=2) as here:
+        here.has(source, name, partitions)
+        there.produce(name, each[::7])
+        Admin(here.bootstrap).produce(name, each, idempotent=True)
+        here.cut()
+        assert [offset(here, name, one) for one in partitions] == [2 + (one % 7 == 0) for one in partitions]
+
+
 def test_a_writer_at_the_source_is_noticed(source, name):
     Admin(source.bootstrap).create(name)
     with mirroring(source, name) as here:
@@ -251,11 +292,11 @@ def test_followers_have_all_when_they_lead(start_broker, name):
         for number, (server, its) in enumerate([(here, admin), (source, there), (here, admin)]):
             assert write(here, name, b"through here") >= 3 + number
             wait.until(lambda its=its: len(its.partitions(name)[0][2]) == 3, "all in sync")
-            leader = str(its.partitions(name)[0][0])
-            subprocess.run([BINARY, "stop", leader, "--data-dir", server.data_dir], check=True, capture_output=True)
+            leader = its.partitions(name)[0][0]
+            order(server, "stop", leader)
             write(source, name, b"meanwhile")
             is_same(here, source, name)
-            subprocess.run([BINARY, "start", leader, "--data-dir", server.data_dir], check=True, capture_output=True)
+            order(server, "start", leader)
         begins_at(here, name, 2)
 
 

@@ -1,8 +1,8 @@
 """A KafkaMirror beside MirrorMaker 2: `tests/bench/mirror.py [MEGABYTES [CODEC]]`.
 
-One topic of an Apache Kafka, of records of 1 KB, is read alone, mirrored by the Milena at MILENA_BROKER, and copied into
-another Milena by MirrorMaker 2. The mirror's figures count from the start of its process. MirrorMaker's count from when
-a quarter has arrived, by which time it is warm.
+One topic of an Apache Kafka, of records of 1 KB, is read alone, mirrored by the Milena at MILENA_BROKER, and copied
+into another Milena by MirrorMaker 2. The mirror's figures count from the start of its process. MirrorMaker's count
+from when a quarter has arrived, by which time it is warm.
 """
 
 import contextlib
@@ -57,7 +57,9 @@ def fill(source, records, codec, folder):
     dice, payloads = random.Random(1), folder / "payloads"
     words = [dice.randbytes(6).hex() for _ in range(4000)]
     payloads.write_text("\n".join(" ".join(dice.choices(words, k=80))[:RECORD] for _ in range(5000)))
-    tools.must("topics", "--bootstrap-server", source.bootstrap, "--create", "--topic", TOPIC, "--partitions", PARTITIONS)
+    tools.must(
+        "topics", "--bootstrap-server", source.bootstrap, "--create", "--topic", TOPIC, "--partitions", PARTITIONS
+    )
     settings = {"bootstrap.servers": source.bootstrap, "compression.type": codec, **BATCHES}
     load = ["--num-records", records, "--payload-file", payloads, "--throughput", -1]
     tools.must("producer-perf", "--topic", TOPIC, *load, "--producer-props", *(f"{k}={v}" for k, v in settings.items()))

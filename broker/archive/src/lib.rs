@@ -1,0 +1,3 @@
+//! Records in object storage: the bucket, what lies in it, and the catalog from which a cluster is made anew.
+
+pub mod bucket;

@@ -82,6 +82,6 @@ impl Broker {
         // Reads every partition: when the metrics are read, and not as time passes.
         metrics.show_replicas(self.node.id, &view.hosted);
         metrics.show_replication(&view.hosted);
-        metrics.text().unwrap_or_default()
+        crate::archive::metrics_text(&self.node) + &metrics.text().unwrap_or_default()
     }
 }

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf};
 use clap::Parser;
 use milena_control_kubernetes::KubernetesArgs;
 
-use crate::memory::SMALLEST_LIMIT;
+use crate::{archive::ObjectStorageArgs, memory::SMALLEST_LIMIT};
 
 /// Kafka for Kubernetes, in Rust: the broker.
 ///
@@ -98,6 +98,10 @@ pub struct Cli {
     /// What a process that runs already is to do; without a command a process starts.
     #[command(subcommand)]
     pub command: Option<Command>,
+
+    /// The cluster's bucket, and the one that it begins from.
+    #[command(flatten)]
+    pub archive: ObjectStorageArgs,
 
     /// Set by the operator: what a broker in a pod needs to know.
     #[command(flatten)]

@@ -6,6 +6,7 @@
 
 pub mod advertised;
 pub mod api;
+pub mod archive;
 mod assignments;
 pub mod auth;
 mod broker;

@@ -21,6 +21,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use crate::{
+    archive,
     broker::Broker,
     cli::Cli,
     connections::{serve_clients, serve_internal_port},
@@ -117,7 +118,13 @@ impl Running {
         let members =
             internal.map(|listener| serve_internal_port(listener, broker.clone(), stop.subscribe()));
         let clients = serve_clients(listeners, broker.clone(), stop.subscribe());
+        archive::start(&broker, stop.subscribe());
+        let restored = archive::until_restored(broker.node.clone(), stop.subscribe());
         let server = tokio::spawn(async {
+            let clients = async {
+                restored.await;
+                clients.await;
+            };
             join!(clients, OptionFuture::from(members));
         });
         Running { broker, stop, server, manager }

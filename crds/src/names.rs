@@ -111,6 +111,8 @@ pub const DELETED_FOR_GOOD: &str = "milena.dev/deleted-for-good";
 /// Annotation of a broker's Lease: how many bytes replicas that are being added lack of the partitions that it leads;
 /// there only while some do.
 pub const BYTES_TO_SEND: &str = "milena.dev/bytes-to-send";
+/// Annotation of a broker's Lease: how it fares with its bucket, `Ready` or `Reason: message`; there only where it has one.
+pub const OBJECT_STORAGE: &str = "milena.dev/object-storage";
 /// Annotation of a broker's Lease, written by the operator, which believes that the process of that broker epoch is gone:
 /// leaders remove it from their in-sync replicas. A renewal takes it away.
 pub const BELIEVED_DEAD: &str = "milena.dev/believed-dead";

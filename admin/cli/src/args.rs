@@ -11,7 +11,7 @@ use clap::{
 use milena_admin::{GroupWatch, units};
 
 use crate::commands::{
-    consume, groups, health, log_dirs, log_levels, produce, quotas, rights, settings, topics, users,
+    backup, consume, groups, health, log_dirs, log_levels, produce, quotas, rights, settings, topics, users,
 };
 
 pub use words::in_order;
@@ -158,6 +158,9 @@ pub enum Command {
     /// List the clients that are connected: address, login, since when
     #[command(visible_aliases = ["client", "connections"])]
     Clients,
+    /// List the moments in a cluster's bucket that it can be restored at; delete what a copy wrote
+    #[command(visible_alias = "backups", after_help = backup::EXAMPLES)]
+    Backup(backup::Args),
     /// Write completions for a shell
     #[command(after_help = "Example:\n  source <(milena completions bash)")]
     Completions {

@@ -1,5 +1,6 @@
 //! The commands, a file each: what they take, and how they show what the cluster answers.
 
+pub mod backup;
 pub mod brokers;
 pub mod clients;
 pub mod consume;
@@ -38,6 +39,9 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
     {
         return log_levels::run_for_operator(levels, args.connect.namespace.as_deref(), out).await;
     }
+    if let Command::Backup(args) = args.command {
+        return backup::run(args, out).await;
+    }
     let cluster = connect(&args.connect).await?;
     match args.command {
         Command::Topics(args) => topics::run(args, &cluster, out).await,
@@ -54,7 +58,7 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
         Command::Quotas(args) => quotas::run(args, &cluster, out).await,
         Command::Transactions => transactions::run(&cluster, out).await,
         Command::Clients => clients::run(&cluster, out).await,
-        Command::Completions { .. } => Ok(()),
+        Command::Backup(_) | Command::Completions { .. } => Ok(()),
     }
 }
 

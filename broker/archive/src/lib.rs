@@ -1,3 +1,4 @@
 //! Records in object storage: the bucket, what lies in it, and the catalog from which a cluster is made anew.
 
 pub mod bucket;
+pub mod catalog;

@@ -69,6 +69,10 @@ broker_config! {
     max_reauth: Duration = "connections.max.reauth.ms";
     /// How long a login may take.
     login_time: Duration = "milena.login.timeout.ms";
+    /// Between two moments that are written to the bucket.
+    backup_interval: Duration = "milena.backup.interval.ms";
+    /// How long moments are kept there.
+    backup_retention_ms: i64 = "milena.backup.retention.ms";
     /// Connections at a time whose clients have not logged in yet.
     max_pending_logins: usize = "milena.login.max.connections";
     /// Longest message of a login in bytes.

@@ -101,6 +101,9 @@ pub trait ControlPlane: Send + Sync {
     /// to tell anyway.
     fn lacks(&self, _broker: i32, _bytes: u64) {}
 
+    /// Says how this broker fares with its bucket: `Ready`, or `Reason: message`.
+    fn report_object_storage(&self, _state: String) {}
+
     /// Says that a deleted topic is not to be kept any longer: this broker's disk needs the room. `uid`: of the KafkaTopic
     /// whose deletion it was.
     fn delete_for_good(&self, _topic: Uuid, _uid: Uuid) {}

@@ -30,7 +30,8 @@ use super::{
     serve_http, settings::Started,
 };
 use crate::{
-    advertised::Advertised, api, broker::Broker, cli::Cli, disks::generation, peers::Identity, zookeeper,
+    advertised::Advertised, api, archive, broker::Broker, cli::Cli, disks::generation, peers::Identity,
+    zookeeper,
 };
 use fleet::Fleet;
 use kafka_listeners::KafkaListeners;
@@ -68,6 +69,12 @@ pub async fn run(cli: Cli) -> Result<(), String> {
     let adopted = prepare_objects(&embedded, &first, manifests)?;
     let brokers = number_of_brokers(&cli, &embedded)?;
     check_racks(&cli, brokers)?;
+    // A file that is meant for Kubernetes must not make a laptop write to that cluster's bucket.
+    if embedded.cluster().spec.object_storage.is_some() && cli.archive.object_storage.is_none() {
+        warn!(
+            "spec.objectStorage, restoreFrom and copyOf are for Kubernetes: here --object-storage names the bucket"
+        );
+    }
     if let (None, Some(asked)) = (cli.zookeeper_listen, &embedded.cluster().spec.zookeeper) {
         cli.zookeeper_listen = Some((cli.listen.ip(), asked.port).into());
     }
@@ -275,6 +282,7 @@ async fn start_all(
         let epoch = embedded.register(id, info, generation(&dirs), same_life);
         let (broker, started) = broker(id, values, embedded, dirs, identity);
         broker.node.set_epoch(epoch);
+        archive::open(&broker.node, &cli.archive, None).await?;
         starting.push((broker, started, listener, internal));
     }
     let decided = match (adopted, starting.first()) {

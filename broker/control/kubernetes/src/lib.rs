@@ -4,6 +4,7 @@
 //! picture that it serves by, and keeps that in its [`memory`]. What Kafka clients want changed it changes in the
 //! [`topics`]' objects. It goes on serving while the API server is away.
 
+mod copy;
 mod elections;
 mod follow;
 mod index;
@@ -72,6 +73,7 @@ use settings::Settings;
 use topics::Topics;
 use users::Users;
 
+pub use copy::CopyWatch;
 pub use lease::{Registered, snapshots::Snapshot};
 pub use place::{KubernetesArgs, Place};
 
@@ -120,6 +122,7 @@ pub struct Kubernetes {
     settings: Settings,
     users: Users,
     isr: Isr,
+    owner: copy::Owner,
     registration: Registration,
     /// The key by which the others know this broker.
     key: KeyPair,
@@ -179,11 +182,13 @@ impl Kubernetes {
         let (forgetful, remembered, led) = (memory.behind(), memory.shared(), memory.led());
         let registration =
             Registration::start(api_server, life, memory.broker_epoch(), (dirs.opened().to_vec(), found))?;
+        let owner = copy::Owner::default();
         let topics =
-            Topics::new(client.clone(), &place.namespace, &place.cluster, &place.pod, Arc::clone(&index));
+            Topics::new(client.clone(), &place.namespace, &place.cluster, &place.pod, Arc::clone(&index))
+                .owned_by(owner.clone());
         let settings = Settings::new(client.clone(), &place);
         let (images, shown) = watch::channel(Arc::default());
-        let users = Users::new(client.clone(), &place, shown.clone());
+        let users = Users::new(client.clone(), &place, shown.clone(), owner.clone());
         let known_users = dirs.opened().first().map(|dir| KnownUsers::of(dir.path()));
         let (first, seen) = oneshot::channel();
         let objects = Arc::new(RwLock::default());
@@ -211,6 +216,7 @@ impl Kubernetes {
             settings,
             users,
             isr,
+            owner,
             registration,
             key,
             forgetful,
@@ -342,6 +348,10 @@ impl ControlPlane for Kubernetes {
 
     fn delete_for_good(&self, topic: Uuid, uid: Uuid) {
         self.registration.delete_for_good(topic, uid);
+    }
+
+    fn report_object_storage(&self, state: String) {
+        self.registration.report_object_storage(state);
     }
 
     fn lacks(&self, _broker: i32, bytes: u64) {

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::{
     MANAGER,
+    copy::Owner,
     index::{Entry, Index},
     refusal::Failure,
 };
@@ -34,6 +35,7 @@ pub struct Topics {
     /// Annotation of the objects made here: this broker's pod.
     maker: String,
     index: Arc<RwLock<Index>>,
+    owner: Owner,
 }
 
 impl Topics {
@@ -46,7 +48,12 @@ impl Topics {
         index: Arc<RwLock<Index>>,
     ) -> Topics {
         let api = Api::namespaced(client, namespace);
-        Topics { api, cluster: cluster.to_owned(), maker: maker.to_owned(), index }
+        Topics { api, cluster: cluster.to_owned(), maker: maker.to_owned(), index, owner: Owner::default() }
+    }
+
+    /// The same, whose new objects have that owner once there is one.
+    pub fn owned_by(self, owner: Owner) -> Topics {
+        Topics { owner, ..self }
     }
 
     /// Makes a KafkaTopic; answers the topic's id.
@@ -220,6 +227,7 @@ impl Topics {
             name: Some(name.to_owned()),
             labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
             annotations: Some(annotations),
+            owner_references: self.owner.get().map(|owner| vec![owner.clone()]),
             ..ObjectMeta::default()
         };
         KafkaTopic { metadata, spec, status: None }

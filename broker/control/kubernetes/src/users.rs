@@ -32,6 +32,7 @@ use tokio::{sync::watch, time::sleep};
 
 use super::{
     MANAGER, Place,
+    copy::Owner,
     refusal::Failure,
     topics::{CREATED_BY, Repeat, within},
 };
@@ -50,11 +51,17 @@ pub struct Users {
     /// Annotation of the objects made here: this broker's pod.
     maker: String,
     images: watch::Receiver<Arc<ClusterImage>>,
+    owner: Owner,
 }
 
 impl Users {
     /// Those of the cluster that the broker is in, as `images` show them.
-    pub fn new(client: Client, place: &Place, images: watch::Receiver<Arc<ClusterImage>>) -> Users {
+    pub fn new(
+        client: Client,
+        place: &Place,
+        images: watch::Receiver<Arc<ClusterImage>>,
+        owner: Owner,
+    ) -> Users {
         Users {
             users: Api::namespaced(client.clone(), &place.namespace),
             clusters: Api::namespaced(client.clone(), &place.namespace),
@@ -62,6 +69,7 @@ impl Users {
             cluster: place.cluster.clone(),
             maker: place.pod.clone(),
             images,
+            owner,
         }
     }
 
@@ -90,6 +98,7 @@ impl Users {
                 name: Some(name.clone()),
                 labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
                 annotations: Some([(CREATED_BY.to_owned(), self.maker.clone())].into()),
+                owner_references: self.owner.get().map(|owner| vec![owner.clone()]),
                 ..ObjectMeta::default()
             };
             let object = KafkaUser { metadata, spec, status: None };

@@ -383,6 +383,9 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
             "upgrade",
             "namespaces",
             "balance",
+            "objectStorage",
+            "restoreFrom",
+            "copyOf",
         ],
     }
 }

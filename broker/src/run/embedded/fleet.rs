@@ -166,6 +166,7 @@ impl Fleet {
         if let Err(error) = self.embedded.decide() {
             warn!(%error, "decisions wait for the next change");
         }
+        crate::archive::open(&broker.node, &self.cli.archive, None).await?;
         let running = Running::start(broker, started, vec![listener], internal).await;
         self.running.insert(id, running);
         self.stopped.retain(|stopped| *stopped != id);
@@ -192,6 +193,7 @@ impl Fleet {
 
     /// Stops all of them in order.
     pub async fn stop_all(self) {
+        join_all(self.running.values().map(|one| crate::archive::write_last_moment(one.broker()))).await;
         join_all(self.running.into_values().map(Running::stop)).await;
     }
 }

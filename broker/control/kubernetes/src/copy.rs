@@ -1,0 +1,89 @@
+//! A cluster that is a copy: its topics and users go with it, and its brokers have to know whether it is deleted when they are
+//! stopped. By then Kubernetes has taken their rights away, so they watch for it.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use futures::StreamExt as _;
+use k8s_openapi::{api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::OwnerReference};
+use kube::{
+    Api, Client, Resource as _,
+    api::{ObjectMeta, PostParams},
+    runtime::watcher::{Config, Event},
+};
+use milena_crds::KafkaCluster;
+use milena_kubeclient::Guarded;
+use tokio::{sync::watch, time::timeout};
+
+use super::{Kubernetes, watches::events};
+
+/// How long the API server is waited for, at the start and at the stop.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The KafkaCluster, where it owns the objects that brokers make.
+pub type Owner = Arc<OnceLock<OwnerReference>>;
+
+/// Knows whether the KafkaCluster of a copy is deleted.
+pub struct CopyWatch {
+    client: Client,
+    namespace: String,
+    /// None until the KafkaCluster has been seen.
+    is_deleted: watch::Receiver<Option<bool>>,
+}
+
+impl Kubernetes {
+    /// From now on the KafkaCluster of that name owns the topics and users that this broker makes, and is watched for its end.
+    pub async fn watch_copy(&self, cluster: &str) -> CopyWatch {
+        let api = Api::namespaced(self.client.clone(), &self.namespace);
+        let mut events = events::<Guarded<KafkaCluster>>(
+            &api,
+            Config::default().fields(&format!("metadata.name={cluster}")),
+        );
+        let (owner, (verdict, mut is_deleted)) = (self.owner.clone(), watch::channel(None));
+        self.follower.lock().spawn(async move {
+            while let Some(event) = events.next().await {
+                let (object, is_gone) = match event {
+                    Ok(Event::Apply(object) | Event::InitApply(object)) => (object, false),
+                    Ok(Event::Delete(object)) => (object, true),
+                    _ => continue,
+                };
+                let Some(seen) = object.0.as_ref().ok().and_then(|cluster| cluster.owner_ref(&())) else {
+                    continue;
+                };
+                let is_another = owner.get_or_init(|| seen.clone()).uid != seen.uid;
+                if is_gone || is_another || object.meta().deletion_timestamp.is_some() {
+                    verdict.send_replace(Some(true));
+                    return;
+                }
+                verdict.send_replace(Some(false));
+            }
+        });
+        let _ = timeout(TIMEOUT, is_deleted.wait_for(Option::is_some)).await;
+        CopyWatch { client: self.client.clone(), namespace: self.namespace.clone(), is_deleted }
+    }
+}
+
+impl CopyWatch {
+    /// Whether the KafkaCluster was seen to go, or its namespace goes: there pods are deleted before all else. In doubt it stays.
+    pub async fn is_deleted(&self) -> bool {
+        if *self.is_deleted.borrow() == Some(true) {
+            return true;
+        }
+        // Brokers may not read namespaces; one that goes says so to whoever would make something in it.
+        let metadata = ObjectMeta { generate_name: Some("milena-".to_owned()), ..ObjectMeta::default() };
+        let (lease, dry_run) =
+            (Lease { metadata, spec: None }, PostParams { dry_run: true, field_manager: None });
+        let leases = Api::<Lease>::namespaced(self.client.clone(), &self.namespace);
+        let Ok(Err(kube::Error::Api(status))) = timeout(TIMEOUT, leases.create(&dry_run, &lease)).await
+        else {
+            return false;
+        };
+        status
+            .details
+            .iter()
+            .flat_map(|details| &details.causes)
+            .any(|cause| cause.reason == "NamespaceTerminating")
+    }
+}

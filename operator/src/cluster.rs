@@ -8,6 +8,7 @@ mod editions;
 mod emptying;
 mod listeners;
 mod lost;
+mod object_storage;
 mod obstacles;
 mod pools;
 mod quantity;

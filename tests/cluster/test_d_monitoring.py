@@ -39,6 +39,8 @@ def test_every_query_finds_what_it_is_about(demo, operator):
     rules = [rule["expr"] for group in objects["PrometheusRule"]["spec"]["groups"] for rule in group["rules"]]
     # An alert finds nothing while all is well; what it looks at is there all the same.
     figures = sorted({name for rule in rules for name in re.findall(r"milena_\w+", rule)})
+    # Brokers without a bucket have none of its figures: tests/clients/test_buckets.py reads them.
+    figures = [name for name in figures if not name.startswith("milena_bucket_")]
 
     def all_find_something():
         found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)

@@ -46,6 +46,8 @@ pub struct Facts {
     pub operator: Option<PublicKey>,
     /// The version of Milena.
     pub version: Option<String>,
+    /// How it fares with its bucket.
+    pub object_storage: Option<String>,
     /// When this process took the Lease, by the clock of its node.
     pub acquired: Option<Timestamp>,
     /// It was not given back.
@@ -95,6 +97,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         internal,
         operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, life)),
         version: note(names::BROKER_VERSION).cloned(),
+        object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),
         acquired: spec.acquire_time.as_ref().map(|time| time.0),
         is_held,
         is_marked: note(names::BELIEVED_DEAD).is_some_and(|text| *text == epoch.to_string()),

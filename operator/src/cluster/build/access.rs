@@ -5,12 +5,15 @@ use k8s_openapi::api::rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject
 use milena_crds::{GROUP, names};
 
 use super::metadata;
+use crate::cluster::object_storage;
 use crate::cluster::validate::Resolved;
 
 pub use crate::api::account_name;
 
 pub fn service_account(cluster: &Resolved) -> ServiceAccount {
-    ServiceAccount { metadata: metadata(cluster, account_name(&cluster.name)), ..ServiceAccount::default() }
+    let mut metadata = metadata(cluster, account_name(&cluster.name));
+    metadata.annotations = Some(object_storage::identity(&cluster.spec)).filter(|all| !all.is_empty());
+    ServiceAccount { metadata, ..ServiceAccount::default() }
 }
 
 /// Brokers read what concerns them, write topics and settings for Kafka clients, their partitions' state and their own Lease.

@@ -1,7 +1,11 @@
 //! A prefix is one cluster's. A broker finds out whether it is its own before it writes anything else there, and keeps a copy
 //! of the claim on its disk, so that it can start while the bucket is away.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use milena_archive::{
     bucket::{BucketError, Location},
@@ -51,7 +55,9 @@ fn remember(node: &Node, url: &Location, claim: &Claim) {
 
 /// Whether any partition lies in the log directories.
 pub(super) fn has_logs(node: &Node) -> bool {
-    node.dirs.in_service().any(|dir| dir.partition_names().is_ok_and(|names| !names.is_empty()))
+    let mut names = node.dirs.in_service().flat_map(|dir| dir.partition_names().unwrap_or_default());
+    // Without Kubernetes the objects lie in a folder that is named like a partition.
+    names.any(|name| name.topic() != "__cluster_metadata")
 }
 
 /// Reads the claim to the prefix, which it writes where there is none, and takes it if it is this cluster's.
@@ -120,6 +126,7 @@ async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginni
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
     let verdict = async { settle(storage, node).await?.check_conditions(&storage.ungated).await }.await;
     storage.gate.set(verdict.clone());
+    storage.was_open.fetch_or(verdict.is_ok(), Ordering::Relaxed);
     verdict
 }
 

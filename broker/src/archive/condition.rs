@@ -1,6 +1,6 @@
 //! What a broker tells the operator of its bucket, for the condition ObjectStorage: `Reason: message`.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use milena_admin::units::{bytes, duration};
 use milena_archive::bucket::BucketError;
@@ -43,6 +43,10 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
         let missed = missed.filter(|_| missing_since.is_some_and(|since| since.elapsed() >= MISSED_MOMENTS));
         let (lag_bytes, lag_seconds) = (0, 0);
         let state = judge(storage, lag_seconds, missed);
+        if state.is_none() && !storage.was_open.load(Ordering::Relaxed) {
+            sleep(LOOK_INTERVAL).await;
+            continue;
+        }
         let reason = state.as_ref().map_or(READY, |(reason, _)| reason);
         match state {
             None if reason != told => {

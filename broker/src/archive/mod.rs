@@ -9,7 +9,10 @@ mod metrics;
 mod offsets;
 mod restore;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Scheme},
@@ -42,6 +45,8 @@ pub struct Storage {
     /// The same without that gate, for the claim itself.
     ungated: Bucket,
     gate: Gate,
+    /// Whether the bucket has been reached, and found to be this cluster's.
+    was_open: AtomicBool,
     args: ObjectStorageArgs,
     /// The name of the KafkaCluster; empty without Kubernetes.
     cluster: String,
@@ -140,8 +145,19 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) 
     let (bucket, gate) = ungated.behind_gate();
     let storage = node.object_storage.get_or_init(|| {
         let (args, cluster) = (args.clone(), cluster.unwrap_or_default().to_owned());
-        let (claimed, obstacle, missed_moment, outlook) = Default::default();
-        Arc::new(Storage { bucket, ungated, gate, args, cluster, claimed, obstacle, missed_moment, outlook })
+        let (was_open, claimed, obstacle, missed_moment, outlook) = Default::default();
+        Arc::new(Storage {
+            bucket,
+            ungated,
+            gate,
+            was_open,
+            args,
+            cluster,
+            claimed,
+            obstacle,
+            missed_moment,
+            outlook,
+        })
     });
     let waits = match &remembered {
         Some(claim) => claim.is_restoring(),

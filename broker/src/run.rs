@@ -58,6 +58,9 @@ pub fn run(cli: Cli) -> Result<(), String> {
         return control::send_order(embedded::main_dir(&cli)?, command);
     }
     allow_many_files();
+    if cli.archive.object_storage.is_some() {
+        milena_control::cluster::Features::announce_object_storage();
+    }
     let (mut builder, budgets) = (tokio::runtime::Builder::new_multi_thread(), memory::budgets());
     if let Some((workers, blocking)) = budgets.threads() {
         info!(bytes = budgets.limit(), "buffers, caches and max.connections are fitted to the memory limit");

@@ -60,12 +60,22 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
     }
     settings::check_topic_config(&asked.config)
         .map_err(|error| Refusal::new(ResponseError::InvalidConfig, error.to_string()))?;
+    check_tier_settings(node, None, &asked.config)?;
     let config = asked
         .config
         .iter()
         .map(|(name, value)| (name.clone(), settings::canonical(name, value.as_str()).into()));
     let (replicas, config) = (replicas.map(i32::from), config.collect());
     Ok(NewTopic { name: asked.name, partitions, replicas, assignment, config, earlier: None, mirrored: None })
+}
+
+/// Checks what a topic's settings, which were those of `before`, say of tiered storage.
+///
+/// # Errors
+/// INVALID_CONFIG, with what to do.
+pub fn check_tier_settings(node: &Node, before: Option<&Config>, wanted: &Config) -> Result<(), Refusal> {
+    milena_config::check_tier_settings(&node.config(), before, wanted, node.object_storage.get().is_some())
+        .map_err(|message| Refusal::new(ResponseError::InvalidConfig, message))
 }
 
 /// The replicas that are named for partitions, and how many of both that makes; nothing where none are named.

@@ -2,3 +2,6 @@
 
 pub mod bucket;
 pub mod catalog;
+pub mod layout;
+pub mod manifest;
+pub mod tier;

@@ -175,7 +175,7 @@ impl Partition {
             base_offset: info.base_offset,
             last_offset: info.last_offset,
             log_append_time_ms: info.log_append_time,
-            log_start_offset: info.log_start_offset,
+            log_start_offset: self.log_start_with(info.log_start_offset).unwrap_or(-1),
             bytes: u64::try_from(batch.bytes.len()).unwrap_or(0),
             leader_epoch: epoch,
         })
@@ -184,7 +184,9 @@ impl Partition {
     /// The leader epoch of what is appended now. `all`: enough replicas have to be in sync.
     fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
         let replica = self.replica.lock();
-        let Some(leader) = replica.leader() else { return Err(self.not_leader()) };
+        let Some(leader) = replica.leader().filter(|_| !self.is_held()) else {
+            return Err(self.not_leader());
+        };
         if all && !leader.has_enough_in_sync() {
             let message = "fewer replicas are in sync than min.insync.replicas asks for";
             return Err(self.error(ResponseError::NotEnoughReplicas, message));

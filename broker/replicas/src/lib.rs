@@ -18,6 +18,7 @@ mod role;
 pub mod stalls;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod tiers;
 mod traffic;
 mod view;
 mod waiters;

@@ -24,6 +24,7 @@ use super::{
     leadership::LeadershipEpochs,
     log_view::Seen,
     overtaking::EarlyBatches,
+    tiers::Tiers,
     waiters::Waiters,
     watch::{Mailbox, Watchers},
 };
@@ -79,6 +80,8 @@ pub struct Partition {
     pub(super) is_copy_noted: AtomicBool,
     /// Batches of producers that the log does not know.
     pub(super) early: EarlyBatches,
+    /// Its part in the bucket, where the broker has one.
+    pub(super) tiers: Option<Box<Tiers>>,
 }
 
 impl Partition {
@@ -118,6 +121,7 @@ impl Partition {
             isr_queued: AtomicBool::new(false),
             is_copy_noted: AtomicBool::new(false),
             early: EarlyBatches::default(),
+            tiers: None,
             flush_waiters: Waiters::default(),
             watchers: Watchers::default(),
         }
@@ -150,6 +154,7 @@ impl Partition {
         // Set once, here.
         let _ = partition.myself.set(Arc::downgrade(&partition));
         partition.with_log(|log| partition.listen(log));
+        partition.listen_to_bucket();
         partition
     }
 
@@ -187,7 +192,9 @@ impl Partition {
     /// OFFSET_OUT_OF_RANGE beyond the high watermark.
     pub fn delete_records(&self, offset: i64) -> Result<i64, PartitionError> {
         let mut log = self.log.lock();
-        let Some(log) = log.as_mut().filter(|_| self.is_leader()) else { return Err(self.not_leader()) };
+        let Some(log) = log.as_mut().filter(|_| self.is_leader() && !self.is_held()) else {
+            return Err(self.not_leader());
+        };
         let high_watermark = self.high_watermark();
         let offset = if offset == -1 { high_watermark } else { offset };
         if !(0..=high_watermark).contains(&offset) {
@@ -197,7 +204,7 @@ impl Partition {
         let start = log.delete_records(offset).map_err(|error| self.storage_error(&error))?;
         self.watchers.mark();
         self.exchanges.each(FollowerSlot::queue);
-        Ok(start)
+        Ok(self.delete_in_bucket(offset).unwrap_or(start))
     }
 
     /// The lowest offset at which a log of this partition begins, of the leader's and those of the other replicas that
@@ -206,7 +213,7 @@ impl Partition {
         let state = self.state();
         let others = state.replicas.iter().filter(|id| **id != self.me.broker && is_up(**id));
         let lowest = others.map(|id| self.exchanges.log_start_of(*id)).min();
-        lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset())
+        lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset()).min(self.start_in_manifest())
     }
 
     /// The high watermark: consumers read below it.

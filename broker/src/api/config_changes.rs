@@ -75,6 +75,7 @@ async fn apply_to_topic(
     let mut changes = changes(&Subject { set: &topic.config, find: topic_setting })?;
     forget_what_is_not_set(&topic.config, &mut changes);
     settings::check_topic_config(&after(&topic.config, &changes)).map_err(invalid)?;
+    crate::topics::check_tier_settings(&call.node, Some(&topic.config), &after(&topic.config, &changes))?;
     for (name, value) in &mut changes {
         *value = value.take().map(|value| canonical(name, &value));
     }

@@ -10,7 +10,10 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::Storage;
+use super::{
+    Storage,
+    tiering::{self, Status},
+};
 use crate::node::Node;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,8 +44,8 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
         let missed = storage.missed_moment.lock().clone();
         missing_since = missed.as_ref().map(|_| missing_since.unwrap_or_else(Instant::now));
         let missed = missed.filter(|_| missing_since.is_some_and(|since| since.elapsed() >= MISSED_MOMENTS));
-        let (lag_bytes, lag_seconds) = (0, 0);
-        let state = judge(storage, lag_seconds, missed);
+        let Status { lag_bytes, lag_seconds, trouble, .. } = block_in_place(|| tiering::status(node));
+        let state = judge(storage, (lag_seconds, trouble), missed);
         if state.is_none() && !storage.was_open.load(Ordering::Relaxed) {
             sleep(LOOK_INTERVAL).await;
             continue;
@@ -79,7 +82,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
 /// The first thing that is not well.
 fn judge(
     storage: &Storage,
-    lag_seconds: u64,
+    (lag_seconds, why_behind): (u64, Option<String>),
     missed_moment: Option<String>,
 ) -> Option<(&'static str, String)> {
     let obstacle = storage.obstacle.lock().clone();
@@ -94,7 +97,8 @@ fn judge(
         return Some((reason, trouble.error.to_string()));
     }
     let behind = || {
-        (lag_seconds >= BEHIND_SECONDS).then(|| "segments are closed faster than they are copied".to_owned())
+        let why = why_behind.unwrap_or_else(|| "segments are closed faster than they are copied".to_owned());
+        (lag_seconds >= BEHIND_SECONDS).then_some(why)
     };
     (obstacle.map(|why| ("PrefixRefused", why)))
         .or_else(|| Some(("Behind", behind()?)))

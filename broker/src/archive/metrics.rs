@@ -43,5 +43,5 @@ pub fn metrics_text(node: &Node) -> String {
         let help = "Time until a disk is full, at the rate since the bucket fails";
         show("disk_full_seconds", help, &one(time_ms.unsigned_abs() / 1000));
     }
-    text
+    text + &super::tiering::metrics_text(node)
 }

@@ -8,15 +8,17 @@ mod condition;
 mod metrics;
 mod offsets;
 mod restore;
+pub mod tiering;
 
 use std::{
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Scheme},
     catalog::{Claim, delete_copy},
+    tier::Archive,
 };
 use milena_control::cluster::ClusterImage;
 use parking_lot::Mutex;
@@ -57,6 +59,8 @@ pub struct Storage {
     /// Why this broker, whose turn it is, has not written the last moment.
     missed_moment: Mutex<Option<String>>,
     outlook: Mutex<condition::Outlook>,
+    /// What tiered partitions share.
+    archive: OnceLock<Arc<Archive>>,
 }
 
 /// A claim, with the bucket that it names as its origin.
@@ -145,7 +149,7 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) 
     let (bucket, gate) = ungated.behind_gate();
     let storage = node.object_storage.get_or_init(|| {
         let (args, cluster) = (args.clone(), cluster.unwrap_or_default().to_owned());
-        let (was_open, claimed, obstacle, missed_moment, outlook) = Default::default();
+        let (was_open, claimed, obstacle, missed_moment, outlook, archive) = Default::default();
         Arc::new(Storage {
             bucket,
             ungated,
@@ -157,6 +161,7 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) 
             obstacle,
             missed_moment,
             outlook,
+            archive,
         })
     });
     let waits = match &remembered {
@@ -184,6 +189,7 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) 
 /// Keeps the claim and the catalog, restores, and tells the operator how that goes, until the stop.
 pub fn start(broker: &Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let Some(storage) = broker.node.object_storage.get().cloned() else { return };
+    tiering::start(&broker.node, stop.clone());
     let broker = broker.clone();
     tokio::spawn(async move {
         let work = async {

@@ -13,6 +13,7 @@ use milena_archive::{
     bucket::BucketError,
     catalog::{Beginning, Catalog, Claim, GroupOffsets, Target, show_time},
 };
+use milena_archive::{layout::PartitionFolder, manifest::Manifest};
 use milena_auth::acl::bindings;
 use milena_control::{
     ConfigChanges, NewTopic, Refusal,
@@ -268,8 +269,10 @@ async fn commit_offsets(
 
 /// The offset that the first record gets which is written to a partition here.
 async fn restored_end(origin: Option<OriginTopic>, partition: i32) -> Result<i64, String> {
-    let _ = (origin, partition);
-    Ok(0)
+    let Some(origin) = origin else { return Ok(0) };
+    let found = Manifest::read(&origin.bucket, PartitionFolder { topic_id: origin.id, partition }).await;
+    let found = found.map_err(|error| error.to_string())?;
+    Ok(found.map_or(0, |(manifest, _)| manifest.end_at(origin.moment_ms.unwrap_or(i64::MAX))))
 }
 
 async fn change_settings(node: &Node, catalog: &Catalog, target: Target<'_>) -> Result<(), Refusal> {

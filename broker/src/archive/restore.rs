@@ -12,8 +12,9 @@ use kafka_protocol::ResponseError;
 use milena_archive::{
     bucket::BucketError,
     catalog::{Beginning, Catalog, Claim, GroupOffsets, Target, show_time},
+    layout::PartitionFolder,
+    manifest::Manifest,
 };
-use milena_archive::{layout::PartitionFolder, manifest::Manifest};
 use milena_auth::acl::bindings;
 use milena_control::{
     ConfigChanges, NewTopic, Refusal,

@@ -45,7 +45,9 @@ pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool)
     let Some(archive) = archive(node).filter(|_| !topic.is_internal()) else { return replica };
     let folder = PartitionFolder { topic_id: topic.id, partition: replica.index };
     let replica = replica.with_bucket(ArchivedLog::new(archive.clone(), folder), is_new);
-    node.object_storage.get().into_iter().for_each(|storage| find_origin(storage, &replica));
+    if let Some(storage) = node.object_storage.get() {
+        find_origin(storage, &replica);
+    }
     replica
 }
 

@@ -2,43 +2,58 @@
 //! on disk. Logs on disk are compacted, too, but keep their tombstones: the values that those delete may be in the bucket.
 
 use milena_storage::Compaction;
+use tokio::sync::SemaphorePermit;
 use tracing::{error, info};
 
-use super::{Keeper, Policy, TierError, aside, keeper::delete_at_ms, plan, upload::Writer};
+use super::{ArchivedLog, Keeper, Policy, TierError, aside, keeper::delete_at_ms, plan, upload::Writer};
 use crate::manifest::{Manifest, Segment};
 
 /// After a failure that is not the bucket's, no cleaning begins for so long.
 const PAUSE_AFTER_FAILURE_MS: i64 = 600_000;
 
 impl Keeper {
-    /// Compacts where that is due, one partition of a broker at a time; answers whether there may be more to do.
-    pub(super) async fn compact(&mut self, policy: &Policy) -> Result<bool, TierError> {
-        let (manifest, archive) = (self.manifest()?, self.log.archive.clone());
-        let is_on = policy.tier.copies() && policy.all_read_bucket && policy.now_ms >= self.clean_at_ms;
-        let due = plan::segments_to_clean(&manifest, policy).filter(|_| is_on);
-        let (Some(sources), Some(limits)) = (due, &policy.cleaner) else { return Ok(false) };
-        let _turn = tokio::select! {
-            biased;
-            turn = archive.cleaner.acquire() => turn,
-            // Segments are copied while other partitions have their turn.
-            () = self.log.until_work() => return Ok(true),
+    /// Compacts, or merges small segments, where that is due; answers whether there may be more to do.
+    pub(super) async fn rewrite(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        if !policy.tier.copies() || !policy.all_read_bucket || policy.now_ms < self.clean_at_ms {
+            return Ok(false);
+        }
+        let done = match policy.log.cleanup_compact {
+            true => self.compact(policy).await,
+            false => self.merge(policy).await,
         };
+        if let Err(error @ (TierError::Damaged { .. } | TierError::Missing(_) | TierError::Local(_))) = &done
+        {
+            // Segments are still copied.
+            error!(partition = %self.log.folder, %error, "not compacted in the bucket; tried again in ten minutes");
+            self.clean_at_ms = policy.now_ms.saturating_add(PAUSE_AFTER_FAILURE_MS);
+            return Ok(false);
+        }
+        done
+    }
+
+    async fn merge(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        let (manifest, log) = (self.manifest()?, self.log.clone());
+        let Some(group) = plan::segments_to_merge(&manifest, policy) else { return Ok(false) };
+        let Some(_turn) = turn_to_rewrite(&log).await else { return Ok(true) };
+        let merged = self.rewrite_group(None, &manifest, &group).await?;
+        self.change(|next| merged.into_iter().for_each(|merged| next.replace(merged, delete_at_ms(policy))))
+            .await?;
+        Ok(true)
+    }
+
+    async fn compact(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        let (manifest, log) = (self.manifest()?, self.log.clone());
+        let (Some(sources), Some(limits)) = (plan::segments_to_clean(&manifest, policy), &policy.cleaner)
+        else {
+            return Ok(false);
+        };
+        let Some(_turn) = turn_to_rewrite(&log).await else { return Ok(true) };
         let dirty = manifest.cleaned_to.max(manifest.start)..sources.last().map_or(0, |last| last.end);
         let compaction = Compaction::new(limits, dirty, policy.log.delete_retention_ms, policy.now_ms);
-        match self.clean(compaction, &manifest, sources, policy).await {
-            Ok(()) => {
-                let (bytes_before, bytes_after) = (manifest.bytes(), self.manifest()?.bytes());
-                info!(partition = %self.log.folder, bytes_before, bytes_after, "compacted in the bucket");
-                Ok(true)
-            }
-            Err(error @ (TierError::Damaged { .. } | TierError::Missing(_) | TierError::Local(_))) => {
-                // Segments are still copied.
-                error!(partition = %self.log.folder, %error, "not compacted in the bucket; tried again in ten minutes");
-                self.clean_at_ms = policy.now_ms.saturating_add(PAUSE_AFTER_FAILURE_MS);
-                Ok(false)
-            }
-            Err(error) => Err(error),
-        }
+        self.clean(compaction, &manifest, sources, policy).await?;
+        let (bytes_before, bytes_after) = (manifest.bytes(), self.manifest()?.bytes());
+        info!(partition = %log.folder, bytes_before, bytes_after, "compacted in the bucket");
+        Ok(true)
     }
 
     async fn clean(
@@ -60,7 +75,7 @@ impl Keeper {
         let groups = plan::group_to_clean(sources, policy.log.segment_bytes.into());
         // The oldest first, each in its place before the next: no tombstone goes before what it deletes.
         for (number, group) in groups.iter().enumerate() {
-            let cleaned = self.clean_group(&mut compaction, manifest, group).await?;
+            let cleaned = self.rewrite_group(Some(&mut compaction), manifest, group).await?;
             self.change(|next| {
                 cleaned.into_iter().for_each(|cleaned| next.replace(cleaned, delete_at_ms(policy)));
                 if number + 1 == groups.len() {
@@ -97,23 +112,30 @@ impl Keeper {
         Ok(())
     }
 
-    /// The second pass: one object with what stays of these. None where nothing would change; an upload begins with the first change.
-    async fn clean_group(
+    /// One object with these, or with what a cleaning leaves of them. None where nothing would change; an upload begins with the first change.
+    async fn rewrite_group(
         &self,
-        compaction: &mut Compaction,
+        mut compaction: Option<&mut Compaction>,
         manifest: &Manifest,
         group: &[Segment],
     ) -> Result<Option<Segment>, TierError> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(None) };
         let (log, archive) = (&*self.log, &self.log.archive);
         let begin = || Writer::new(log, first.start, self.leader_epoch);
-        let mut writer = (group.len() > 1).then(begin);
+        let (mut writer, mut aborted) = ((group.len() > 1).then(begin), Vec::new());
         for segment in group {
             let (object, index) = log.open(manifest, segment).await?;
+            // A cleaning leaves no aborted record.
+            if compaction.is_none() {
+                aborted.extend_from_slice(&index.aborted);
+            }
             let chunks = object.chunks(&index, manifest.start);
             for (number, chunk) in chunks.iter().enumerate() {
                 let batches = archive.read_served(&object, chunk, manifest.start).await?;
-                let left = aside(|| compaction.filter(&batches, &index.aborted, last.end));
+                let filter = |compaction: &mut &mut Compaction| {
+                    aside(|| compaction.filter(&batches, &index.aborted, last.end))
+                };
+                let left = compaction.as_mut().map_or(Ok(None), filter);
                 let left = left.map_err(|error| object.damaged(error))?;
                 if writer.is_none() && left.is_some() {
                     let begun = writer.insert(begin());
@@ -127,7 +149,9 @@ impl Keeper {
             }
         }
         let Some(mut writer) = writer else { return Ok(None) };
-        // No aborted record is left, so the new index lists no transaction.
+        aborted.sort_by_key(|one| (one.last_offset, one.first_offset));
+        aborted.dedup_by_key(|one| one.last_offset);
+        writer.index.aborted = aborted;
         let later =
             manifest.epochs.iter().copied().filter(|(_, start)| (first.start + 1..last.end).contains(start));
         writer.index.epochs = manifest
@@ -140,5 +164,14 @@ impl Keeper {
         let cleaned = writer.finish(last.end, &producers, last.copied_ms).await;
         archive.counters.copy.count(&cleaned, |segment| segment.bytes);
         cleaned.map(Some)
+    }
+}
+
+/// One partition of a broker is rewritten at a time. None where other work comes first: segments are copied meanwhile.
+async fn turn_to_rewrite(log: &ArchivedLog) -> Option<SemaphorePermit<'_>> {
+    tokio::select! {
+        biased;
+        turn = log.archive.cleaner.acquire() => turn.ok(),
+        () = log.until_work() => None,
     }
 }

@@ -14,7 +14,7 @@ use tracing::{debug, error, info, warn};
 
 use super::{
     ArchivedLog, Policy, TierError, aside,
-    plan::{self, Lineage},
+    plan::{self, DAY_MS, Lineage},
     upload::Writer,
 };
 use crate::{
@@ -23,7 +23,6 @@ use crate::{
     manifest::{Manifest, Place, Segment},
 };
 
-const DAY_MS: i64 = 86_400_000;
 /// Objects whose records had to give way to others stay so long, for a person to look at.
 const SET_ASIDE_MS: i64 = 7 * DAY_MS;
 /// Most objects that one round deletes: segments wait meanwhile.
@@ -56,7 +55,7 @@ pub struct Keeper {
     /// When leftovers are looked for next.
     sweep_at_ms: i64,
     has_swept: bool,
-    /// No cleaning begins before.
+    /// No objects are rewritten before.
     pub(super) clean_at_ms: i64,
 }
 
@@ -102,7 +101,7 @@ impl Keeper {
         self.sweep(policy).await?;
         let deleted = self.delete_retired(policy).await?;
         self.follow_origins().await?;
-        let cleaned = self.compact(policy).await?;
+        let cleaned = self.rewrite(policy).await?;
         Ok(copied || deleted || cleaned)
     }
 

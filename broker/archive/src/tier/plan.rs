@@ -6,6 +6,12 @@ use milena_storage::{CleanerLimits, EpochEntry, LogConfig, SealedSegment, TierCo
 
 use crate::manifest::{Manifest, Segment};
 
+pub(super) const DAY_MS: i64 = 86_400_000;
+/// Fewer small segments than this are not worth merging.
+const FEWEST_TO_MERGE: usize = 8;
+/// Small segments are merged up to so many bytes.
+const MERGED_BYTES: u64 = 64 << 20;
+
 /// The settings and the time that one round of a [`Keeper`](super::Keeper) goes by.
 #[derive(Clone, Debug)]
 pub struct Policy {
@@ -17,6 +23,8 @@ pub struct Policy {
     pub all_read_bucket: bool,
     /// How long an object stays after no manifest names it.
     pub delete_delay_ms: i64,
+    /// How far back the cluster can be restored: so long each segment tells when it was copied.
+    pub moments_ms: i64,
     /// What a cleaning may use; none where the cleaner is off.
     pub cleaner: Option<CleanerLimits>,
     /// The time, ms.
@@ -151,6 +159,32 @@ pub(super) fn group_to_clean(sources: &[Segment], segment_bytes: u64) -> Vec<Vec
         }
     }
     groups
+}
+
+/// The oldest small segments of one day that are to become one. A partition that is written slowly gets one every few minutes, and
+/// its manifest would grow without end.
+pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<Vec<Segment>> {
+    let Policy { log, now_ms, .. } = policy;
+    let span_ms = log.segment_ms.clamp(1, DAY_MS);
+    let period = |time_ms: i64| time_ms.div_euclid(span_ms);
+    let settled = period(now_ms.saturating_sub(policy.moments_ms.max(DAY_MS)));
+    // What is about to expire may as well stay as it is. Compaction merges by itself.
+    let expiring_ms = match log.cleanup_delete && log.retention_ms >= 0 {
+        true => now_ms.saturating_sub(log.retention_ms).saturating_add(2 * DAY_MS),
+        false => i64::MIN,
+    };
+    let may_merge = |one: &Segment| {
+        !log.cleanup_compact
+            && one.origin.is_none()
+            && period(one.copied_ms) < settled
+            && one.retained_from_ms() > expiring_ms
+    };
+    let is_alike = |one: &Segment, next: &Segment| {
+        may_merge(one) && may_merge(next) && period(one.copied_ms) == period(next.copied_ms)
+    };
+    let runs = manifest.segments.chunk_by(is_alike).filter(|run| run.len() >= FEWEST_TO_MERGE);
+    let mut groups = runs.flat_map(|run| group_to_clean(run, MERGED_BYTES.min(log.segment_bytes.into())));
+    groups.find(|group| group.len() >= FEWEST_TO_MERGE)
 }
 
 /// How a leader's log and the manifest that it finds go together (rule 24).

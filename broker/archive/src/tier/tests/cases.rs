@@ -171,6 +171,27 @@ async fn a_new_replica_learns_the_producers_of_before_its_start() {
     assert_eq!(log.lacks_producers_before(), None);
 }
 
+#[tokio::test]
+async fn small_segments_are_merged_once_no_moment_needs_them() {
+    let bucket = Bucket::in_memory();
+    let (node, mut keeper) = filled(&bucket, 0, 4);
+    for _ in 0..2 {
+        node.append(&batch(0, b"k", Some(b"aborted"), Some(7)));
+        fill(&node, 2);
+    }
+    node.append(&marker(0, 7, false));
+    fill(&node, 1);
+    let mut policy = crate::tier::Policy { moments_ms: 3 * plan::DAY_MS, ..policy() };
+    settle(&mut keeper, &policy).await;
+    let before = node.consume(1).await;
+    for (days, objects) in [(3, 9), (4, 1)] {
+        policy.now_ms = days * plan::DAY_MS;
+        settle(&mut keeper, &policy).await;
+        assert_eq!(names(&bucket).await.len(), 1 + objects);
+    }
+    assert_eq!((before.len(), node.consume(1).await), (18, before));
+}
+
 /// So many chunks in one object.
 async fn large(bucket: &Bucket, chunks: usize) -> Arc<Node> {
     let (node, mut keeper) = filled(bucket, 0, 0);

@@ -29,6 +29,7 @@ pub type Owner = Arc<OnceLock<OwnerReference>>;
 pub struct CopyWatch {
     client: Client,
     namespace: String,
+    cluster: String,
     /// None until the KafkaCluster has been seen.
     is_deleted: watch::Receiver<Option<bool>>,
 }
@@ -61,7 +62,12 @@ impl Kubernetes {
             }
         });
         let _ = timeout(TIMEOUT, is_deleted.wait_for(Option::is_some)).await;
-        CopyWatch { client: self.client.clone(), namespace: self.namespace.clone(), is_deleted }
+        CopyWatch {
+            client: self.client.clone(),
+            namespace: self.namespace.clone(),
+            cluster: cluster.to_owned(),
+            is_deleted,
+        }
     }
 }
 
@@ -69,6 +75,11 @@ impl CopyWatch {
     /// Whether the KafkaCluster was seen to go, or its namespace goes: there pods are deleted before all else. In doubt it stays.
     pub async fn is_deleted(&self) -> bool {
         if *self.is_deleted.borrow() == Some(true) {
+            return true;
+        }
+        // The watch may have been between two requests.
+        let clusters = Api::<KafkaCluster>::namespaced(self.client.clone(), &self.namespace);
+        if let Ok(Ok(None)) = timeout(TIMEOUT, clusters.get_opt(&self.cluster)).await {
             return true;
         }
         // Brokers may not read namespaces; one that goes says so to whoever would make something in it.

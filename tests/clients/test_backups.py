@@ -14,12 +14,22 @@ from harness.records import contents, numbered
 
 pytestmark = pytest.mark.own_broker
 
+GUARDED = """\
+apiVersion: milena.dev/v1alpha1
+kind: KafkaCluster
+metadata: {name: demo}
+spec:
+  brokers: %d
+  storage: {size: 1Gi}
+  authorization: {type: simple, superUsers: [ANONYMOUS]}
+"""
 ALICE = """\
+---
 apiVersion: milena.dev/v1alpha1
 kind: KafkaUser
 metadata: {name: alice}
 spec:
-  cluster: local
+  cluster: demo
   quotas: {producerByteRate: 1000000}
   authorization:
     acls:
@@ -62,7 +72,8 @@ def urls(tmp_path):
 
 
 def test_a_lost_cluster_is_made_from_its_bucket_alone(start_broker, admin_of, urls, tmp_path):
-    (tmp_path / "alice.yaml").write_text(ALICE)
+    (tmp_path / "alice.yaml").write_text(GUARDED % 3 + ALICE)
+    (tmp_path / "new.yaml").write_text(GUARDED % 2)
     arguments = ["--brokers", "3", "--object-storage", urls("lost"), "--apply", str(tmp_path / "alice.yaml")]
     lost = start_broker(config={**TIERED, "log.retention.hours": 720}, arguments=arguments)
     admin, first, groups = admin_of(lost), numbered(20), [f"group-{number}" for number in range(6)]
@@ -85,7 +96,7 @@ def test_a_lost_cluster_is_made_from_its_bucket_alone(start_broker, admin_of, ur
 
     # With fewer brokers, and none of the settings.
     arguments = ["--brokers", "2", "--object-storage", urls("new"), "--restore-from", urls("lost")]
-    new = start_broker(arguments=arguments)
+    new = start_broker(arguments=[*arguments, "--apply", str(tmp_path / "new.yaml")])
     admin = admin_of(new)
     assert [admin.committed(group, "orders") for group in groups] == [1, 2, 3, 4, 5, 6]
     assert [admin.committed("ahead", topic) for topic in ("orders", "local")] == [20, 0], "no new record is passed over"

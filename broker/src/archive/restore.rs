@@ -77,7 +77,10 @@ async fn restore(storage: &Storage, broker: &Broker) -> Result<(), String> {
     let catalog = catalog.map_err(|error| format!("the moment {moment} of {}: {error}", beginning.url))?;
     let (config, image) = (node.config(), node.view().image.clone());
     let own = config.layers.start.with(&config.layers.all);
-    let brokers = image.settings.brokers.max(1);
+    let brokers = match image.settings.brokers {
+        0 => i32::try_from(image.brokers.len()).unwrap_or(i32::MAX),
+        wanted => wanted,
+    };
     let restarts = !beginning.is_copy && !storage.cluster.is_empty();
     let target = Target { brokers, settings: own.all(), restarts };
 

@@ -11,8 +11,8 @@ use clap::{
 use milena_admin::{GroupWatch, units};
 
 use crate::commands::{
-    consume, convert, groups, health, log_dirs, log_levels, mirror, produce, quotas, rights, settings,
-    topics, users,
+    backup, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, quotas, rights,
+    settings, topics, users,
 };
 
 pub use words::in_order;
@@ -165,6 +165,9 @@ pub enum Command {
     /// Print Milena's objects and a KafkaMirror for Strimzi's YAML, a server.properties or an mm2.properties
     #[command(after_help = convert::EXAMPLES)]
     Convert(convert::Args),
+    /// List the moments in a cluster's bucket that it can be restored at; delete what a copy wrote
+    #[command(visible_alias = "backups", after_help = backup::EXAMPLES)]
+    Backup(backup::Args),
     /// Write completions for a shell
     #[command(after_help = "Example:\n  source <(milena completions bash)")]
     Completions {

@@ -1,5 +1,6 @@
 //! The commands, a file each: what they take, and how they show what the cluster answers.
 
+pub mod backup;
 pub mod brokers;
 pub mod clients;
 pub mod consume;
@@ -43,6 +44,9 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
     if let Command::Convert(files) = &args.command {
         return convert::run(files, &args.connect, out);
     }
+    if let Command::Backup(args) = args.command {
+        return backup::run(args, out).await;
+    }
     let cluster = connect(&args.connect).await?;
     match args.command {
         Command::Topics(args) => topics::run(args, &cluster, out).await,
@@ -60,7 +64,7 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
         Command::Transactions => transactions::run(&cluster, out).await,
         Command::Clients => clients::run(&cluster, out).await,
         Command::Mirror(args) => mirror::run(args, &cluster, out).await,
-        Command::Convert(_) | Command::Completions { .. } => Ok(()),
+        Command::Backup(_) | Command::Convert(_) | Command::Completions { .. } => Ok(()),
     }
 }
 

@@ -25,6 +25,7 @@ use super::{
     log_view::Seen,
     mirror::Mirroring,
     overtaking::EarlyBatches,
+    tiers::Tiers,
     waiters::Waiters,
     watch::{Mailbox, Watchers},
 };
@@ -82,6 +83,8 @@ pub struct Partition {
     pub(super) early: EarlyBatches,
     /// What a KafkaMirror means for appends.
     pub(super) mirroring: Mirroring,
+    /// Its part in the bucket, where the broker has one.
+    pub(super) tiers: Option<Box<Tiers>>,
 }
 
 impl Partition {
@@ -126,6 +129,7 @@ impl Partition {
             is_copy_noted: AtomicBool::new(false),
             early: EarlyBatches::default(),
             mirroring,
+            tiers: None,
             flush_waiters: Waiters::default(),
             watchers: Watchers::default(),
         }
@@ -158,6 +162,7 @@ impl Partition {
         // Set once, here.
         let _ = partition.myself.set(Arc::downgrade(&partition));
         partition.with_log(|log| partition.listen(log));
+        partition.listen_to_bucket();
         partition
     }
 
@@ -195,7 +200,9 @@ impl Partition {
     /// OFFSET_OUT_OF_RANGE beyond the high watermark.
     pub fn delete_records(&self, offset: i64) -> Result<i64, PartitionError> {
         let mut log = self.log.lock();
-        let Some(log) = log.as_mut().filter(|_| self.is_leader()) else { return Err(self.not_leader()) };
+        let Some(log) = log.as_mut().filter(|_| self.is_leader() && !self.is_held()) else {
+            return Err(self.not_leader());
+        };
         if self.is_mirrored() {
             let message = "the partition follows the source of a KafkaMirror; delete the records there";
             return Err(self.error(ResponseError::PolicyViolation, message));
@@ -209,7 +216,7 @@ impl Partition {
         let start = log.delete_records(offset).map_err(|error| self.storage_error(&error))?;
         self.watchers.mark();
         self.exchanges.each(FollowerSlot::queue);
-        Ok(start)
+        Ok(self.delete_in_bucket(offset).unwrap_or(start))
     }
 
     /// The lowest offset at which a log of this partition begins, of the leader's and those of the other replicas that
@@ -218,7 +225,7 @@ impl Partition {
         let state = self.state();
         let others = state.replicas.iter().filter(|id| **id != self.me.broker && is_up(**id));
         let lowest = others.map(|id| self.exchanges.log_start_of(*id)).min();
-        lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset())
+        lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset()).min(self.start_in_manifest())
     }
 
     /// The high watermark: consumers read below it.

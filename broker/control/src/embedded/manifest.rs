@@ -410,6 +410,9 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
             "upgrade",
             "namespaces",
             "balance",
+            "objectStorage",
+            "restoreFrom",
+            "copyOf",
         ],
     }
 }

@@ -1,9 +1,11 @@
 """After the cut the source is kept in step and can serve again; a second Milena takes over, and the first follows it."""
 
+import subprocess
+
 import pytest
 
 from harness import wait, wire
-from harness.broker import Broker
+from harness.broker import BINARY, Broker
 from harness.mirror import RELEASES, ApacheKafka, Mirroring, offset
 from harness.records import contents, numbered
 
@@ -115,3 +117,38 @@ def test_the_first_milena_follows_the_one_that_took_over(admin_of):
 def test_apache_kafka_serves_again(release, admin_of):
     with ApacheKafka(release) as source, Mirroring(source, keepSourceInStep=True) as here:
         there_and_back(source, here, admin_of)
+
+
+@pytest.mark.long
+def test_leaders_change_while_records_are_written_back(own_broker, admin_of):
+    source, there = own_broker, admin_of(own_broker)
+    there.create("other")
+    with Mirroring(source, brokers=3, keepSourceInStep=True) as here:
+        ours = admin_of(here)
+        here.has(source, "other")
+        here.cut()
+        ours.call("create_topic", topic="orders", partitions=3, replicas=3)
+        ours.call("flood", name="flood", topic="orders", partitions=3, pause=0.005)
+        ours.call("transact", name="transactions", topic="orders", partitions=3, ids=["a", "b"])
+
+        def goes_on():
+            before = offset(source, "orders") or 0
+            wait.until(lambda: (offset(source, "orders") or 0) > before + 50, "records at the source")
+
+        for broker in range(3):
+            for word in ("stop", "start"):
+                goes_on()
+                subprocess.run([BINARY, word, str(broker), "--data-dir", here.data_dir], check=True)
+        source.restart(kill=True)
+        goes_on()
+        assert ours.call("transact_stop", name="transactions")[0]
+        # The idempotent producer writes on through the return.
+        here.set_serving("Source")
+        here.serves("Source")
+        goes_on()
+        flood = ours.call("flood_stop", name="flood")
+        here.has(source, "orders", range(3))
+        found = committed(there, "orders", range(3))
+        assert found == committed(ours, "orders", range(3))
+        flooded = [[value.decode(), index, at] for index, at, _, value, *_ in found if value.startswith(b"flood")]
+        assert (sorted(flooded), flood["failed"]) == (sorted(flood["acked"]), [])

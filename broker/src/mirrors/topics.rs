@@ -12,19 +12,16 @@ use std::{sync::Arc, time::Duration};
 use milena_admin::Error;
 use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
 use milena_mirror::topics::{shorten, stopping};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use tokio::{task::JoinSet, time::sleep};
 
 use super::{Mirror, way_back};
 use crate::peers::Peers;
 
 const PART: &str = "topics";
-/// Between two comparisons: so many times as long as the last one took, within these bounds.
-const PAUSE_FACTOR: u32 = 50;
+/// Between two comparisons: so long for each topic, within these bounds.
+const PAUSE_PER_TOPIC: Duration = Duration::from_millis(2);
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// The same while a cut waits.
 const PAUSE_IN_CUT: Duration = Duration::from_millis(20);
 
@@ -74,7 +71,6 @@ impl Comparer {
             Phase::Following | Phase::Here | Phase::Returning => {}
         }
         loop {
-            let begun = Instant::now();
             self.found = self.compare(plan).await.unwrap_or_else(|error| unanswered(&error));
             self.found.troubles = shorten(std::mem::take(&mut self.found.troubles));
             self.mirror.note(PART, plan, self.found.clone());
@@ -83,11 +79,14 @@ impl Comparer {
             if is_idle || is_last && self.found.waits_for.is_empty() {
                 return std::future::pending().await;
             }
-            let pause = match self.found.waits_for.is_empty() || !self.found.troubles.is_empty() {
-                _ if is_last => PAUSE_IN_CUT,
-                true => (begun.elapsed() * PAUSE_FACTOR).clamp(SHORTEST_PAUSE, LONGEST_PAUSE),
+            let topics = u32::try_from(self.mirror.node.view().image.topics.len()).unwrap_or(u32::MAX);
+            let usual = PAUSE_PER_TOPIC.saturating_mul(topics).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+            let is_stopped = self.found.troubles.iter().any(|trouble| trouble.stops_cut);
+            let pause = match self.found.waits_for.is_empty() || is_stopped {
+                true => usual,
+                false if is_last => PAUSE_IN_CUT,
                 // What was made is about to show.
-                false => SHORTEST_PAUSE / 5,
+                false => usual / 5,
             };
             sleep(pause).await;
         }

@@ -42,6 +42,8 @@ const SETTINGS_AT_ONCE: usize = 500;
 const CHANGES_AT_ONCE: usize = 32;
 /// A topic that could not be claimed is looked at again after so long.
 const CLAIM_AGAIN: Duration = Duration::from_secs(10);
+/// A difference that lasts so long is a trouble.
+const OVERDUE: Duration = Duration::from_secs(60);
 /// For so long a condition tells that a topic was made anew.
 const MADE_ANEW_TOLD_FOR: Duration = Duration::from_secs(600);
 
@@ -50,6 +52,8 @@ pub struct Follower {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
     begun: Instant,
+    /// Since when topics differ.
+    differing: BTreeMap<String, Instant>,
     deletions: Deletions,
     made_anew: BTreeMap<Arc<str>, Instant>,
     /// Why topics could not be claimed, by our id.
@@ -106,6 +110,7 @@ impl Follower {
             mirror,
             peers,
             begun: Instant::now(),
+            differing: BTreeMap::new(),
             deletions: Deletions::default(),
             made_anew: BTreeMap::new(),
             refused: HashMap::new(),
@@ -150,7 +155,24 @@ impl Follower {
         troubles.extend(self.delete(&pass, &unlisted).await?);
         troubles.extend(self.follow_settings(&pass, &image).await?);
         troubles.extend(self.rights.follow(&node, plan, &source).await);
+        let overdue = self.note_differences(&differences);
+        if troubles.iter().all(|trouble| !trouble.stops_cut) {
+            troubles.extend(overdue);
+        }
         Ok(report(&differences, troubles))
+    }
+
+    /// Tells of differences that stay although nothing was refused.
+    fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<Trouble> {
+        let since = |name: &str| self.differing.get(name).copied().unwrap_or_else(Instant::now);
+        self.differing = differences.iter().map(|one| (one.name().to_owned(), since(one.name()))).collect();
+        let overdue = self.differing.iter().filter(|(_, since)| since.elapsed() >= OVERDUE);
+        let names = Some(first_few(overdue.map(|(name, _)| name))).filter(|names| !names.is_empty())?;
+        let message = format!(
+            "these topics have differed from the source's for a minute: {names}. Look at the conditions of their \
+             KafkaTopics, and whether every broker of the source can be reached"
+        );
+        Some(stopping("TopicNotFollowed", message))
     }
 
     async fn claim(&mut self, pass: &Pass<'_>, unclaimed: &[(&Topic, &SourceTopic)]) -> Vec<Trouble> {

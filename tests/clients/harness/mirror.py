@@ -263,6 +263,14 @@ class ApacheKafka(kafka.Kafka):
         self.process = self._spawn("kafka.Kafka", properties)
         wait.until(self._serves, "Apache Kafka", every=0.2)
 
+    def _serves(self):
+        """With ZooKeeper it answers before there is a controller, for which librdkafka then waits in vain."""
+        if not super()._serves():
+            return False
+        with wire.Connection(self.bootstrap) as connection:
+            # The controller's id, before an empty list of topics.
+            return struct.unpack(">i", connection.ask(wire.METADATA, 1, bytes(4))[-8:-4])[0] >= 0
+
     def _spawn(self, *arguments):
         # The maps of its cleaner alone take 128 MB by default.
         env = {**os.environ, "KAFKA_OPTS": tools.SHORT_LIVED.replace("-Xmx256m", "-Xmx512m")}

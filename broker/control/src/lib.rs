@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use futures::future::BoxFuture;
+use futures::{StreamExt as _, future::BoxFuture, stream};
 use kafka_protocol::ResponseError;
 use milena_crds::{
     KafkaMirror, KafkaUserSpec,
@@ -47,6 +47,9 @@ mod spelling;
 pub mod users;
 pub mod wanted;
 
+/// So many topics are on their way to the API server at a time.
+const TOPICS_AT_ONCE: usize = 32;
+
 /// What a broker needs from the control plane.
 ///
 /// Changes are requests: they are done once the image shows them. Nothing here is on the path of a record.
@@ -59,6 +62,12 @@ pub trait ControlPlane: Send + Sync {
 
     /// Makes a KafkaTopic object. The answer is its topic id.
     fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<Uuid, Refusal>>;
+
+    /// Makes many, and answers for each in order.
+    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
+        let made: Vec<_> = topics.into_iter().map(|topic| self.create_topic(topic)).collect();
+        Box::pin(stream::iter(made).buffered(TOPICS_AT_ONCE).collect())
+    }
 
     /// Raises the number of partitions of a topic to `count`. `assignment`: the replicas of the new ones; empty where the
     /// control plane is to choose.

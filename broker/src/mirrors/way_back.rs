@@ -113,6 +113,10 @@ impl Writers {
                 report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
             }
         }
+        // No round is to begin, and to hold clients, before each partition is compared.
+        if self.running.values().any(|(writer, _)| writer.standing().end.is_none()) {
+            report.waits_for.push("the first comparison of partitions with the source's".to_owned());
+        }
         // The controller may not know yet that a new topic is the mirror's.
         if plan.phase == Phase::Returning && report.ready.len() < self.running.len() {
             report.waits_for.push("records that the source has to get".to_owned());

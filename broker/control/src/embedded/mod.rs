@@ -325,6 +325,17 @@ impl ControlPlane for Embedded {
         Box::pin(async move { self.change(|store| store.create(topic)) })
     }
 
+    /// With one round of decisions for all: each writes the states of hundreds of partitions.
+    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
+        Box::pin(async move {
+            let count = topics.len();
+            let made = self.change(|store| {
+                Ok(topics.into_iter().map(|topic| store.add(topic).map(|(id, _)| id)).collect())
+            });
+            made.unwrap_or_else(|refusal| vec![Err(refusal); count])
+        })
+    }
+
     fn grow_topic(&self, name: &str, count: i32, assignment: Moves) -> BoxFuture<'_, Result<(), Refusal>> {
         let name = name.to_owned();
         Box::pin(async move {

@@ -303,36 +303,45 @@ impl Pass<'_> {
         let missing = differences.iter().filter(|difference| matches!(difference, Difference::Missing(..)));
         let names: Vec<&str> = missing.map(Difference::name).collect();
         let described = ask::describe_settings(self.source, &names, None).await?;
-        let mut jobs = Vec::new();
+        let (mut new, mut grown, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
         for difference in differences {
-            let (name, theirs) = (difference.name(), described.get(difference.name()));
-            jobs.push(async move {
-                let done = match (difference, theirs) {
-                    (Difference::Grown(_, there), _) => {
-                        self.node.control.grow_topic(name, there.partitions(), Moves::default()).await
+            let name = difference.name();
+            match (difference, described.get(name)) {
+                (Difference::Grown(_, there), _) => {
+                    let done = self.node.control.grow_topic(name, there.partitions(), Moves::default());
+                    grown.push(async move { (name, done.await.err()) });
+                }
+                // It may be gone by now.
+                (_, Some(Err(error))) if error.is_retriable() => {}
+                (Difference::Missing(_, there), Some(theirs)) => {
+                    match self.new_topic(name, there, theirs.as_ref().ok()) {
+                        Ok(topic) => new.push((name, topic)),
+                        Err(refusal) => outcomes.push((name, Some(refusal))),
                     }
-                    // It may be gone by now.
-                    (_, Some(Err(error))) if error.is_retriable() => Ok(()),
-                    (Difference::Missing(_, there), Some(theirs)) => {
-                        self.create(name, there, theirs.as_ref().ok()).await
-                    }
-                    _ => Ok(()),
-                };
-                // Made a moment ago, by this broker or another.
-                let refusal =
-                    done.err().filter(|refusal| refusal.code != ResponseError::TopicAlreadyExists)?;
-                Some(not_followed(name, &refusal))
-            });
+                }
+                _ => {}
+            }
         }
-        Ok(side_by_side(jobs).await.into_iter().flatten().collect())
+        if !new.is_empty() {
+            let (names, new): (Vec<&str>, Vec<NewTopic>) = new.into_iter().unzip();
+            let made = self.node.control.create_topics(new).await;
+            outcomes.extend(names.into_iter().zip(made).map(|(name, made)| (name, made.err())));
+        }
+        let grown = side_by_side(grown).await;
+        let troubles = outcomes.into_iter().chain(grown).filter_map(|(name, refusal)| {
+            // Made a moment ago, by this broker or another.
+            let refusal = refusal.filter(|refusal| refusal.code != ResponseError::TopicAlreadyExists)?;
+            Some(not_followed(name, &refusal))
+        });
+        Ok(troubles.collect())
     }
 
-    async fn create(
+    fn new_topic(
         &self,
         name: &str,
         there: &SourceTopic,
         theirs: Option<&SourceSettings>,
-    ) -> std::result::Result<(), Refusal> {
+    ) -> std::result::Result<NewTopic, Refusal> {
         let view = self.node.view();
         topics::check_copy(self.node, name, there.partitions())?;
         let replicas = replicas_here(&view.image, there);
@@ -341,7 +350,7 @@ impl Pass<'_> {
             let (changes, _) = changes_for(self.node, &Config::new(), replicas.unwrap_or(usual), theirs);
             changes.into_iter().filter_map(|(name, value)| Some((name, value?.into()))).collect()
         });
-        let topic = NewTopic {
+        Ok(NewTopic {
             name: name.to_owned(),
             partitions: there.partitions(),
             replicas: replicas.and_then(|replicas| i32::try_from(replicas).ok()),
@@ -352,8 +361,7 @@ impl Pass<'_> {
                 id: free_id(&view.image, there),
                 ..self.listing.mirrored(self.plan, there)
             }),
-        };
-        self.node.control.create_topic(topic).await.map(drop)
+        })
     }
 
     /// Makes a topic that exists here the mirror's, if its logs are prefixes of the source's.

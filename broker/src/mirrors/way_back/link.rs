@@ -16,7 +16,7 @@ use milena_admin::{Cluster, Error, Result};
 use milena_mirror::topics::Listing;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Semaphore, mpsc, oneshot},
+    sync::{OnceCell, Semaphore, mpsc, oneshot},
     time::Instant,
 };
 
@@ -32,6 +32,8 @@ use crate::mirrors::{
 const STEPS_AT_ONCE: usize = 256;
 /// Requests to one broker are filled up to so many bytes together.
 const ROUND_BYTES: usize = 8 << 20;
+/// What the source has said of a topic serves all its writers for so long.
+pub const SHARED_FOR: Duration = Duration::from_secs(1);
 /// The last version in which a Produce adds no partition to a transaction, and names topics.
 pub const PRODUCE_VERSION: i16 = 11;
 
@@ -42,9 +44,13 @@ pub struct Link {
     /// Held during a step.
     pub steps: Semaphore,
     listing: tokio::sync::Mutex<Option<(Instant, Arc<Listing>)>>,
+    /// By topic: whether the source mirrors it from this cluster, and when that was asked.
+    circles: Mutex<HashMap<String, Circle>>,
     /// By the source's broker. Its task ends when the queue is dropped.
     queues: Mutex<HashMap<i32, mpsc::UnboundedSender<Job>>>,
 }
+
+type Circle = (Instant, Arc<OnceCell<bool>>);
 
 /// Batches of one partition, in order.
 struct Job {
@@ -59,7 +65,13 @@ impl Link {
     /// Connects to nothing yet.
     pub fn new(mirror: Arc<Mirror>) -> Link {
         let steps = Semaphore::new(STEPS_AT_ONCE);
-        Link { mirror, steps, listing: Default::default(), queues: Mutex::default() }
+        Link {
+            mirror,
+            steps,
+            listing: Default::default(),
+            circles: Mutex::default(),
+            queues: Mutex::default(),
+        }
     }
 
     /// The source's topics as they were at most so long ago.
@@ -71,6 +83,20 @@ impl Link {
         let listing = Arc::new(ask::list_topics(source).await?);
         *known = Some((Instant::now(), listing.clone()));
         Ok(listing)
+    }
+
+    /// Whether the source keeps a topic in step with this cluster by a mirror of its own.
+    pub async fn is_circle(&self, source: &Cluster, topic: &str) -> Result<bool> {
+        let answer = {
+            let mut circles = self.circles.lock();
+            let known = circles.entry(topic.to_owned()).or_insert_with(|| (Instant::now(), Arc::default()));
+            if known.1.initialized() && known.0.elapsed() > SHARED_FOR * 10 {
+                *known = (Instant::now(), Arc::default());
+            }
+            known.1.clone()
+        };
+        let our_id = self.mirror.node.view().image.cluster_id.clone();
+        answer.get_or_try_init(|| ask::mirrors_us(source, topic, &our_id)).await.copied()
     }
 
     /// Produces batches in order, and answers the offset of each.

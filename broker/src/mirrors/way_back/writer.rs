@@ -21,11 +21,11 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{link::Link, transaction::Aborter};
-use crate::mirrors::topics::{
-    ask,
-    logs::{Log, Place},
+use super::{
+    link::{Link, SHARED_FOR},
+    transaction::Aborter,
 };
+use crate::mirrors::topics::logs::{Log, Place};
 
 /// Of our log for one step, unless its first batch is larger.
 const STEP_BYTES: usize = 128 << 10;
@@ -34,8 +34,10 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// After a failure, doubling.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// Between two looks for a marker, or at whether writes are held.
-const SHORT_PAUSE: Duration = Duration::from_millis(2);
+/// Between two looks for a marker.
+const MARKER_PAUSE: Duration = Duration::from_millis(2);
+/// Between two looks at whether writes are held.
+const HELD_PAUSE: Duration = Duration::from_millis(100);
 /// A marker that stays away so long is fetched by a new epoch.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -146,15 +148,14 @@ impl Writer {
     async fn write(&self, pause: &mut Duration) -> Result<std::convert::Infallible, Stop> {
         let (mirror, name) = (&self.link.mirror, &*self.topic.name);
         let source = mirror.source().await?;
-        let listing = self.link.listing(&source, *pause).await?;
+        let listing = self.link.listing(&source, SHARED_FOR).await?;
         let listed = listing
             .origin_of(&self.topic)
             .ok_or_else(|| Error::Missing(format!("topic {name} of the mirror")))?;
         let Log::There(_, place) = Log::there(&source, name, listed, self.replica.index)? else {
             return Err(Error::Missing(format!("topic {name}")).into());
         };
-        let our_id = mirror.node.view().image.cluster_id.clone();
-        if ask::mirrors_us(&source, name, &our_id).await? {
+        if self.link.is_circle(&source, name).await? {
             return Err(Stop::Unkept("it follows this cluster by a KafkaMirror of its own".to_owned()));
         }
         let mut session = Session { source: &source, place, known: SourceLog::default(), aborter: None };
@@ -179,7 +180,7 @@ impl Writer {
             tokio::select! {
                 () = waiter.woken() => {}
                 Ok(()) = plans.changed() => {}
-                () = sleep(SHORT_PAUSE * 5), if waits => {}
+                () = sleep(HELD_PAUSE), if waits => {}
                 () = sleep(LOOK_INTERVAL) => {
                     // A topic that was made anew there is another one.
                     if self.link.listing(&source, LOOK_INTERVAL).await?.origin_of(&self.topic).is_none() {
@@ -299,7 +300,7 @@ impl Writer {
         let begun = Instant::now();
         while begun.elapsed() < MARKER_TIMEOUT {
             match Log::There(source, place).end().await? - marker {
-                ..=0 => sleep(SHORT_PAUSE).await,
+                ..=0 => sleep(MARKER_PAUSE).await,
                 1 => {
                     session.known.note_marker(marker);
                     return Ok(());

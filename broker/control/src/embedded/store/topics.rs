@@ -14,6 +14,17 @@ use crate::{Mirrored, NewTopic, Refusal, check_spelling, embedded::files::FileEr
 impl Store {
     /// Makes a topic, its partitions included.
     pub fn create(&mut self, topic: NewTopic) -> Result<Uuid, Refusal> {
+        let (id, object_name) = self.add(topic)?;
+        if let Err(error) = self.decide() {
+            // Nothing half done: without its partitions there is no topic.
+            self.forget(&object_name)?;
+            return Err(error.into());
+        }
+        Ok(id)
+    }
+
+    /// Writes the KafkaTopic of a new topic, and answers the topic's id and the object's name. Partitions follow by [`Store::decide`].
+    pub fn add(&mut self, topic: NewTopic) -> Result<(Uuid, String), Refusal> {
         let taken = |object: &KafkaTopic| object.topic_name() == topic.name;
         if self.topics.values().any(|object| taken(object)) {
             let message = format!("Topic '{}' already exists.", topic.name);
@@ -32,12 +43,7 @@ impl Store {
         let mut object = new_topic(&object_name, spec, id);
         object.metadata.annotations = topic.annotations();
         self.put_topic(object)?;
-        if let Err(error) = self.decide() {
-            // Nothing half done: without its partitions there is no topic.
-            self.forget(&object_name)?;
-            return Err(error.into());
-        }
-        Ok(id)
+        Ok((id, object_name))
     }
 
     /// Refuses a new topic whose logs would lie in the folders of a topic that is there, or of one that `comes` with it.

@@ -42,6 +42,8 @@ const SETTINGS_AT_ONCE: usize = 500;
 const CHANGES_AT_ONCE: usize = 32;
 /// A topic that could not be claimed is looked at again after so long.
 const CLAIM_AGAIN: Duration = Duration::from_secs(10);
+/// A difference that lasts so long is a trouble.
+const OVERDUE: Duration = Duration::from_secs(60);
 /// For so long a condition tells that a topic was made anew.
 const MADE_ANEW_TOLD_FOR: Duration = Duration::from_secs(600);
 
@@ -50,6 +52,8 @@ pub struct Follower {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
     begun: Instant,
+    /// Since when topics differ.
+    differing: BTreeMap<String, Instant>,
     deletions: Deletions,
     made_anew: BTreeMap<Arc<str>, Instant>,
     /// Why topics could not be claimed, by our id.
@@ -106,6 +110,7 @@ impl Follower {
             mirror,
             peers,
             begun: Instant::now(),
+            differing: BTreeMap::new(),
             deletions: Deletions::default(),
             made_anew: BTreeMap::new(),
             refused: HashMap::new(),
@@ -150,7 +155,24 @@ impl Follower {
         troubles.extend(self.delete(&pass, &unlisted).await?);
         troubles.extend(self.follow_settings(&pass, &image).await?);
         troubles.extend(self.rights.follow(&node, plan, &source).await);
+        let overdue = self.note_differences(&differences);
+        if troubles.iter().all(|trouble| !trouble.stops_cut) {
+            troubles.extend(overdue);
+        }
         Ok(report(&differences, troubles))
+    }
+
+    /// Tells of differences that stay although nothing was refused.
+    fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<Trouble> {
+        let since = |name: &str| self.differing.get(name).copied().unwrap_or_else(Instant::now);
+        self.differing = differences.iter().map(|one| (one.name().to_owned(), since(one.name()))).collect();
+        let overdue = self.differing.iter().filter(|(_, since)| since.elapsed() >= OVERDUE);
+        let names = Some(first_few(overdue.map(|(name, _)| name))).filter(|names| !names.is_empty())?;
+        let message = format!(
+            "these topics have differed from the source's for a minute: {names}. Look at the conditions of their \
+             KafkaTopics, and whether every broker of the source can be reached"
+        );
+        Some(stopping("TopicNotFollowed", message))
     }
 
     async fn claim(&mut self, pass: &Pass<'_>, unclaimed: &[(&Topic, &SourceTopic)]) -> Vec<Trouble> {
@@ -281,36 +303,45 @@ impl Pass<'_> {
         let missing = differences.iter().filter(|difference| matches!(difference, Difference::Missing(..)));
         let names: Vec<&str> = missing.map(Difference::name).collect();
         let described = ask::describe_settings(self.source, &names, None).await?;
-        let mut jobs = Vec::new();
+        let (mut new, mut grown, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
         for difference in differences {
-            let (name, theirs) = (difference.name(), described.get(difference.name()));
-            jobs.push(async move {
-                let done = match (difference, theirs) {
-                    (Difference::Grown(_, there), _) => {
-                        self.node.control.grow_topic(name, there.partitions(), Moves::default()).await
+            let name = difference.name();
+            match (difference, described.get(name)) {
+                (Difference::Grown(_, there), _) => {
+                    let done = self.node.control.grow_topic(name, there.partitions(), Moves::default());
+                    grown.push(async move { (name, done.await.err()) });
+                }
+                // It may be gone by now.
+                (_, Some(Err(error))) if error.is_retriable() => {}
+                (Difference::Missing(_, there), Some(theirs)) => {
+                    match self.new_topic(name, there, theirs.as_ref().ok()) {
+                        Ok(topic) => new.push((name, topic)),
+                        Err(refusal) => outcomes.push((name, Some(refusal))),
                     }
-                    // It may be gone by now.
-                    (_, Some(Err(error))) if error.is_retriable() => Ok(()),
-                    (Difference::Missing(_, there), Some(theirs)) => {
-                        self.create(name, there, theirs.as_ref().ok()).await
-                    }
-                    _ => Ok(()),
-                };
-                // Made a moment ago, by this broker or another.
-                let refusal =
-                    done.err().filter(|refusal| refusal.code != ResponseError::TopicAlreadyExists)?;
-                Some(not_followed(name, &refusal))
-            });
+                }
+                _ => {}
+            }
         }
-        Ok(side_by_side(jobs).await.into_iter().flatten().collect())
+        if !new.is_empty() {
+            let (names, new): (Vec<&str>, Vec<NewTopic>) = new.into_iter().unzip();
+            let made = self.node.control.create_topics(new).await;
+            outcomes.extend(names.into_iter().zip(made).map(|(name, made)| (name, made.err())));
+        }
+        let grown = side_by_side(grown).await;
+        let troubles = outcomes.into_iter().chain(grown).filter_map(|(name, refusal)| {
+            // Made a moment ago, by this broker or another.
+            let refusal = refusal.filter(|refusal| refusal.code != ResponseError::TopicAlreadyExists)?;
+            Some(not_followed(name, &refusal))
+        });
+        Ok(troubles.collect())
     }
 
-    async fn create(
+    fn new_topic(
         &self,
         name: &str,
         there: &SourceTopic,
         theirs: Option<&SourceSettings>,
-    ) -> std::result::Result<(), Refusal> {
+    ) -> std::result::Result<NewTopic, Refusal> {
         let view = self.node.view();
         topics::check_copy(self.node, name, there.partitions())?;
         let replicas = replicas_here(&view.image, there);
@@ -319,7 +350,7 @@ impl Pass<'_> {
             let (changes, _) = changes_for(self.node, &Config::new(), replicas.unwrap_or(usual), theirs);
             changes.into_iter().filter_map(|(name, value)| Some((name, value?.into()))).collect()
         });
-        let topic = NewTopic {
+        Ok(NewTopic {
             name: name.to_owned(),
             partitions: there.partitions(),
             replicas: replicas.and_then(|replicas| i32::try_from(replicas).ok()),
@@ -330,8 +361,7 @@ impl Pass<'_> {
                 id: free_id(&view.image, there),
                 ..self.listing.mirrored(self.plan, there)
             }),
-        };
-        self.node.control.create_topic(topic).await.map(drop)
+        })
     }
 
     /// Makes a topic that exists here the mirror's, if its logs are prefixes of the source's.

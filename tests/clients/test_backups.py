@@ -136,7 +136,9 @@ def test_yesterday_and_a_copy_that_harms_nothing(start_broker, admin_of, urls, t
     assert topics(then) == ["orders"]
     assert values(admin_of(then), "orders") == expected(early)
 
-    copy = start_broker(config={**TIERED, "milena.remote.delete.delay.ms": 0}, arguments=["--object-storage", urls("copy"), *origin])
+    copy = start_broker(
+        config={**TIERED, "milena.remote.delete.delay.ms": 0}, arguments=["--object-storage", urls("copy"), *origin]
+    )
     admin, own = admin_of(copy), numbered(5, "own")
     assert topics(copy) == ["orders", "orders.late"]
     admin.produce("orders", own)

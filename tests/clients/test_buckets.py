@@ -4,6 +4,7 @@ import datetime
 import itertools
 import json
 import random
+import types
 
 import pytest
 
@@ -93,7 +94,9 @@ def produce_one_segment(admin, topic, records):
     admin.call("alter_config", topic=topic, changes={"remote.storage.enable": "true"})
 
 
-@pytest.mark.parametrize("proxy", [Minio, pytest.param(Azurite, marks=long), pytest.param(FakeGcs, marks=long)], indirect=True)
+@pytest.mark.parametrize(
+    "proxy", [Minio, pytest.param(Azurite, marks=long), pytest.param(FakeGcs, marks=long)], indirect=True
+)
 def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_of, name):
     production, in_parts = tiered(), not isinstance(proxy.server, FakeGcs)
     admin, records = admin_of(production), large(18 if in_parts else 2)
@@ -112,7 +115,9 @@ def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_
     assert values(admin.read_all("orders")) == values(records + own)
     assert copy.stop() == 0
     milena("backup", "delete", proxy.url(f"{name}-copy"), "--yes", env=proxy.env())
-    assert "there is no moment" in milena("backup", "list", proxy.url(f"{name}-copy"), env=proxy.env(), check=False).stderr
+    assert (
+        "there is no moment" in milena("backup", "list", proxy.url(f"{name}-copy"), env=proxy.env(), check=False).stderr
+    )
     assert [path for method, path in proxy.requests if method != "GET" and f"{name}/" in path] == []
 
 
@@ -145,7 +150,9 @@ def test_every_record_survives_faults_that_pass(proxy, tiered, admin_of):
     assert broker.metric("milena_bucket_errors_total") >= len(PASSING) - 1
 
 
-@pytest.mark.parametrize("kind", [kind if kind == "writes denied" else pytest.param(kind, marks=long) for kind in LASTING])
+@pytest.mark.parametrize(
+    "kind", [kind if kind == "writes denied" else pytest.param(kind, marks=long) for kind in LASTING]
+)
 def test_clients_notice_nothing_while_the_bucket_fails(proxy, tiered, admin_of, kind):
     broker, (fault, says) = tiered(), LASTING[kind]
     admin, early, late = admin_of(broker), numbered(10, "early"), numbered(10, "late")
@@ -198,12 +205,13 @@ def test_a_secret_is_replaced_while_the_broker_runs(tiered, admin_of, tmp_path):
     assert "withdrawn" not in broker.output()
 
 
-@long
 @pytest.mark.parametrize(
-    ("proxy", "way"), [(Minio, "IRSA"), (Minio, "Pod Identity"), (FakeGcs, "Google"), (Azurite, "Azure")], indirect=["proxy"]
+    ("kind", "way"), [(Minio, "IRSA"), (Minio, "Pod Identity"), (FakeGcs, "Google"), (Azurite, "Azure")]
 )
-def test_the_identity_of_a_pod_gives_credentials(proxy, name, tmp_path, way):
-    """The proxy plays the cloud that trades the pod's token for credentials, and shows which ones the next request has."""
+def test_the_identity_of_a_pod_gives_credentials(request, name, tmp_path, kind, way):
+    """The proxy plays the cloud that trades the pod's token for credentials, and sees them in the next request."""
+    proxy = Proxy(types.SimpleNamespace(scheme=kind.scheme, path=kind.path, root=tmp_path, forward=None))
+    request.addfinalizer(proxy.close)
     (tmp_path / "token").write_text("of-the-pod")
     token, issuer = str(tmp_path / "token"), f"http://{proxy.address}/issuer"
     end = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ")

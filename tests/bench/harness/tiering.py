@@ -24,7 +24,11 @@ buckets, backups, wait = (importlib.import_module(f"clients.{name}") for name in
 GB, SIZE = 10**9, 1000
 # Dollars for a thousand requests to S3 Standard in us-east-1.
 PRICES = {"put": 0.005, "list": 0.005, "get": 0.0004, "delete": 0}
-SETTINGS = {"remote.log.manager.task.interval.ms": 500, "milena.remote.segment.ms": 10_000, "milena.backup.interval.ms": 5000}
+SETTINGS = {
+    "remote.log.manager.task.interval.ms": 500,
+    "milena.remote.segment.ms": 10_000,
+    "milena.backup.interval.ms": 5000,
+}
 
 
 @contextlib.contextmanager
@@ -84,7 +88,17 @@ def produce(minio, prefix, total, tiered):
 def read_directly(minio, prefix):
     """MB/s of curl, four objects at a time."""
     login = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", ":".join(minio.credentials.values())]
-    command = ["curl", "-sSf", "--noproxy", "*", *login, "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-o", os.devnull]
+    command = [
+        "curl",
+        "-sSf",
+        "--noproxy",
+        "*",
+        *login,
+        "-H",
+        "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+        "-o",
+        os.devnull,
+    ]
 
     def get(path):
         return int(subprocess.check_output([*command, "-w", "%{size_download}", f"http://{minio.address}/{path}"]))
@@ -107,7 +121,7 @@ def first_record(minio, partitions):
     with broker(minio, "many") as server:
         server.start()
         topic = server.create(partitions, remote_storage_enable="true")
-        producer = Producer({"bootstrap.servers": server.bootstrap})
+        producer = Producer({"bootstrap.servers": server.bootstrap, "log_level": 0})
         for partition in range(partitions):
             producer.produce(topic, b"x" * SIZE, partition=partition)
         assert producer.flush(60) == 0
@@ -117,7 +131,9 @@ def first_record(minio, partitions):
         with broker(minio, variable.lower(), **{variable: url("many")}) as server:
             began = time.monotonic()
             server.start()
-            consumer = Consumer({"bootstrap.servers": server.bootstrap, "group.id": "bench", "fetch.error.backoff.ms": 50})
+            consumer = Consumer(
+                {"bootstrap.servers": server.bootstrap, "group.id": "bench", "fetch.error.backoff.ms": 50}
+            )
             consumer.assign([TopicPartition(topic, partition, 0) for partition in range(partitions)])
             times = []
             while len(times) < partitions:
@@ -125,7 +141,7 @@ def first_record(minio, partitions):
                 assert message is not None and message.error() is None, message and message.error()
                 times.append(time.monotonic() - began)
             consumer.close()
-            print(f"{variable}, {partitions} partitions: the first record {times[0]:.2f} s after exec, one of each {times[-1]:.2f} s")
+            print(f"{variable}: the first record {times[0]:.2f} s after exec, one of each partition {times[-1]:.2f} s")
 
 
 def main():
@@ -144,7 +160,7 @@ def main():
                 found.append(produce(minio, f"{number}-{tiered}", total, tiered))
         for tiered, found in rounds.items():
             cpu, rate = (statistics.median(one[name] for one in found) for name in ("cpu", "rate"))
-            print(f"tiering {'on' if tiered else 'off'}: {cpu:.3f} s of the broker's processor time for each GB, {rate:.0f} MB/s")
+            print(f"tiering {'on' if tiered else 'off'}: {cpu:.3f} s of the broker's CPU for each GB, {rate:.0f} MB/s")
         show_requests("written", rounds[True][0]["requests"], total)
         cold_read(minio, "0-True", rounds[True][0]["topic"], total)
         first_record(minio, asked.partitions)

@@ -1,4 +1,4 @@
-"""What tests of buckets share: brokers that tier at once, and `milena`, which is the broker's program under that name."""
+"""What tests of buckets share: brokers that tier at once, and `milena`, the broker's program under that name."""
 
 import json
 import os

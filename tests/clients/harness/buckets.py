@@ -1,5 +1,5 @@
-"""Real servers of object storage on the loopback interface, installed into the cache at their first use, and a proxy in front
-of them that fails as a test says. No request leaves this machine."""
+"""Real servers of object storage on the loopback interface, installed at their first use, and a proxy in front of
+them that fails as a test says. No request leaves this machine."""
 
 import base64
 import email.utils
@@ -106,7 +106,16 @@ class Azurite(Server):
         program = installed(
             "azurite",
             "node_modules/.bin/azurite-blob",
-            lambda home: ["npm", "install", "--silent", "--no-audit", "--ignore-scripts", "--prefix", home, "azurite@3.37.0"],
+            lambda home: [
+                "npm",
+                "install",
+                "--silent",
+                "--no-audit",
+                "--ignore-scripts",
+                "--prefix",
+                home,
+                "azurite@3.37.0",
+            ],
         )
         options = ["--blobPort", str(self.port), "--inMemoryPersistence", "--disableTelemetry", "--silent"]
         return [program, *options], {"AZURITE_ACCOUNTS": ":".join(self.credentials.values())}
@@ -143,7 +152,9 @@ class FakeGcs(Server):
         query = {"uploadType": "media", "name": urllib.parse.unquote(request.path).removeprefix(f"/{BUCKET}/")}
         if "x-goog-if-generation-match" in headers:
             query["ifGenerationMatch"] = headers["x-goog-if-generation-match"]
-        status, _, body = self.ask("POST", f"/upload/storage/v1/b/{BUCKET}/o?{urllib.parse.urlencode(query)}", request.body)
+        status, _, body = self.ask(
+            "POST", f"/upload/storage/v1/b/{BUCKET}/o?{urllib.parse.urlencode(query)}", request.body
+        )
         made = json.loads(body) if status == 200 else {}
         return status, [("ETag", made.get("etag", "")), ("x-goog-generation", made.get("generation", ""))], b""
 
@@ -165,8 +176,8 @@ class Reset(Exception):
 
 
 class Proxy:
-    """Stands in front of a server. `fault(request, forward)` answers in its place where it is set: with status, headers and
-    body. Brokers ask it for credentials, too, in the place of a cloud's metadata server."""
+    """Stands in front of a server. `fault(request, forward)` answers in its place where it is set: with status,
+    headers and body. Brokers ask it for credentials, too, in the place of a cloud's metadata server."""
 
     def __init__(self, server):
         self.server, self.fault, self.requests = server, None, []

@@ -20,6 +20,7 @@ from harness.records import Record, numbered
 
 pytestmark = pytest.mark.own_broker
 SEED = int(os.environ.get("MILENA_TEST_SEED", random.randrange(1 << 32)))
+KILLS = int(os.environ.get("MILENA_TEST_KILLS", "30"))
 QUICK = {
     "remote.log.manager.task.interval.ms": 200,
     "milena.remote.segment.ms": 300,
@@ -248,6 +249,7 @@ def test_disks_hold_more_while_the_bucket_is_gone(cluster):
     one = cluster()
     one.create()
     old = one.tier(numbered(5, "old"))
+    wait.until(lambda: one.bytes_on_disks() == 0, "empty disks")
     away = one.bucket.rename(one.bucket.with_name("away"))
     one.brokers.restart(kill=True)
     new = numbered(5, "new")
@@ -272,6 +274,26 @@ def test_a_partition_goes_on_from_the_bucket_after_its_only_disk_is_lost(cluster
     two.order("start", 1)
     assert two.admin.produce(two.topic, [Record(b"new")]) == [[0, 5]]
     assert two.values() == [*old, b"new"]
+
+
+@pytest.mark.long
+def test_a_copy_reads_in_place_and_goes_on_by_itself(cluster):
+    origin = cluster(brokers=2)
+    origin.create([[0, 1]])
+    origin.order("stop", 0)
+    old = origin.tier(numbered(5, "old"))
+    origin.brokers.stop()
+    theirs = origin.objects()
+
+    copy = cluster(brokers=2, bucket="copy", arguments=["--copy-of", f"file://{origin.bucket}"])
+    assert copy.values() == old and not copy.objects()
+    new = copy.tier(numbered(5, "new"))
+    copy.brokers.restart(kill=True)
+    read = BY_NAME["Java client 4.3"].consume(copy.brokers.bootstrap, copy.topic, count=10)
+    assert [record.value for record in read] == old + new
+    assert copy.delete_records(10) == (10, 0)
+    wait.until(lambda: not copy.objects(), "its own objects to go")
+    assert origin.objects() == theirs
 
 
 @pytest.mark.long
@@ -311,7 +333,7 @@ class Updates(threading.Thread):
             self.state.update(changes)
 
 
-@pytest.mark.parametrize("faults", [3, pytest.param(int(os.environ.get("MILENA_TEST_KILLS", "30")), marks=pytest.mark.long)])
+@pytest.mark.parametrize("faults", [3, pytest.param(KILLS, marks=pytest.mark.long)])
 def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults):
     print("MILENA_TEST_SEED =", SEED)
     three, chance = cluster(brokers=3), random.Random(SEED)
@@ -334,6 +356,9 @@ def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults)
                 three.order("start", broker)
             else:
                 three.brokers.restart(kill=True)
+            # Across the place where records leave the disks.
+            so_far = three.admin.consume(three.topic, count=three.offset(LATEST))
+            assert [record.offset for record in so_far] == list(range(len(so_far)))
         acknowledged = flood.call("flood_stop", name="flood")["acked"]
         updates.going = False
         updates.join(wait.PATIENCE)

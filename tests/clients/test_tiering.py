@@ -1,5 +1,6 @@
 """Tiered storage with a folder as the bucket: old records leave the disks, and are still there for every client."""
 
+import glob
 import json
 import os
 import random
@@ -9,6 +10,7 @@ import subprocess
 import threading
 import time
 import urllib.request
+from pathlib import Path
 
 import pytest
 
@@ -33,13 +35,18 @@ QUICK = {
 # Nothing stays on disk that the bucket has.
 TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "0", "retention.ms": "-1"}
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD = range(-1, -7, -1)
-LIST_OFFSETS, DELETE_RECORDS, ALTER_REASSIGNMENTS = 2, 21, 45
+FETCH, LIST_OFFSETS, DELETE_RECORDS, ALTER_REASSIGNMENTS = 1, 2, 21, 45
 INVALID_CONFIG, OFFSET_NOT_AVAILABLE = 40, 78
 
 
 def compact(text):
     """A short string of the flexible versions."""
     return bytes([len(text) + 1]) + text.encode()
+
+
+def files(folder, pattern):
+    """Unlike Path.glob, it does not mind folders that go meanwhile."""
+    return [Path(found) for found in glob.glob(f"{folder}/{pattern}", recursive=True)]
 
 
 class Cluster:
@@ -100,10 +107,10 @@ class Cluster:
         wait.until(lambda: self.admin.partitions(self.topic)[0][1:] == [replicas, sorted(replicas)], "the move")
 
     def objects(self):
-        return sorted(path.name for path in self.bucket.glob("topics/*/*/*.segment"))
+        return sorted(path.name for path in files(self.bucket, "topics/*/*/*.segment"))
 
     def named_objects(self):
-        manifests = [json.loads(path.read_text()) for path in self.bucket.glob("topics/*/*/manifest.json")]
+        manifests = [json.loads(path.read_text()) for path in files(self.bucket, "topics/*/*/manifest.json")]
         return sorted(segment["id"] for manifest in manifests for segment in manifest["segments"])
 
     def bytes_on_disks(self):
@@ -142,11 +149,11 @@ def cluster(start_broker, admin_of, tmp_path, name):
 
 
 def test_old_records_are_read_and_searched_in_the_bucket(cluster):
-    one, now = cluster(), int(time.time() * 1000)
+    one, now = cluster(remote_fetch_max_wait_ms=wait.PATIENCE * 1000), int(time.time() * 1000)
     one.create(segment_bytes=1 << 20)
     assert [one.offset(at) for at in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD)] == [0, 0, -1, 0]
     times = [now - 1000 + number if number != 70 else now for number in range(300)]
-    written = one.tier([Record(b"%d" % at + b"." * 9000, timestamp=at) for at in times], codec="lz4")
+    written = one.tier([Record(b"%d" % at + b"." * 9000, timestamp=at) for at in times])
     wait.until(lambda: one.bytes_on_disks() == 0, "empty disks")
     assert one.figure("remote_copy_bytes_total") == one.figure("remote_log_size_bytes") > 0
 
@@ -155,6 +162,10 @@ def test_old_records_are_read_and_searched_in_the_bucket(cluster):
     one.brokers.restart(kill=True)
     assert [one.offset(at) for at in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD)] == [0, 300, 299, 300]
     assert [one.offset(at) for at in (0, times[50], times[200], MAX_TIMESTAMP, now + 1)] == [0, 50, 70, 70, -1]
+    # Fetch 0, which is converted, and would not wait by itself.
+    place = wire.string(one.topic) + struct.pack(">iiqi", 1, 0, 0, 1 << 20)
+    with one.leader() as leader:
+        assert written[0] in leader.ask(FETCH, 0, struct.pack(">iiii", -1, 0, 0, 1) + place)
     assert one.values() == [*written, b"new"]
     assert one.admin.consume(one.topic, start=123)[0].offset == 123
 
@@ -184,9 +195,10 @@ def test_a_new_replica_copies_only_what_is_local_and_knows_the_producers(cluster
     wait.until(lambda: three.bytes_on_disks() == 0, "followers to let go, too")
 
     three.move([2])
-    assert three.bytes_on_disks() == 0
+    [log] = files(three.brokers.data_dir, f"**/broker.2/{three.topic}-0")
+    assert [(int(path.stem), path.stat().st_size) for path in files(log, "*.log")] == [(len(written), 0)]
     assert three.values() == written
-    wait.until(lambda: list(three.brokers.data_dir.glob(f"**/broker.2/{three.topic}-0/*.snapshot")), "producers")
+    wait.until(lambda: files(log, "*.snapshot"), "the producers")
     with three.leader() as leader:
         assert leader.produce(three.topic, 0, batch) == (0, 0), "it is known as a repeat"
 
@@ -205,7 +217,7 @@ def test_deleted_records_and_topics_leave_the_bucket(cluster):
     two.until_offset(EARLIEST, 20)
     wait.until(lambda: not two.objects(), "all objects to go")
     two.admin.call("delete_topic", topic=two.topic)
-    wait.until(lambda: not list(two.bucket.glob("topics/*/*/manifest.json")), "the manifest to go")
+    wait.until(lambda: not files(two.bucket, "topics/*/*/manifest.json"), "the manifest to go")
 
 
 def test_settings_mean_what_they_do_in_kafka(cluster, admin, name):
@@ -270,10 +282,18 @@ def test_a_partition_goes_on_from_the_bucket_after_its_only_disk_is_lost(cluster
     two.create([[1]], unclean_leader_election_enable="true")
     old = two.tier(numbered(5, "old"))
     two.order("stop", 1)
-    shutil.rmtree(next(two.brokers.data_dir.glob("**/broker.1")))
+    shutil.rmtree(files(two.brokers.data_dir, "**/broker.1")[0])
     two.order("start", 1)
     assert two.admin.produce(two.topic, [Record(b"new")]) == [[0, 5]]
     assert two.values() == [*old, b"new"]
+
+
+@pytest.mark.long
+def test_a_disk_that_is_nearly_full_keeps_nothing_that_the_bucket_has(cluster, tmp_path):
+    # Less than the reserve is left above the reserve.
+    one = cluster(log_dir_reserved_bytes=shutil.disk_usage(tmp_path).free * 2 // 3)
+    one.create(local_retention_bytes=-1)
+    assert one.tier(numbered(5)) == one.values()
 
 
 @pytest.mark.long

@@ -124,6 +124,8 @@ broker_config! {
     remote_copiers: usize = "remote.log.manager.copier.thread.pool.size";
     /// Ranges that are read from the bucket at a time.
     remote_readers: usize = "remote.log.reader.threads";
+    /// How long a fetch that has nothing else waits for the bucket at least.
+    remote_fetch_wait: Duration = "remote.fetch.max.wait.ms";
     /// How long a search by time waits for the bucket.
     remote_search_timeout: Duration = "remote.list.offsets.request.timeout.ms";
     /// Bytes of the cache on disk for what was read from the bucket.

@@ -74,14 +74,14 @@ pub struct Fetched {
     pub diverging: Option<(i32, i64)>,
     /// An in-sync replica in the consumer's rack, to read from instead (KIP-392).
     pub nearer: Option<i32>,
-    /// The records come from the bucket, a chunk at a time: to wait would bring no more.
+    /// The records come from the bucket, a chunk at a time; where there are none, they are on their way.
     pub is_from_bucket: bool,
 }
 
 impl Fetched {
     /// Whether the client is told at once, however long it would wait for records.
     pub fn is_urgent(&self) -> bool {
-        self.diverging.is_some() || self.nearer.is_some() || self.is_from_bucket
+        self.diverging.is_some() || self.nearer.is_some() || (self.is_from_bucket && !self.records.is_empty())
     }
 }
 

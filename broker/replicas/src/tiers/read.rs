@@ -44,6 +44,7 @@ impl Partition {
             }
             let found = self.check_fetch(from)?;
             let may_read = found.diverging.is_none() && (limits.max_bytes > 0 || limits.whole_batch);
+            let found = Fetched { is_from_bucket: may_read, ..found };
             let Some(manifest) = self.manifest().filter(|_| may_read) else { return Ok(found) };
             if from.offset < manifest.start {
                 // Retention was faster than this fetch, which the next check tells.
@@ -57,12 +58,7 @@ impl Partition {
                 Located::Records(slice, aborted) => {
                     self.traffic.count_fetched(slice.len);
                     let aborted = if from.reach == Reach::LastStableOffset { aborted } else { Vec::new() };
-                    return Ok(Fetched {
-                        records: self.cached(slice, limits)?,
-                        aborted,
-                        is_from_bucket: true,
-                        ..found
-                    });
+                    return Ok(Fetched { records: self.cached(slice, limits)?, aborted, ..found });
                 }
             }
         }

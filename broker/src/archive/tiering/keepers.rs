@@ -12,7 +12,7 @@ use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::OBJECT_STORAGE;
 use milena_crds::partition::PartitionKey;
 use milena_replicas::{Partition, clock};
-use milena_storage::clock::believed;
+use milena_storage::{TierConfig, clock::believed};
 use tokio::{
     task::{JoinHandle, block_in_place, yield_now},
     time::{MissedTickBehavior, interval, sleep, timeout},
@@ -244,9 +244,12 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
 
 fn policy(node: &Node, replica: &Partition) -> Policy {
     let (broker, topic) = (node.config(), replica.config());
+    // Records that the bucket has are no reason to refuse new ones.
+    let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_short_of_room() && replica.lies_in(dir));
+    let in_a_hurry = TierConfig { local_retention_bytes: 0, copy_lag_ms: 0, ..topic.tier };
     Policy {
         log: topic.log.clone(),
-        tier: topic.tier,
+        tier: if is_short_of_room { in_a_hurry } else { topic.tier },
         all_read_bucket: node.view().image.features().level(OBJECT_STORAGE) > 0,
         delete_delay_ms: broker.remote_delete_delay_ms,
         moments_ms: broker.backup_retention_ms,

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.own_broker
 
 DELETE_RECORDS, NOT_ENOUGH_REPLICAS = 21, 19
 SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+TIERED_SOON = {"remote.log.manager.task.interval.ms": 200, "milena.remote.segment.ms": 300, "log.segment.delete.delay.ms": 0}
 SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release in mirror.RELEASES)]
 # Of the sources that are Apache Kafka: a second listener with TLS and a login, where they can read PEM.
 SECURED = """
@@ -457,3 +458,23 @@ def test_old_messages_and_a_topic_made_anew_without_ids(source, name):
         here.start()
         here.tells("SourceLostRecords", "made anew")
         assert offset(here, name) == 18
+
+
+def test_a_mirrored_topic_is_tiered(own_broker, tmp_path, name):
+    there = Admin(own_broker.bootstrap)
+    there.create(name)
+    tiered = {"log.remote.storage.enable": "true", "log.local.retention.bytes": 0, **TIERED_SOON}
+    here = Mirroring(own_broker, config=tiered)
+    here.arguments += ["--object-storage", f"file://{tmp_path}"]
+    with here:
+        for number in range(3):
+            write(own_broker, name, b"old", b"%d" % number)
+            wait.until(lambda number=number: len(list(tmp_path.glob("topics/*/0/*.segment"))) > number, "its copy")
+        wait.until(lambda: here.segments(name)[0].stem != "0" * 20, "the first records to leave the disk")
+        here.restart()
+        write(here, name, b"passed on")
+        is_same(here, own_broker, name)
+        delete_records(own_broker, name, 2)
+        begins_at(here, name, 2)
+        here.cut()
+        assert write(here, name, b"here") == 7

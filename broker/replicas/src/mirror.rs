@@ -155,6 +155,7 @@ impl Partition {
     /// As [`Partition::store_mirrored`].
     pub fn skip_mirrored(&self, start: i64, end: i64, leader_epoch: i32) -> Result<(), PartitionError> {
         self.change_mirrored(end, leader_epoch, |log, now_ms| begin_anew(log, start, leader_epoch, now_ms))?;
+        self.delete_in_bucket(start);
         self.watchers.mark();
         Ok(())
     }
@@ -186,11 +187,13 @@ impl Partition {
     /// Lets the log begin where the source's does, as far as it is committed.
     pub fn follow_log_start(&self, source_start: i64) {
         let start = source_start.min(self.high_watermark());
-        if start <= self.reader().log_start_offset() {
+        let on_disk = self.reader().log_start_offset();
+        if start <= self.log_start_with(on_disk).unwrap_or(on_disk) {
             return;
         }
         self.with_log(|log| {
             if self.is_leader() && self.is_mirrored() && log.delete_records(start).is_ok() {
+                self.delete_in_bucket(start);
                 self.watchers.mark();
                 self.exchanges.each(FollowerSlot::queue);
             }

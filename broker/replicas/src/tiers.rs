@@ -180,8 +180,9 @@ impl LocalLog for Partition {
 
     fn drop_below(&self, leader_epoch: i32, offset: i64) {
         let drop = |log: &mut Log| {
-            Partition::leads_in(self, leader_epoch)
-                .then(|| log.delete_records(offset.min(self.high_watermark())))
+            // A mirror compares its last batch on disk with the source's.
+            let most = self.high_watermark() - i64::from(self.is_mirrored());
+            Partition::leads_in(self, leader_epoch).then(|| log.delete_records(offset.min(most).max(0)))
         };
         match self.with_log(drop).flatten() {
             Some(Ok(_)) => self.exchanges.each(FollowerSlot::queue),

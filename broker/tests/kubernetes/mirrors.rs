@@ -26,7 +26,7 @@ impl Scene {
         let broker = self.start_broker().await;
         self.clients_see_and_cut_mirrors(&broker).await;
         self.plan(Phase::Returning).await;
-        let origin = Origin::read("source/").unwrap();
+        let origin = Origin::read("source//uid").unwrap();
         let mirrored = Some(Mirrored { mirror: "old".to_owned(), id: None, origin: origin.clone() });
         let id = broker.create_topic(NewTopic { mirrored, ..topic("orders", 1) }).await.unwrap();
         self.lead(id, 1, 1).await;

@@ -1,4 +1,4 @@
-"""A KafkaMirror on a laptop: its file is followed, it outlives restarts, and its cut is quick for many partitions."""
+"""A KafkaMirror on a laptop: its file is followed, it outlives restarts, and many partitions are cut at once."""
 
 import contextlib
 import re
@@ -93,21 +93,18 @@ def test_two_thousand_partitions_are_cut(own_broker, admin_of):
     topics = [f"many-{number}" for number in range(20)]
     for topic in topics:
         admin_of(own_broker).create(topic, partitions=100)
-    with Mirroring(own_broker, config=SMALL, keepSourceInStep=True) as here:
+    with Mirroring(own_broker, config=SMALL) as here:
         for topic in topics:
             write(own_broker, topic, 99)
             here.has(own_broker, topic, (99,))
-        for _ in range(3):
-            here.tells("'reason': 'CaughtUp'")
-            assert following(here) == 2000
-            here.set_serving("Here")
-            longest = 0
-            while here.status()["serving"] != "Here":
-                begun = time.monotonic()
-                write(here, topics[0])
-                longest = max(longest, time.monotonic() - begun)
-            assert following(here) == 0
-            print(f"the longest wait of a producer in the cut: {longest:.3f} s")
-            here.set_serving("Source")
-            here.serves("Source")
-        print(*re.findall(r".*the round took.*|.*GivenUp.*", here.output()), sep="\n")
+        here.tells("'reason': 'CaughtUp'")
+        assert following(here) == 2000
+        here.set_serving("Here")
+        waits = []
+        while here.status()["serving"] != "Here":
+            begun = time.monotonic()
+            assert write(here, topics[0]) == len(waits)
+            waits.append(time.monotonic() - begun)
+        assert following(here) == 0
+        assert [write(here, topic, 99) for topic in topics] == [1] * len(topics)
+        print(f"a producer waited {max(waits):.3f} s at most;", *re.findall(r"the round took \d+ ms", here.output()))

@@ -16,8 +16,8 @@ use crate::world::Handle;
 #[derive(Default)]
 pub struct Records {
     current: MirrorRecords,
-    /// Uid and resourceVersion of the Secret; none where there was none.
-    secret: Option<(String, String)>,
+    /// The resourceVersion of the Secret; none where there was none.
+    version: Option<String>,
     /// The Secret lacks `current`, for somebody has deleted it.
     is_lost: bool,
     is_read: bool,
@@ -43,8 +43,8 @@ impl Records {
         has_mirrors: bool,
     ) -> Result<(), Error> {
         let name = names::credentials_secret(&cluster.cluster);
-        let has_changed = match (handle.state().secrets.get(&name), &self.secret) {
-            (Some(seen), Some((_, version))) => seen.is_newer_than(version),
+        let has_changed = match (handle.state().secrets.get(&name), &self.version) {
+            (Some(seen), Some(version)) => seen.is_newer_than(version),
             (seen, known) => seen.is_some() != known.is_some(),
         };
         if !self.is_read || has_changed && (has_mirrors || !self.current.is_empty()) {
@@ -54,18 +54,12 @@ impl Records {
     }
 
     fn take(&mut self, found: Option<&Secret>) {
-        let secret = found
-            .map(|found| (found.uid().unwrap_or_default(), found.resource_version().unwrap_or_default()));
-        let is_another = secret.as_ref().map(|(uid, _)| uid) != self.secret.as_ref().map(|(uid, _)| uid);
         let text = found.and_then(|found| found.data.as_ref()?.get(MIRRORS_KEY));
-        match text.map(|text| serde_json::from_slice(&text.0)) {
-            Some(Ok(records)) => (self.current, self.is_lost) = (records, false),
-            // Another operator took the last one out.
-            None if !is_another && !self.is_lost => self.current.clear(),
+        match text.and_then(|text| serde_json::from_slice(&text.0).ok()) {
+            Some(records) => (self.current, self.is_lost) = (records, false),
             None => self.is_lost = !self.current.is_empty(),
-            Some(Err(_)) => self.is_lost = true,
         }
-        (self.secret, self.is_read) = (secret, true);
+        (self.version, self.is_read) = (found.and_then(Secret::resource_version), true);
     }
 
     /// Puts these in the place of those that were read. Where they are the same and partitions are to change sides, it is
@@ -86,7 +80,7 @@ impl Records {
         }
         let (secrets, name) =
             (Secrets::new(context, &cluster.namespace), names::credentials_secret(&cluster.cluster));
-        let Some((_, version)) = &mut self.secret else {
+        let Some(version) = &mut self.version else {
             secrets.create_credentials(cluster).await?;
             return Err(Error::Conflict);
         };
@@ -94,7 +88,8 @@ impl Records {
             let newest = secrets.get(&name).await?.and_then(|found| found.resource_version());
             return if newest.as_ref() == Some(version) { Ok(()) } else { Err(Error::Conflict) };
         }
-        let text = (!records.is_empty()).then(|| serde_json::to_vec(records)).transpose()?.map(ByteString);
+        // The key stays after the last mirror: brokers take a Secret without it for one that was made anew by mistake.
+        let text = ByteString(serde_json::to_vec(records)?);
         let change = json!({ "metadata": { "resourceVersion": version }, "data": { MIRRORS_KEY: text } });
         *version = secrets.patch(&name, change).await?;
         (self.current, self.is_lost) = (records.clone(), false);

@@ -17,11 +17,9 @@ const FILE: &str = "last-known-mirrors";
 /// Largest file that is read, in bytes: more than a Secret holds.
 const MAX_BYTES: u64 = 2 * 1024 * 1024;
 
-/// The plans in a Secret; none where they cannot be read.
+/// The plans in a Secret; none where they cannot be read, or it was made anew and the operator has not put them back yet.
 pub fn read(secret: &Secret) -> Option<MirrorPlans> {
-    let Some(text) = secret.data.as_ref().and_then(|data| data.get(MIRRORS_KEY)) else {
-        return Some(MirrorPlans::new());
-    };
+    let text = secret.data.as_ref()?.get(MIRRORS_KEY)?;
     let records = serde_json::from_slice::<MirrorRecords>(&text.0);
     // Its text may quote what stands there.
     let unreadable =

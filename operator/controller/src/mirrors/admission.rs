@@ -38,8 +38,8 @@ pub(super) fn admit(
         if let Some((other, topic)) = others_before_their_cut(name, records).find_map(claims) {
             let topic = topic.replace('~', "*");
             let message = format!(
-                "the KafkaMirror {other} takes the topics \"{topic}\" already: leave them out of spec.topics in one of the \
-                 two, by \"!{topic}\""
+                "the KafkaMirror {other} takes the topics \"{topic}\" already: change spec.topics so that no topic fits both. A \
+                 leading ! leaves names out"
             );
             return refuse("TopicsClaimedTwice", message);
         }

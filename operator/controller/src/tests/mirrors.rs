@@ -208,6 +208,34 @@ fn the_way_back_takes_a_source_that_is_kept_in_step() {
 }
 
 #[test]
+fn an_operator_that_slept_through_the_way_back_cuts_nothing() {
+    let mut scene = Scene::new();
+    scene.wish(Serving::Here, false);
+    scene.steps(2, &[]);
+    let late = scene.step(&scene.reports(&[])).switches;
+    scene.wish(Serving::Source, false);
+    assert_eq!(scene.steps(4, &[]), [Here, Returning, Returning, Following]);
+    assert_eq!(late.len(), 2);
+    scene.world.controller.permit_switches(late);
+    scene.world.settle();
+    assert_eq!(scene.flags("orders"), [true; 2]);
+}
+
+#[test]
+fn a_leader_that_is_new_since_the_way_back_was_decided_has_to_be_ready_itself() {
+    let mut scene = cut();
+    scene.wish(Serving::Source, false);
+    scene.steps(1, &[]);
+    let before = scene.reports(&[]);
+    scene.records.get_mut(NAME).unwrap().decided = true;
+    scene.world.start(scene.world.states("orders")[0].leader.unwrap(), true);
+    scene.world.settle();
+    scene.step(&before);
+    assert_eq!(scene.flags("orders"), [false, true]);
+    assert_eq!(scene.steps(2, &[]), [Returning, Following]);
+}
+
+#[test]
 fn a_mirror_that_is_deleted_before_the_cut_leaves_topics_that_say_so() {
     let mut scene = Scene::new();
     let wanted = std::mem::take(&mut scene.wanted);

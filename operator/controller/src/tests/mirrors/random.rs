@@ -132,7 +132,8 @@ impl Run {
         let (one, partition) = (self.below(2), self.below(2));
         match self.below(100) {
             0..45 => self.work(1 - sleeper),
-            45..47 => self.work(sleeper),
+            45..47 if self.operators[sleeper].permitted.is_empty() => self.work(sleeper),
+            45..47 => {}
             47..67 => self.plans[one] = self.scene.plan().clone(),
             67..80 => self.write(partition),
             80..90 => self.unshared.clear(),
@@ -175,7 +176,9 @@ fn no_record_is_left_on_the_other_side() {
     for seed in 0..24 {
         let (mut run, mut sleeper) = (Run::new(seed), 0);
         for _ in 0..1_000 {
-            if run.below(60) == 0 {
+            // The worst moment to fall asleep is before the write of partitions.
+            let is_permitted = run.operators.each_ref().map(|operator| !operator.permitted.is_empty());
+            if run.below(if is_permitted[1 - sleeper] && !is_permitted[sleeper] { 2 } else { 200 }) == 0 {
                 sleeper = 1 - sleeper;
             }
             run.act(sleeper);

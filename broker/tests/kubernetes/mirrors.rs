@@ -6,7 +6,13 @@ use kube::{
     ResourceExt as _,
     api::{Patch, PatchParams},
 };
-use milena_control::{ControlPlane as _, Mirrored, NewTopic, Origin, cluster::ClusterImage};
+use milena_control::{
+    ControlPlane as _, Mirrored, NewTopic, Origin,
+    cluster::ClusterImage,
+    mirrored::user_object,
+    quotas::{Quota, QuotaEntity, Whose},
+    users::{UserEdit, new_spec},
+};
 use milena_control_kubernetes::Kubernetes;
 use milena_crds::{
     KafkaMirror,
@@ -14,6 +20,7 @@ use milena_crds::{
     names,
 };
 use serde_json::json;
+use uuid::Uuid;
 
 use crate::scene::{GENERATION, Scene, sees, topic};
 
@@ -32,6 +39,7 @@ impl Scene {
         self.lead(id, 1, 1).await;
         sees(&broker, |image| phase(image) == Some(Phase::Returning) && image.topic("orders").is_some())
             .await;
+        self.mirrors_claim_topics_and_write_users(&broker, id, &origin).await;
         broker.release().await;
         drop(broker);
 
@@ -50,6 +58,33 @@ impl Scene {
         self.write_states([(format!("{id}/0"), state)].into()).await;
         sees(&broker, |image| phase(image) == Some(Phase::Following)).await;
         assert!(broker.image().borrow().topic("orders").unwrap().partition(0).unwrap().mirror.is_some());
+    }
+
+    async fn mirrors_claim_topics_and_write_users(&self, broker: &Kubernetes, id: Uuid, origin: &Origin) {
+        for origin in [&Origin { id: Some(Uuid::from_u128(7)), ..origin.clone() }, origin] {
+            let mirrored = Mirrored { mirror: "old".to_owned(), id: None, origin: origin.clone() };
+            broker.give_to_mirror(id, mirrored).await.unwrap();
+            sees(broker, |image| image.topic_by_id(id).unwrap().origin.as_ref() == Some(origin)).await;
+        }
+        let (object, limit) =
+            (user_object("old", "CN=alice"), |rate| [(Quota::ProducerByteRate, Some(rate))].into());
+        for rate in [1.0, 2.0] {
+            let mut spec = new_spec("", &object, "CN=alice");
+            UserEdit::Quotas(None, limit(rate)).apply(&mut spec);
+            broker.put_user(&object, Some(spec.clone())).await.unwrap();
+            sees(broker, |image| {
+                image.users.objects.get(&*object).is_some_and(|it| it.spec.quotas == spec.quotas)
+            })
+            .await;
+        }
+        // What a client sets has an object of its own, and outlives the mirror's.
+        let alice = QuotaEntity { user: Some(Whose::Named("CN=alice".to_owned())), client: None };
+        broker.alter_quotas(alice, limit(3.0)).await.unwrap();
+        broker.put_user(&object, None).await.unwrap();
+        sees(broker, |image| {
+            image.users.objects.keys().map(|name| &**name).eq([&*names::object_name("CN=alice")])
+        })
+        .await;
     }
 
     /// What the operator writes.

@@ -1,4 +1,4 @@
-"""A mirror's topics, their settings, rights and quotas follow the source; changes that clients ask for here are made there."""
+"""Topics, settings, rights and quotas follow a source; changes that clients ask for here are made there."""
 
 import json
 import shutil

@@ -1,4 +1,4 @@
-"""After the cut the source is kept in step and can serve again; a second Milena takes over, and the first follows it."""
+"""After the cut the source is kept in step and can serve again; a second Milena takes over, the first follows."""
 
 import subprocess
 

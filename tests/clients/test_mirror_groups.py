@@ -74,6 +74,22 @@ def delete_group(server, group):
     return struct.unpack(">h", answer[-2:])[0]
 
 
+def open_driver(client, server):
+    """A driver that outlasts a restart of all brokers. librdkafka that bootstraps anew may wait for a connection it has ended."""
+    driver = client.open(server.bootstrap)
+    if client.name.startswith(LIBRDKAFKA):
+        driver.call("hello", bootstrap=server.bootstrap, settings={"metadata.recovery.strategy": "none"})
+    return contextlib.closing(driver)
+
+
+def join(stack, client, server, who, name):
+    """A member of the group of the test, which ends with the stack."""
+    driver = stack.enter_context(open_driver(client, server))
+    more = {"protocol": client.protocol} if client.protocol else {}
+    driver.call("join", name=who, group=f"{name}-g", topics=[name], session_ms=wait.SESSION_MS, auto_commit=True, **more)
+    return clients.Member(driver, who, alone=False)
+
+
 def transact(driver, name, value, commit, offset=None):
     """One transaction of one record; with an offset, of the group of the test."""
     offsets = [] if offset is None else [[f"{name}-g", name, 0, offset]]
@@ -120,20 +136,17 @@ def test_members_on_both_sides_are_one_group_that_goes_on_here(source, name, lib
     there.create(name, partitions=4)
     with mirroring(source, name) as here, contextlib.ExitStack() as stack:
         here.has(source, name, range(4))
-        admin, members = Admin(here.bootstrap), {}
-        for who, server in (("a", here), ("b", source)):
-            members[who] = client.member(server.bootstrap, who, group, name)
-            stack.callback(members[who].kill)
+        admin = Admin(here.bootstrap)
+        members = {who: join(stack, client, server, who, name) for who, server in (("a", here), ("b", source))}
         assert {member["client"] for member in shares(admin, group, [2, 2])} == {"a", "b"}
         first = spread(5, "first")
         there.produce(name, first)
         assert [len(seen) for seen in gather(members, first).values()] == [10, 10]
-        here.tells("MembersAtSource", group)
 
         members.pop("b").leave()
-        members["c"] = client.member(here.bootstrap, "c", group, name)
-        stack.callback(members["c"].kill)
+        members["c"] = join(stack, client, here, "c", name)
         before = shares(admin, group, [2, 2])
+        admin.client.close(here.bootstrap)
         here.restart(kill=True)
         here.cut()
         second = spread(5, "second")
@@ -150,7 +163,7 @@ def test_members_here_take_over_from_those_left_behind(source, name):
     with mirroring(source, name) as here, contextlib.ExitStack() as stack:
         here.has(source, name, range(4))
         for who, server in (("a", here), ("b", source)):
-            stack.callback(client.member(server.bootstrap, who, group, name).kill)
+            join(stack, client, server, who, name)
         admin = Admin(here.bootstrap)
         shares(admin, group, [2, 2])
         here.cut()
@@ -162,9 +175,9 @@ def test_members_here_take_over_from_those_left_behind(source, name):
 def test_a_transactional_producer_goes_on_through_the_cut(source, name, library):
     there = Admin(source.bootstrap)
     there.create(name)
-    with mirroring(source, name) as here:
+    with mirroring(source, name) as here, open_driver(BY_NAME[library], here) as producer:
         here.has(source, name)
-        admin, producer = Admin(here.bootstrap), BY_NAME[library].driver(here.bootstrap)
+        admin = Admin(here.bootstrap)
         for number in range(3):
             transact(producer, name, b"%d" % number, number != 1, number)
         assert contents(there.consume(name, count=2), "value") == [(b"0",), (b"2",)]

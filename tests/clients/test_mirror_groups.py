@@ -2,6 +2,7 @@
 
 import contextlib
 import struct
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -9,7 +10,7 @@ from conftest import Admin
 from harness import clients, mirror, streams, wait, wire
 from harness.broker import Broker
 from harness.clients import BY_NAME
-from harness.driver import ClientError
+from harness.driver import RETRIABLE, ClientError
 from harness.records import Record, contents, numbered
 from test_groups import gather, shares, spread
 from test_streams import INPUTS, await_outputs, nothing_missing_nothing_twice, send, written
@@ -18,10 +19,17 @@ pytestmark = pytest.mark.own_broker
 
 LIBRDKAFKA, JAVA = "confluent-kafka 2.16.1", "Java client 4.3"
 NEW_PROTOCOL = ", group.protocol=consumer"
-OFFSET_FETCH, LIST_GROUPS, DELETE_GROUPS = 9, 16, 42
+OFFSET_FETCH, JOIN_GROUP, HEARTBEAT, SYNC_GROUP, LIST_GROUPS, DELETE_GROUPS = 9, 11, 12, 14, 16, 42
+REBALANCE_IN_PROGRESS = 27
 SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 QUICK_HEARTBEATS = "group.consumer.min.heartbeat.interval.ms=500\ngroup.consumer.heartbeat.interval.ms=500\n"
 SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release in mirror.RELEASES)]
+
+
+def has_controller(server):
+    """Kafka 1.1 answers before it has one, and librdkafka would not ask again."""
+    with wire.Connection(server.bootstrap) as connection:
+        return struct.unpack(">i", connection.ask(wire.METADATA, 1, struct.pack(">i", 0))[-8:-4])[0] >= 0
 
 
 @pytest.fixture(scope="module", params=SOURCES)
@@ -33,6 +41,7 @@ def source(request):
         server = mirror.ApacheKafka(request.param, QUICK_HEARTBEATS if request.param >= "4" else "")
     with contextlib.closing(server):
         server.start()
+        wait.until(lambda: has_controller(server), "the source's controller")
         server.has_new_protocol = request.param >= "4"
         yield server
 
@@ -72,6 +81,43 @@ def delete_group(server, group):
     with wire.Connection(server.bootstrap) as connection:
         answer = connection.ask(DELETE_GROUPS, 0, struct.pack(">i", 1) + wire.string(group))
     return struct.unpack(">h", answer[-2:])[0]
+
+
+class SlowMember:
+    """A member of a classic group that does nothing by itself, with a connection for each request."""
+
+    def __init__(self, server, group):
+        self.server, self.group, self.id, self.generation = server, group, "", -1
+
+    def _ask(self, api, version, body):
+        """The error code and what follows it; asked again while there is no coordinator."""
+
+        def attempt():
+            with wire.Connection(self.server.bootstrap) as connection:
+                answer = connection.ask(api, version, wire.string(self.group) + body)
+            (error,) = struct.unpack_from(">h", answer, 4)
+            return error not in RETRIABLE and (error, answer[6:])
+
+        return wait.until(attempt, "an answer of the coordinator")
+
+    def join(self):
+        offer = wire.string("work") + struct.pack(">i", 1) + wire.string("any") + struct.pack(">i", 0)
+        error, answer = self._ask(JOIN_GROUP, 2, struct.pack(">ii", 300_000, 300_000) + wire.string(self.id) + offer)
+        assert error == 0
+        (self.generation,), rest = struct.unpack_from(">i", answer), answer[4:]
+        for _protocol_leader_member in range(3):
+            end = 2 + struct.unpack_from(">h", rest)[0]
+            self.id, rest = rest[2:end].decode(), rest[end:]
+
+    def _names_itself(self):
+        return struct.pack(">i", self.generation) + wire.string(self.id)
+
+    def sync(self):
+        share = struct.pack(">i", 1) + wire.string(self.id) + struct.pack(">i", 3) + b"all"
+        assert self._ask(SYNC_GROUP, 1, self._names_itself() + share)[0] == 0
+
+    def heartbeat(self):
+        return self._ask(HEARTBEAT, 1, self._names_itself())[0]
 
 
 def open_driver(client, server):
@@ -157,6 +203,35 @@ def test_members_on_both_sides_are_one_group_that_goes_on_here(source, name, lib
         wait.until(lambda: admin.committed(group, name) == 10, "a commit after the cut")
 
 
+def test_a_join_that_waits_holds_up_nobody_and_is_answered_after_the_cut(source, name):
+    there = Admin(source.bootstrap)
+    there.create(name)
+    with ThreadPoolExecutor() as pool, mirroring(source, name) as here:
+        here.has(source, name)
+        first, second = (SlowMember(here, f"{name}-g") for _ in range(2))
+        first.join()
+        first.sync()
+        known, joining = (first.id, first.generation + 1), pool.submit(second.join)
+        wait.until(lambda: first.heartbeat() == REBALANCE_IN_PROGRESS, "a rebalance at the source")
+        Admin(here.bootstrap).commit(f"{name}-other", name, 0, 0)
+        assert there.committed(f"{name}-other", name) == 0 and not joining.done()
+        here.cut()
+        wait.until(lambda: first.heartbeat() == REBALANCE_IN_PROGRESS, "a rebalance here")
+        first.join()
+        joining.result()
+        assert (first.id, first.generation) == known and second.generation == first.generation
+
+
+def test_a_transaction_that_the_source_would_not_know_is_refused(source, name):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        records = [Record(b"never").wire()]
+        with pytest.raises(ClientError):
+            Admin(here.bootstrap).call("transaction", id="stranger", topic=name, records=records, offsets=[], commit=True)
+        here.tells("TransactionNotPassedOn", "stranger")
+
+
 def test_members_here_take_over_from_those_left_behind(source, name):
     client, there, group = BY_NAME[LIBRDKAFKA], Admin(source.bootstrap), f"{name}-g"
     there.create(name, partitions=4)
@@ -218,7 +293,8 @@ def test_a_producer_that_was_fenced_at_the_source_stays_so(source, name):
         transact(zombie, name, b"first", True)
         transact(BY_NAME[LIBRDKAFKA].driver(source.bootstrap), name, b"second", True)
         here.cut()
-        with pytest.raises(ClientError, match="(?i)fenced"):
+        # Where the source cannot tell its epoch, the transactional id gets another producer id.
+        with pytest.raises(ClientError, match="(?i)fenced|INVALID_PRODUCER_ID_MAPPING"):
             transact(zombie, name, b"never", True)
         with contextlib.closing(BY_NAME[LIBRDKAFKA].open(here.bootstrap)) as successor:
             transact(successor, name, b"third", True)

@@ -66,6 +66,10 @@ pub fn keep_first(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished
 impl Link {
     /// Finds the groups of both sides. That the source does not list one proves nothing, so its coordinator is asked.
     pub async fn locate_groups(&self) -> Result<Groups, Unfinished> {
+        if self.mirror.plan().groups.0.is_empty() {
+            self.listed.lock().clear();
+            return Ok(Groups { by_broker: BTreeMap::new(), complete: Ok(()) });
+        }
         let (image, shards) = (self.image(), &self.relay.coordinators.groups);
         let (mut here, mut complete) = (self.groups_here(), Ok(()));
         let mut by_broker = BTreeMap::<i32, Vec<Group>>::new();

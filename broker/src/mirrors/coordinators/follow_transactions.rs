@@ -59,7 +59,7 @@ impl Link {
             }
             None => {}
         }
-        if here.is_empty() && stage != Stage::Holding {
+        if here.is_empty() && (stage != Stage::Holding || self.mirror.plan().transactional_ids.0.is_empty()) {
             return Ok(());
         }
         let source = self.mirror.source().await?;

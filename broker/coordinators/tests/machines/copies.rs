@@ -58,6 +58,8 @@ struct Mirrored {
     members: [Member; 4],
     is_classic: bool,
     is_cut: bool,
+    /// Whether heartbeats leave out what has not changed.
+    is_terse: bool,
     joins: u128,
 }
 
@@ -69,6 +71,7 @@ impl Mirrored {
             members: Default::default(),
             is_classic,
             is_cut: false,
+            is_terse: false,
             joins: 0,
         }
     }
@@ -196,7 +199,7 @@ impl Mirrored {
     /// A member of the consumer protocol says what it has, and does at once what it is told.
     fn beat(&mut self, who: usize, member_epoch: i32) {
         let owned = self.members[who].owned.clone();
-        let request = consumer::HeartbeatRequest {
+        let mut request = consumer::HeartbeatRequest {
             group_id: "g".to_owned(),
             member_id: who.to_string(),
             new_member_id: Uuid::nil(),
@@ -213,6 +216,7 @@ impl Mirrored {
             client_id: who.to_string(),
             client_host: String::new(),
         };
+        request.owned.take_if(|_| self.is_terse);
         let world = self.coordinator(self.is_cut);
         world.act(|group, now_ms, effects| group.consumer_heartbeat(request.clone(), who, now_ms, effects));
         let told = match settle(world).pop() {
@@ -304,6 +308,19 @@ fn a_group_that_is_all_here_keeps_what_it_has() {
             assert_eq!(before.owned, after.owned);
             assert!(!is_classic || before.epoch == after.epoch, "no rebalance");
         }
+    }
+}
+
+#[test]
+fn a_heartbeat_that_was_given_up_during_the_cut_may_be_repeated() {
+    let mut group = Mirrored::new(false);
+    group.act(0);
+    group.cut();
+    group.is_terse = true;
+    let epoch = group.members[0].epoch;
+    for _ in 0..2 {
+        group.beat(0, epoch);
+        assert!(group.members[0].epoch > epoch && group.members[0].owned.len() == 6);
     }
 }
 

@@ -23,6 +23,12 @@ impl<R> Group<R> {
         !self.is_empty() && self.state.epoch.is_some_and(|epoch| epoch.metadata_hash == COPIED)
     }
 
+    /// The copy is coordinated here from now on.
+    pub(crate) fn resume(&mut self, cx: &Context<'_, R>) {
+        self.was_copy = true;
+        self.loaded(cx);
+    }
+
     /// The members, and what they say about themselves.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&Arc<str>, &MemberMetadata)> {
         self.state.members.iter().map(|(id, member)| (id, &member.metadata))

@@ -142,7 +142,11 @@ impl<R> Coordinator<R> {
             Some(Copied::Classic { generation, .. }) => {
                 slot.group = Group::Classic(generation.resume(slot.group.group_id().clone(), cx));
             }
-            _ => slot.group.loaded(cx),
+            _ => {
+                if let Group::Consumer(group) = &mut slot.group {
+                    group.resume(cx);
+                }
+            }
         });
     }
 

@@ -59,7 +59,7 @@ def mirroring(source, name, **spec):
 
 
 def fetch_offset(server, group, topic):
-    """(offset, leader epoch) of partition 0 by OffsetFetch 5, which asks for no stable one; None while it cannot be told."""
+    """(offset, leader epoch) of partition 0; None while it cannot be told."""
     asked = wire.string(group) + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">ii", 1, 0)
     with wire.Connection(server.bootstrap) as connection:
         answer = connection.ask(OFFSET_FETCH, 5, asked)
@@ -121,7 +121,7 @@ class SlowMember:
 
 
 def open_driver(client, server):
-    """A driver that outlasts a restart of all brokers. librdkafka that bootstraps anew may wait for a connection it has ended."""
+    """A driver that outlasts a restart of all brokers: librdkafka may hang if it bootstraps anew."""
     driver = client.open(server.bootstrap)
     if client.name.startswith(LIBRDKAFKA):
         driver.call("hello", bootstrap=server.bootstrap, settings={"metadata.recovery.strategy": "none"})
@@ -132,7 +132,8 @@ def join(stack, client, server, who, name):
     """A member of the group of the test, which ends with the stack."""
     driver = stack.enter_context(open_driver(client, server))
     more = {"protocol": client.protocol} if client.protocol else {}
-    driver.call("join", name=who, group=f"{name}-g", topics=[name], session_ms=wait.SESSION_MS, auto_commit=True, **more)
+    more.update(session_ms=wait.SESSION_MS, auto_commit=True)
+    driver.call("join", name=who, group=f"{name}-g", topics=[name], **more)
     return clients.Member(driver, who, alone=False)
 
 
@@ -226,9 +227,9 @@ def test_a_transaction_that_the_source_would_not_know_is_refused(source, name):
     Admin(source.bootstrap).create(name)
     with mirroring(source, name) as here:
         here.has(source, name)
-        records = [Record(b"never").wire()]
+        admin, records = Admin(here.bootstrap), [Record(b"never").wire()]
         with pytest.raises(ClientError):
-            Admin(here.bootstrap).call("transaction", id="stranger", topic=name, records=records, offsets=[], commit=True)
+            admin.call("transaction", id="stranger", topic=name, records=records, offsets=[], commit=True)
         here.tells("TransactionNotPassedOn", "stranger")
 
 
@@ -282,7 +283,7 @@ def test_busy_transactions_end_on_one_side_of_the_cut(source, name):
         committed, _, dead = admin.call("transact_stop", name=name)
         assert dead == []
         wanted = sorted(value.encode() for value, count in committed.items() for _ in range(2 * count))
-        wait.until(lambda: sorted(seen.value for seen in admin.read_all(name, range(2))) == wanted, "what was committed")
+        wait.until(lambda: sorted(seen.value for seen in admin.read_all(name, range(2))) == wanted, "the committed")
 
 
 def test_a_producer_that_was_fenced_at_the_source_stays_so(source, name):

@@ -21,9 +21,14 @@ pytestmark = pytest.mark.own_broker
 PARTITIONS = range(3)
 # What shows that an application of each role gets on.
 PROGRESS = {"idempotent": "acknowledged", "transactional": "committed", "classic": "read", "consumer": "read"}
-# No member is taken for dead on a slow machine.
-LONG_SESSIONS = {"group.consumer.session.timeout.ms": 45_000}
-QUICK_HEARTBEATS = "group.consumer.min.heartbeat.interval.ms=500\ngroup.consumer.heartbeat.interval.ms=500\n"
+# Kafka's own times. No member is taken for dead on a slow machine, and librdkafka ends a connection, with the commit that is on
+# it, where a heartbeat takes longer than its interval.
+SETTINGS = {
+    "group.consumer.session.timeout.ms": 45_000,
+    "group.consumer.heartbeat.interval.ms": 5_000,
+    "offsets.topic.num.partitions": 3,
+    "transaction.state.log.num.partitions": 3,
+}
 
 
 class Application:
@@ -103,7 +108,7 @@ def account(applications, log):
 
 @contextlib.contextmanager
 def source_of(release):
-    source = ApacheKafka(release, QUICK_HEARTBEATS) if release else Broker(LONG_SESSIONS)
+    source = ApacheKafka(release) if release else Broker(SETTINGS)
     with contextlib.closing(source):
         source.start()
         yield source
@@ -124,7 +129,7 @@ def test_applications_move_one_by_one_and_notice_no_cut(release, admin_of, name)
         stack.callback(lambda: [one.process.kill() for one in every])
         all_get_on(every)
 
-        here = stack.enter_context(Mirroring(source, brokers=3, config=LONG_SESSIONS))
+        here = stack.enter_context(Mirroring(source, brokers=3, config=SETTINGS))
         here.is_ready()
         for half in (first, second):
             for one in half:
@@ -148,7 +153,8 @@ def test_applications_move_one_by_one_and_notice_no_cut(release, admin_of, name)
         all_get_on(every)
         after = time.monotonic()
         waits = {one.name: round(one.longest_wait(before, after), 2) for one in every}
-        print(f"the cut took {took:.2f} s; longest waits in seconds: {waits}")
+        usual = {one.name: round(one.longest_wait(before - 5, before), 2) for one in every}
+        print(f"the cut took {took:.2f} s; longest waits in seconds: {waits}; in the 5 s before it: {usual}")
         assert not {one.name: errors for one in every if (errors := one.of("error", before))}
         for protocol in ("classic", "consumer"):
             read = [what for one in every if one.role == protocol for what in one.of("read", before)]
@@ -187,7 +193,7 @@ def test_streams_counts_exactly_once_through_a_move(release, admin_of, name):
 
         start(source)
         has_counted(source, count_more(source))
-        here = stack.enter_context(Mirroring(source, brokers=3))
+        here = stack.enter_context(Mirroring(source, brokers=3, config=SETTINGS))
         here.is_ready()
         start(here)
         count_more(source)

@@ -16,6 +16,8 @@ role, bootstrap, topic, name = sys.argv[1:]
 PARTITIONS = 3
 PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
 CLIENT = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200, "log_level": 2}
+# All brokers of a cluster restart at once here. If librdkafka bootstraps anew, it may wait for a connection that it has ended.
+CLIENT["metadata.recovery.strategy"] = "none"
 stop = threading.Event()
 
 

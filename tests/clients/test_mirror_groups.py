@@ -171,7 +171,7 @@ def test_offsets_follow_until_the_cut(source, name):
     "library",
     [
         LIBRDKAFKA,
-        LIBRDKAFKA + NEW_PROTOCOL,
+        pytest.param(LIBRDKAFKA + NEW_PROTOCOL, marks=pytest.mark.long),
         pytest.param(JAVA, marks=pytest.mark.long),
         pytest.param(JAVA + NEW_PROTOCOL, marks=pytest.mark.long),
     ],
@@ -266,6 +266,7 @@ def test_a_transactional_producer_goes_on_through_the_cut(source, name, library)
         wait.until(lambda: admin.committed(f"{name}-g", name) == 5, "the offset of the last transaction")
 
 
+@pytest.mark.long
 def test_busy_transactions_end_on_one_side_of_the_cut(source, name):
     Admin(source.bootstrap).create(name, partitions=2)
     with mirroring(source, name, brokers=3) as here:

@@ -16,8 +16,8 @@ use crate::{
 
 /// The name of this part in reports.
 const PART: &str = "groups and transactions";
-/// Between two comparisons of offsets at least, and at most: the source is busy with them for a tenth of the time.
-const OFFSETS_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// Between two comparisons of offsets at least, and at most. Within these it is ten times as long as the last one took.
+const OFFSETS_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
 /// Between two looks at members and transactional ids.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// The same after the cut, where it only names groups.

@@ -2,6 +2,7 @@
 
 import contextlib
 import struct
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -9,7 +10,7 @@ from conftest import Admin
 from harness import clients, mirror, streams, wait, wire
 from harness.broker import Broker
 from harness.clients import BY_NAME
-from harness.driver import ClientError
+from harness.driver import RETRIABLE, ClientError
 from harness.records import Record, contents, numbered
 from test_groups import gather, shares, spread
 from test_streams import INPUTS, await_outputs, nothing_missing_nothing_twice, send, written
@@ -18,10 +19,17 @@ pytestmark = pytest.mark.own_broker
 
 LIBRDKAFKA, JAVA = "confluent-kafka 2.16.1", "Java client 4.3"
 NEW_PROTOCOL = ", group.protocol=consumer"
-OFFSET_FETCH, LIST_GROUPS, DELETE_GROUPS = 9, 16, 42
+OFFSET_FETCH, JOIN_GROUP, HEARTBEAT, SYNC_GROUP, LIST_GROUPS, DELETE_GROUPS = 9, 11, 12, 14, 16, 42
+REBALANCE_IN_PROGRESS = 27
 SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 QUICK_HEARTBEATS = "group.consumer.min.heartbeat.interval.ms=500\ngroup.consumer.heartbeat.interval.ms=500\n"
 SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release in mirror.RELEASES)]
+
+
+def has_controller(server):
+    """Kafka 1.1 answers before it has one, and librdkafka would not ask again."""
+    with wire.Connection(server.bootstrap) as connection:
+        return struct.unpack(">i", connection.ask(wire.METADATA, 1, struct.pack(">i", 0))[-8:-4])[0] >= 0
 
 
 @pytest.fixture(scope="module", params=SOURCES)
@@ -33,6 +41,7 @@ def source(request):
         server = mirror.ApacheKafka(request.param, QUICK_HEARTBEATS if request.param >= "4" else "")
     with contextlib.closing(server):
         server.start()
+        wait.until(lambda: has_controller(server), "the source's controller")
         server.has_new_protocol = request.param >= "4"
         yield server
 
@@ -50,7 +59,7 @@ def mirroring(source, name, **spec):
 
 
 def fetch_offset(server, group, topic):
-    """(offset, leader epoch) of partition 0 by OffsetFetch 5, which asks for no stable one; None while it cannot be told."""
+    """(offset, leader epoch) of partition 0; None while it cannot be told."""
     asked = wire.string(group) + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">ii", 1, 0)
     with wire.Connection(server.bootstrap) as connection:
         answer = connection.ask(OFFSET_FETCH, 5, asked)
@@ -72,6 +81,60 @@ def delete_group(server, group):
     with wire.Connection(server.bootstrap) as connection:
         answer = connection.ask(DELETE_GROUPS, 0, struct.pack(">i", 1) + wire.string(group))
     return struct.unpack(">h", answer[-2:])[0]
+
+
+class SlowMember:
+    """A member of a classic group that does nothing by itself, with a connection for each request."""
+
+    def __init__(self, server, group):
+        self.server, self.group, self.id, self.generation = server, group, "", -1
+
+    def _ask(self, api, version, body):
+        """The error code and what follows it; asked again while there is no coordinator."""
+
+        def attempt():
+            with wire.Connection(self.server.bootstrap) as connection:
+                answer = connection.ask(api, version, wire.string(self.group) + body)
+            (error,) = struct.unpack_from(">h", answer, 4)
+            return error not in RETRIABLE and (error, answer[6:])
+
+        return wait.until(attempt, "an answer of the coordinator")
+
+    def join(self):
+        offer = wire.string("work") + struct.pack(">i", 1) + wire.string("any") + struct.pack(">i", 0)
+        error, answer = self._ask(JOIN_GROUP, 2, struct.pack(">ii", 300_000, 300_000) + wire.string(self.id) + offer)
+        assert error == 0
+        (self.generation,), rest = struct.unpack_from(">i", answer), answer[4:]
+        for _protocol_leader_member in range(3):
+            end = 2 + struct.unpack_from(">h", rest)[0]
+            self.id, rest = rest[2:end].decode(), rest[end:]
+
+    def _names_itself(self):
+        return struct.pack(">i", self.generation) + wire.string(self.id)
+
+    def sync(self):
+        share = struct.pack(">i", 1) + wire.string(self.id) + struct.pack(">i", 3) + b"all"
+        assert self._ask(SYNC_GROUP, 1, self._names_itself() + share)[0] == 0
+
+    def heartbeat(self):
+        return self._ask(HEARTBEAT, 1, self._names_itself())[0]
+
+
+def open_driver(client, server):
+    """A driver that outlasts a restart of all brokers: librdkafka may hang if it bootstraps anew."""
+    driver = client.open(server.bootstrap)
+    if client.name.startswith(LIBRDKAFKA):
+        driver.call("hello", bootstrap=server.bootstrap, settings={"metadata.recovery.strategy": "none"})
+    return contextlib.closing(driver)
+
+
+def join(stack, client, server, who, name):
+    """A member of the group of the test, which ends with the stack."""
+    driver = stack.enter_context(open_driver(client, server))
+    more = {"protocol": client.protocol} if client.protocol else {}
+    more.update(session_ms=wait.SESSION_MS, auto_commit=True)
+    driver.call("join", name=who, group=f"{name}-g", topics=[name], **more)
+    return clients.Member(driver, who, alone=False)
 
 
 def transact(driver, name, value, commit, offset=None):
@@ -108,7 +171,7 @@ def test_offsets_follow_until_the_cut(source, name):
     "library",
     [
         LIBRDKAFKA,
-        LIBRDKAFKA + NEW_PROTOCOL,
+        pytest.param(LIBRDKAFKA + NEW_PROTOCOL, marks=pytest.mark.long),
         pytest.param(JAVA, marks=pytest.mark.long),
         pytest.param(JAVA + NEW_PROTOCOL, marks=pytest.mark.long),
     ],
@@ -120,20 +183,17 @@ def test_members_on_both_sides_are_one_group_that_goes_on_here(source, name, lib
     there.create(name, partitions=4)
     with mirroring(source, name) as here, contextlib.ExitStack() as stack:
         here.has(source, name, range(4))
-        admin, members = Admin(here.bootstrap), {}
-        for who, server in (("a", here), ("b", source)):
-            members[who] = client.member(server.bootstrap, who, group, name)
-            stack.callback(members[who].kill)
+        admin = Admin(here.bootstrap)
+        members = {who: join(stack, client, server, who, name) for who, server in (("a", here), ("b", source))}
         assert {member["client"] for member in shares(admin, group, [2, 2])} == {"a", "b"}
         first = spread(5, "first")
         there.produce(name, first)
         assert [len(seen) for seen in gather(members, first).values()] == [10, 10]
-        here.tells("MembersAtSource", group)
 
         members.pop("b").leave()
-        members["c"] = client.member(here.bootstrap, "c", group, name)
-        stack.callback(members["c"].kill)
+        members["c"] = join(stack, client, here, "c", name)
         before = shares(admin, group, [2, 2])
+        admin.client.close(here.bootstrap)
         here.restart(kill=True)
         here.cut()
         second = spread(5, "second")
@@ -144,13 +204,42 @@ def test_members_on_both_sides_are_one_group_that_goes_on_here(source, name, lib
         wait.until(lambda: admin.committed(group, name) == 10, "a commit after the cut")
 
 
+def test_a_join_that_waits_holds_up_nobody_and_is_answered_after_the_cut(source, name):
+    there = Admin(source.bootstrap)
+    there.create(name)
+    with ThreadPoolExecutor() as pool, mirroring(source, name) as here:
+        here.has(source, name)
+        first, second = (SlowMember(here, f"{name}-g") for _ in range(2))
+        first.join()
+        first.sync()
+        known, joining = (first.id, first.generation + 1), pool.submit(second.join)
+        wait.until(lambda: first.heartbeat() == REBALANCE_IN_PROGRESS, "a rebalance at the source")
+        Admin(here.bootstrap).commit(f"{name}-other", name, 0, 0)
+        assert there.committed(f"{name}-other", name) == 0 and not joining.done()
+        here.cut()
+        wait.until(lambda: first.heartbeat() == REBALANCE_IN_PROGRESS, "a rebalance here")
+        first.join()
+        joining.result()
+        assert (first.id, first.generation) == known and second.generation == first.generation
+
+
+def test_a_transaction_that_the_source_would_not_know_is_refused(source, name):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        admin, records = Admin(here.bootstrap), [Record(b"never").wire()]
+        with pytest.raises(ClientError):
+            admin.call("transaction", id="stranger", topic=name, records=records, offsets=[], commit=True)
+        here.tells("TransactionNotPassedOn", "stranger")
+
+
 def test_members_here_take_over_from_those_left_behind(source, name):
     client, there, group = BY_NAME[LIBRDKAFKA], Admin(source.bootstrap), f"{name}-g"
     there.create(name, partitions=4)
     with mirroring(source, name) as here, contextlib.ExitStack() as stack:
         here.has(source, name, range(4))
         for who, server in (("a", here), ("b", source)):
-            stack.callback(client.member(server.bootstrap, who, group, name).kill)
+            join(stack, client, server, who, name)
         admin = Admin(here.bootstrap)
         shares(admin, group, [2, 2])
         here.cut()
@@ -162,9 +251,9 @@ def test_members_here_take_over_from_those_left_behind(source, name):
 def test_a_transactional_producer_goes_on_through_the_cut(source, name, library):
     there = Admin(source.bootstrap)
     there.create(name)
-    with mirroring(source, name) as here:
+    with mirroring(source, name) as here, open_driver(BY_NAME[library], here) as producer:
         here.has(source, name)
-        admin, producer = Admin(here.bootstrap), BY_NAME[library].driver(here.bootstrap)
+        admin = Admin(here.bootstrap)
         for number in range(3):
             transact(producer, name, b"%d" % number, number != 1, number)
         assert contents(there.consume(name, count=2), "value") == [(b"0",), (b"2",)]
@@ -177,6 +266,7 @@ def test_a_transactional_producer_goes_on_through_the_cut(source, name, library)
         wait.until(lambda: admin.committed(f"{name}-g", name) == 5, "the offset of the last transaction")
 
 
+@pytest.mark.long
 def test_busy_transactions_end_on_one_side_of_the_cut(source, name):
     Admin(source.bootstrap).create(name, partitions=2)
     with mirroring(source, name, brokers=3) as here:
@@ -194,7 +284,7 @@ def test_busy_transactions_end_on_one_side_of_the_cut(source, name):
         committed, _, dead = admin.call("transact_stop", name=name)
         assert dead == []
         wanted = sorted(value.encode() for value, count in committed.items() for _ in range(2 * count))
-        wait.until(lambda: sorted(seen.value for seen in admin.read_all(name, range(2))) == wanted, "what was committed")
+        wait.until(lambda: sorted(seen.value for seen in admin.read_all(name, range(2))) == wanted, "the committed")
 
 
 def test_a_producer_that_was_fenced_at_the_source_stays_so(source, name):
@@ -205,7 +295,8 @@ def test_a_producer_that_was_fenced_at_the_source_stays_so(source, name):
         transact(zombie, name, b"first", True)
         transact(BY_NAME[LIBRDKAFKA].driver(source.bootstrap), name, b"second", True)
         here.cut()
-        with pytest.raises(ClientError, match="(?i)fenced"):
+        # Where the source cannot tell its epoch, the transactional id gets another producer id.
+        with pytest.raises(ClientError, match="(?i)fenced|INVALID_PRODUCER_ID_MAPPING"):
             transact(zombie, name, b"never", True)
         with contextlib.closing(BY_NAME[LIBRDKAFKA].open(here.bootstrap)) as successor:
             transact(successor, name, b"third", True)

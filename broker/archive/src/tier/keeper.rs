@@ -2,7 +2,7 @@
 //!
 //! Every change is a compare-and-swap on the version that the keeper holds. After one that failed, however, it holds none: it reads
 //! the manifest anew, and forgets what it had uploaded. So an object that is named neither before nor by a change never will be,
-//! which makes it safe to retire leftovers by a change (rule 23).
+//! which makes it safe to retire leftovers by a change (rule 20).
 
 use std::{
     pin::pin,
@@ -109,7 +109,7 @@ impl Keeper {
         self.held.as_ref().map(|held| held.manifest.clone()).ok_or(TierError::Changed)
     }
 
-    /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (rules 20 and 24).
+    /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (rules 17 and 21).
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest().await?;
         if found.leader_epoch > self.leader_epoch {
@@ -240,7 +240,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Lets disks go of what the manifest names and the topic no longer wants there (rule 22).
+    /// Lets disks go of what the manifest names and the topic no longer wants there (rule 19).
     fn drop_local(&self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, reader) = (self.manifest()?, self.local.reader());
         if manifest.end() <= reader.log_start_offset() {

@@ -1,6 +1,6 @@
 //! What this broker answers the operator: how far its logs go, for a recovery election (rule 8); which states it remembers,
 //! after etcd was restored (rule 13); which topics lie in its log directories that it does not serve, before topics are made
-//! (rule 12); how full its disks are and how much traffic it has, for the balance by load; how far its mirrors are (rule 16).
+//! (rule 12); how full its disks are and how much traffic it has, for the balance by load; how far its mirrors are (rule 15).
 
 mod usage;
 

@@ -1,6 +1,7 @@
 """Groups and transactions of a mirror: offsets that follow, requests that are passed on, the cut and the way back."""
 
 import contextlib
+import signal
 import struct
 from concurrent.futures import ThreadPoolExecutor
 
@@ -321,7 +322,10 @@ def test_a_cut_without_the_source_ends_what_was_open_there(start_broker, name):
         assert admin.committed(group, name) == 2, "no further than the records that have followed"
 
 
-def test_offsets_go_back_to_the_source(source, name):
+@pytest.mark.parametrize("without_source", [False, True])
+def test_offsets_go_back_to_the_source(source, name, without_source):
+    if without_source and not isinstance(source, Broker):
+        pytest.skip("the source has to be paused")
     client, there, group = BY_NAME[LIBRDKAFKA], Admin(source.bootstrap), f"{name}-g"
     there.produce(there.create(name), numbered(3, "first"))
     with mirroring(source, name, keepSourceInStep=True) as here:
@@ -329,12 +333,15 @@ def test_offsets_go_back_to_the_source(source, name):
         admin, member = Admin(here.bootstrap), client.member(here.bootstrap, "a", group, name)
         try:
             wait.until(lambda: there.committed(group, name) == 3, "a commit that is passed on")
-            here.cut()
+            if without_source:
+                source.process.send_signal(signal.SIGSTOP)
+            here.cut(without_source)
             admin.produce(name, numbered(3, "second"))
             wait.until(lambda: admin.committed(group, name) == 6, "a commit here")
         finally:
+            source.process.send_signal(signal.SIGCONT)
             member.kill()
-        here.set_serving("Source")
+        here.apply({"milena.dev/cut-without-source": "false"}, serving="Source")
         here.serves("Source")
         assert there.committed(group, name) == 6
 

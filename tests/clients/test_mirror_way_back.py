@@ -54,6 +54,21 @@ def there_and_back(source, here, admin_of, meanwhile=lambda: None):
     here.has(source, "orders")
 
 
+def test_a_topic_that_is_left_out_stays_here(own_broker, admin_of):
+    there = admin_of(own_broker)
+    for topic in ("stays", "returns"):
+        there.produce(there.create(topic), numbered(1))
+    with Mirroring(own_broker, keepSourceInStep=True) as here:
+        for topic in ("stays", "returns"):
+            here.has(own_broker, topic)
+        here.cut()
+        here.apply(topics=["!stays"], serving="Source")
+        here.serves("Source")
+        for topic in ("stays", "returns"):
+            assert admin_of(here).produce(topic, numbered(1), idempotent=False) == [[0, 1]]
+        assert [offset(own_broker, topic) for topic in ("stays", "returns")] == [1, 2]
+
+
 def test_the_source_serves_again(own_broker, admin_of):
     with Mirroring(own_broker, brokers=2, keepSourceInStep=True) as here:
         there_and_back(own_broker, here, admin_of, lambda: here.restart(kill=True))

@@ -51,7 +51,7 @@ impl fmt::Display for PartitionFolder {
     }
 }
 
-/// The name of a segment within its partition. No two uploads have the same, so nothing is ever overwritten (rule 18).
+/// The name of a segment within its partition. No two uploads have the same, so nothing is ever overwritten (rule 17).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ObjectId {

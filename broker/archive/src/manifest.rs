@@ -20,7 +20,7 @@ pub const BORROWED_EPOCH: i32 = 0;
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
     format: u32,
-    /// Leader epoch of the broker that wrote it: a leader of a lower one may not (rule 17).
+    /// Leader epoch of the broker that wrote it: a leader of a lower one may not (rule 16).
     pub leader_epoch: i32,
     /// Counts replacements. Buckets tell versions apart by content, so no two may be the same.
     pub sequence: u64,
@@ -35,7 +35,7 @@ pub struct Manifest {
     /// Where borrowed segments lie.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<Place>,
-    /// Objects that no manifest will name again, each with the time from which on it may be deleted, ms (rule 20).
+    /// Objects that no manifest will name again, each with the time from which on it may be deleted, ms (rule 19).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<(ObjectId, i64)>,
 }
@@ -230,7 +230,7 @@ impl Manifest {
     }
 
     fn retire_where(&mut self, goes: impl Fn(&Segment) -> bool, delete_at_ms: i64) {
-        // What belongs to another cluster is never deleted (rule 22).
+        // What belongs to another cluster is never deleted (rule 21).
         let own = self.segments.iter().filter(|segment| segment.origin.is_none() && goes(segment));
         self.retired.extend(own.map(|segment| (segment.id, delete_at_ms)));
         self.segments.retain(|segment| !goes(segment));

@@ -65,7 +65,7 @@ impl Mirrored {
 pub fn read_annotations(topic: &KafkaTopic) -> (Option<Arc<str>>, Option<Origin>) {
     let annotations = topic.annotations();
     let origin = annotations.get(MIRROR_OF).and_then(|text| Origin::read(text));
-    (annotations.get(names::MIRROR).map(|name| name.as_str().into()), origin)
+    (topic.mirror().map(Arc::from), origin)
 }
 
 /// The name of the KafkaUser that holds what a mirror's source says of a user.

@@ -1,4 +1,4 @@
-//! How far are your mirrors? For their status, and for the phases of a cut (rule 16).
+//! How far are your mirrors? For their status, and for the phases of a cut (rule 15).
 //!
 //! Asked is `{}`; the answer is `{"broker": 1, "mirrors": [{"name": "old-kafka", "phase": "Holding", "round": 2, …}]}`.
 

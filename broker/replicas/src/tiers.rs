@@ -28,7 +28,7 @@ const NOTE: &str = "begins-in-bucket";
 pub(super) struct Tiers {
     log: Arc<ArchivedLog>,
     /// The log is empty, and the bucket may have records at its offsets: it serves nothing until the manifest or a leader has told
-    /// where it begins (rule 21).
+    /// where it begins (rule 20).
     is_held: AtomicBool,
 }
 
@@ -89,7 +89,7 @@ impl Partition {
         self.tiers.is_some() && self.config.load().tier.enabled
     }
 
-    /// Whether records leave the disk only when the leader says so, which it does once the bucket has them (rule 19).
+    /// Whether records leave the disk only when the leader says so, which it does once the bucket has them (rule 18).
     pub fn copies_to_bucket(&self) -> bool {
         self.tiers.is_some() && self.config.load().tier.copies()
     }

@@ -159,7 +159,7 @@ impl Leader {
         self.advance()
     }
 
-    /// The leader's own log begins anew at `offset`, for all below is committed and kept in the bucket (rule 21).
+    /// The leader's own log begins anew at `offset`, for all below is committed and kept in the bucket (rule 20).
     pub fn go_on_from(&mut self, offset: i64) {
         (self.start, self.log_end, self.durable_end, self.high_watermark) = (offset, offset, offset, offset);
     }

@@ -86,7 +86,8 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
     if !claim.is_of_same_cluster(&own) {
         let error = BucketError::Denied(format!(
             "{url} belongs to the cluster {} {}: give this one another prefix. To begin with that cluster's records, name \
-             {url} in restoreFrom (--restore-from)",
+             {url} in restoreFrom (--restore-from). If this one has that cluster's volumes, and that one runs no more, keep \
+             the prefix and delete {url}/cluster.json",
             claim.name, claim.cluster_id
         ).replace("  ", " "));
         storage.gate.set(Err(error.clone()));

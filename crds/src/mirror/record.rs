@@ -9,7 +9,7 @@ use super::{MirrorPlan, MirrorPlans, MissingRecords};
 /// The key of a cluster's records in its Secret of credentials. No user's key has a dot.
 pub const MIRRORS_KEY: &str = "mirrors.json";
 
-/// The records of a cluster, by the names of its mirrors. They change together, by compare-and-swap (rule 16).
+/// The records of a cluster, by the names of its mirrors. They change together, by compare-and-swap (rule 15).
 pub type MirrorRecords = BTreeMap<String, MirrorRecord>;
 
 /// How far one mirror has come. The status of its KafkaMirror only shows this.

@@ -1,4 +1,4 @@
-//! A partition begins to follow another cluster, or ends to (rule 16).
+//! A partition begins to follow another cluster, or ends to (rule 15).
 
 use std::sync::Arc;
 

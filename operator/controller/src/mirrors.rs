@@ -1,4 +1,4 @@
-//! KafkaMirrors: which plans brokers get, and the rounds of the cut and of the way back (rule 16).
+//! KafkaMirrors: which plans brokers get, and the rounds of the cut and of the way back (rule 15).
 //!
 //! [`Mirrors::step`] is given the objects, the records as they were read and what brokers report. Its caller writes the records
 //! that it answers by compare-and-swap. Only where that succeeds does the rest of the answer count.

@@ -63,7 +63,7 @@ impl Records {
     }
 
     /// Puts these in the place of those that were read. Where they are the same and partitions are to change sides, it is
-    /// confirmed that they are still the newest (rule 16).
+    /// confirmed that they are still the newest (rule 15).
     ///
     /// # Errors
     /// [`Error::Conflict`] where the Secret has changed since.

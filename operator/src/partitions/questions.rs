@@ -1,6 +1,6 @@
 //! What the operator asks brokers: how far their logs go, for recovery elections (rule 8); which topics lie on their disks,
 //! before topics are made (rule 12); which states they remember, after etcd was restored (rule 13); how full their disks are
-//! and how much traffic they have, for the balance by load; how far their mirrors are (rule 16); and, when a broker has died,
+//! and how much traffic they have, for the balance by load; how far their mirrors are (rule 15); and, when a broker has died,
 //! whether the others run with the logs that their Leases name (rule 7).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -190,7 +190,7 @@ impl Archive {
         url
     }
 
-    /// Another cluster's bucket, for reading alone (rule 22).
+    /// Another cluster's bucket, for reading alone (rule 21).
     pub(super) fn bucket_at(&self, place: &Place) -> Result<Bucket, TierError> {
         if let Some((_, bucket)) = self.origins.lock().iter().find(|(url, _)| *url == place.url) {
             return Ok(bucket.clone());

@@ -2,7 +2,7 @@
 //!
 //! Every change is a compare-and-swap on the version that the keeper holds. After one that failed, however, it holds none: it reads
 //! the manifest anew, and forgets what it had uploaded. So an object that is named neither before nor by a change never will be,
-//! which makes it safe to retire leftovers by a change (rule 20).
+//! which makes it safe to retire leftovers by a change (rule 19).
 
 use std::{
     pin::pin,
@@ -109,7 +109,7 @@ impl Keeper {
         self.held.as_ref().map(|held| held.manifest.clone()).ok_or(TierError::Changed)
     }
 
-    /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (rules 17 and 21).
+    /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (rules 16 and 20).
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest().await?;
         if found.leader_epoch > self.leader_epoch {
@@ -240,7 +240,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Lets disks go of what the manifest names and the topic no longer wants there (rule 19).
+    /// Lets disks go of what the manifest names and the topic no longer wants there (rule 18).
     fn drop_local(&self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, reader) = (self.manifest()?, self.local.reader());
         if manifest.end() <= reader.log_start_offset() {
@@ -319,7 +319,15 @@ impl Keeper {
         let (known, folder) = (self.manifest()?.known_objects(), self.log.folder);
         let left =
             listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
-        let left: Vec<_> = left.map(|id| (id, delete_at_ms(policy))).collect();
+        // What lies below the first manifests was named by one that is lost.
+        let (manifest, aside_ms) = (self.manifest()?, policy.now_ms.saturating_add(SET_ASIDE_MS));
+        let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
+        let left: Vec<_> = left
+            .map(|id| (id, if id.first_offset < lost_below { aside_ms } else { delete_at_ms(policy) }))
+            .collect();
+        if left.iter().any(|(id, _)| id.first_offset < lost_below) {
+            error!(partition = %folder, start = lost_below, "no manifest names the objects below the start; they go in a week");
+        }
         self.change(|next| next.retired.extend(&left)).await?;
         if !left.is_empty() {
             info!(partition = %folder, objects = left.len(), "leftovers in the bucket go");

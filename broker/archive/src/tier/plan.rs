@@ -19,7 +19,7 @@ pub struct Policy {
     pub log: LogConfig,
     /// Those of tiered storage.
     pub tier: TierConfig,
-    /// Whether every broker that may lead can read the bucket: until then disks keep what they have (rule 19).
+    /// Whether every broker that may lead can read the bucket: until then disks keep what they have (rule 18).
     pub all_read_bucket: bool,
     /// How long an object stays after no manifest names it.
     pub delete_delay_ms: i64,
@@ -62,7 +62,7 @@ fn bytes_of(segments: &[SealedSegment]) -> u64 {
     segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add)
 }
 
-/// The first of the segments that wait, if it is to be copied now: all of it is committed and decided (rule 18), and it has waited
+/// The first of the segments that wait, if it is to be copied now: all of it is committed and decided (rule 17), and it has waited
 /// as long as the topic asks (KIP-1241).
 pub(super) fn next_to_copy(
     waiting: &[SealedSegment],
@@ -107,7 +107,7 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
     manifest.segments.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
 }
 
-/// From where on disks have to keep the log. Never beyond what the manifest names (rule 19).
+/// From where on disks have to keep the log. Never beyond what the manifest names (rule 18).
 pub(super) fn local_start(
     manifest: &Manifest,
     sealed: &[SealedSegment],
@@ -187,7 +187,7 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
     groups.find(|group| group.len() >= FEWEST_TO_MERGE)
 }
 
-/// How a leader's log and the manifest that it finds go together (rule 21).
+/// How a leader's log and the manifest that it finds go together (rule 20).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lineage {
     /// The log has what the manifest has, or goes on behind it.

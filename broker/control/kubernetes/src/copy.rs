@@ -25,13 +25,22 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The KafkaCluster, where it owns the objects that brokers make.
 pub type Owner = Arc<OnceLock<OwnerReference>>;
 
+/// What has become of the KafkaCluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Lives,
+    Deleted,
+    /// Deleted with `--cascade=orphan`: its brokers and records are to stay.
+    Orphaned,
+}
+
 /// Knows whether the KafkaCluster of a copy is deleted.
 pub struct CopyWatch {
     client: Client,
     namespace: String,
     cluster: String,
     /// None until the KafkaCluster has been seen.
-    is_deleted: watch::Receiver<Option<bool>>,
+    fate: watch::Receiver<Option<Fate>>,
 }
 
 impl Kubernetes {
@@ -42,7 +51,7 @@ impl Kubernetes {
             &api,
             Config::default().fields(&format!("metadata.name={cluster}")),
         );
-        let (owner, (verdict, mut is_deleted)) = (self.owner.clone(), watch::channel(None));
+        let (owner, (verdict, mut fate)) = (self.owner.clone(), watch::channel(None));
         self.follower.lock().spawn(async move {
             while let Some(event) = events.next().await {
                 let (object, is_gone) = match event {
@@ -54,19 +63,23 @@ impl Kubernetes {
                     continue;
                 };
                 let is_another = owner.get_or_init(|| seen.clone()).uid != seen.uid;
-                if is_gone || is_another || object.meta().deletion_timestamp.is_some() {
-                    verdict.send_replace(Some(true));
+                if object.meta().finalizers.iter().flatten().any(|name| name == "orphan") {
+                    verdict.send_replace(Some(Fate::Orphaned));
                     return;
                 }
-                verdict.send_replace(Some(false));
+                if is_gone || is_another || object.meta().deletion_timestamp.is_some() {
+                    verdict.send_replace(Some(Fate::Deleted));
+                    return;
+                }
+                verdict.send_replace(Some(Fate::Lives));
             }
         });
-        let _ = timeout(TIMEOUT, is_deleted.wait_for(Option::is_some)).await;
+        let _ = timeout(TIMEOUT, fate.wait_for(Option::is_some)).await;
         CopyWatch {
             client: self.client.clone(),
             namespace: self.namespace.clone(),
             cluster: cluster.to_owned(),
-            is_deleted,
+            fate,
         }
     }
 }
@@ -74,8 +87,9 @@ impl Kubernetes {
 impl CopyWatch {
     /// Whether the KafkaCluster was seen to go, or its namespace goes: there pods are deleted before all else. In doubt it stays.
     pub async fn is_deleted(&self) -> bool {
-        if *self.is_deleted.borrow() == Some(true) {
-            return true;
+        let fate = *self.fate.borrow();
+        if let Some(fate @ (Fate::Deleted | Fate::Orphaned)) = fate {
+            return fate == Fate::Deleted;
         }
         // The watch may have been between two requests.
         let clusters = Api::<KafkaCluster>::namespaced(self.client.clone(), &self.namespace);

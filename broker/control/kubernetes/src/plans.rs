@@ -1,5 +1,5 @@
 //! The plans of mirrors, from the operator's records in the Secret of credentials. A plan is on this broker's disk before it is
-//! acted on: a broker that starts while the API server is away holds what it held (rule 16).
+//! acted on: a broker that starts while the API server is away holds what it held (rule 15).
 
 use std::{
     fs, io,

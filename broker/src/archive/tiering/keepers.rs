@@ -247,8 +247,13 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
     // Records that the bucket has are no reason to refuse new ones.
     let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_short_of_room() && replica.lies_in(dir));
     let in_a_hurry = TierConfig { local_retention_bytes: 0, copy_lag_ms: 0, ..topic.tier };
+    // A restored topic may not have its settings yet, and the retention of a mirrored one is its source's.
+    let is_restoring = node.object_storage.get().is_some_and(|storage| storage.is_restoring());
+    let mut log = topic.log.clone();
+    log.cleanup_delete &= !is_restoring && !replica.is_mirrored();
+    log.cleanup_compact &= !is_restoring;
     Policy {
-        log: topic.log.clone(),
+        log,
         tier: if is_short_of_room { in_a_hurry } else { topic.tier },
         all_read_bucket: node.view().image.features().level(OBJECT_STORAGE) > 0,
         delete_delay_ms: broker.remote_delete_delay_ms,

@@ -194,7 +194,7 @@ impl Follower {
             return Ok(());
         }
         match stage {
-            _ if plan.without_source => {}
+            _ if plan.without_source && stage != Stage::Returning => {}
             Stage::Returning => {
                 link.end_own_transactions(self.began.elapsed() >= RETURN_GRACE)?;
                 self.left_behind = link.return_offsets().await?;

@@ -211,7 +211,7 @@ impl Follower {
             if fate == Fate::Hidden {
                 let message = format!(
                     "the mirror's login may not describe topic {name} at the source any more: give it that right, or \
-                     add \"!{name}\" to spec.topics. The topic here stays"
+                     add \"!{name}\" to spec.topics and delete its KafkaTopic. Until then it stays, and no cut begins"
                 );
                 troubles.push(stopping("TopicHidden", message));
             }

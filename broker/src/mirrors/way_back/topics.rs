@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use milena_admin::{Cluster, Error, Result};
-use milena_control::cluster::Topic;
+use milena_control::{Mirrored, cluster::Topic};
 use milena_crds::mirror::{MirrorPlan, PartReport};
 use milena_mirror::topics::{Listing, active_mirror, first_few, is_taken_by, stopping, told};
 
@@ -49,6 +49,16 @@ impl Keeper {
         let differing: Vec<&Topic> =
             image.topics.values().map(|it| &**it).filter(|it| is_kept(it) && !is_in_step(it)).collect();
         let (mut report, mut jobs) = (PartReport::default(), Vec::new());
+        // The way back would wait for a topic that names the mirror, and nothing writes this one to the source.
+        let is_left_out =
+            |topic: &Topic| topic.mirror.as_deref() == Some(&plan.name) && !is_taken_by(plan, &topic.name);
+        for topic in image.topics.values().filter(|it| is_left_out(it)) {
+            let Some(origin) = topic.origin.clone() else { continue };
+            report.waits_for.push(format!("topic {}, which leaves the mirror", topic.name));
+            let none = Mirrored { mirror: String::new(), id: None, origin };
+            // What fails is tried again by the next comparison.
+            let _ = self.mirror.node.control.give_to_mirror(topic.id, none).await;
+        }
         for topic in &differing {
             let brought = self.bring(plan, &source, &listing, topic);
             jobs.push(async move {

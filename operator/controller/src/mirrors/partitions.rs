@@ -18,7 +18,7 @@ use crate::writes::Writes;
 pub struct Switch {
     /// The partition.
     pub key: PartitionKey,
-    /// The state that this was decided on. No later one is changed by it: another operator may have gone on (rule 16).
+    /// The state that this was decided on. No later one is changed by it: another operator may have gone on (rule 15).
     pub partition_epoch: i32,
     /// The mirror that it is to follow; none for the cut.
     pub mirror: Option<Arc<str>>,

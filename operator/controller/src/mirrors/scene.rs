@@ -147,7 +147,7 @@ impl<'a> Scene<'a> {
         Some(Obstacle::new(&trouble.reason, trouble.message.as_str()))
     }
 
-    /// A broker that has not acted on this plan yet. Every one counts: it may lead in a moment (rule 16).
+    /// A broker that has not acted on this plan yet. Every one counts: it may lead in a moment (rule 15).
     pub(super) fn unheard_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let mut brokers = self.brokers.iter();
         let message = match brokers.find(|(_, report)| !report.is_some_and(|report| is_current(report, plan)))

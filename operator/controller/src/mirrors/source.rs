@@ -62,8 +62,13 @@ pub fn client_properties(
 /// # Errors
 /// The first of them.
 pub fn refuse_files(client: ClientProperties) -> Result<ClientProperties, String> {
-    let names_file = |name: &&String| name.ends_with(".location") || name.ends_with(".endpoint.url");
-    match client.0.keys().find(names_file) {
+    let names_file = |(name, value): &(&String, &String)| {
+        name.ends_with(".location")
+            || name.ends_with(".endpoint.url")
+            // By the option's name: its value can be escaped.
+            || *name == "sasl.jaas.config" && value.contains("oauth.token.endpoint.uri")
+    };
+    match client.0.iter().find(names_file).map(|(name, _)| name) {
         Some(name) => Err(format!(
             "{name} names a file, and brokers read none for a mirror: put it into a Secret as ca.crt, tls.crt and tls.key, or \
              a token as sasl.oauthbearer.token into its {PROPERTIES}"

@@ -1,5 +1,5 @@
 //! Two operators that pause and restart at any step, brokers that see plans late, elections, and a user who keeps changing
-//! their mind. No partition may change sides while one side has a record that the other lacks (rule 16).
+//! their mind. No partition may change sides while one side has a record that the other lacks (rule 15).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

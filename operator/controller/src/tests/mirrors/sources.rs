@@ -51,7 +51,12 @@ fn secrets_become_settings() {
 
 #[test]
 fn what_cannot_be_used_is_named_without_its_value() {
-    let cases: [(Pairs<'_>, Pairs<'_>, &str); 5] = [
+    let cases: [(Pairs<'_>, Pairs<'_>, &str); 6] = [
+        (
+            &[],
+            &[("sasl.jaas.config", "M required oauth.token.endpoint.uri=\"file:///s3cret\";")],
+            "names a file",
+        ),
         (&[], &[("pasword", "s3cret")], "the Secret s0 has none of the keys"),
         (&[], &[("tls.crt", "s3cret")], "tls.crt and tls.key"),
         (&[("ssl.key.location", "/s3cret")], &[("ca.crt", "A")], "ssl.key.location names a file"),

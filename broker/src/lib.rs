@@ -6,7 +6,6 @@
 
 pub mod advertised;
 pub mod api;
-pub mod archive;
 mod assignments;
 pub mod auth;
 mod broker;
@@ -22,7 +21,6 @@ pub mod logging;
 pub mod login;
 pub mod memory;
 pub mod metrics;
-pub mod mirrors;
 pub mod node;
 mod page;
 pub mod peers;

@@ -1,6 +1,5 @@
 //! What a broker counts, in the Prometheus text format.
 
-mod mirrors;
 mod requests;
 
 use std::{
@@ -21,7 +20,6 @@ use tracing::info;
 
 use crate::trail::Trail;
 
-pub use mirrors::MirrorMetrics;
 pub use requests::{RequestMetrics, RequestStage, RequestTimer};
 
 /// Counters and gauges of one broker. Each is an atomic: counting costs a record's path nanoseconds.
@@ -101,8 +99,6 @@ pub struct Metrics {
     pub trail: Arc<Trail>,
     /// 1 while the control plane can be reached.
     pub coordination_reachable: Gauge,
-    /// KafkaMirrors.
-    pub mirrors: MirrorMetrics,
     coordinators: Family<CoordinatorLabels, Gauge>,
 }
 
@@ -269,7 +265,6 @@ impl Metrics {
             "Coordinators, one for each partition led here of a topic that keeps groups or transactions";
         registry.register("coordinators", help, coordinators.clone());
         Metrics {
-            mirrors: MirrorMetrics::register(&mut registry),
             registry,
             cleaner,
             requests,

@@ -9,7 +9,6 @@ pub mod credentials;
 pub mod deleted;
 pub mod elections;
 pub mod listeners;
-pub mod mirror;
 pub mod moves;
 pub mod names;
 pub mod namespaces;
@@ -24,7 +23,6 @@ pub mod user;
 pub mod value;
 
 pub use cluster::{KafkaCluster, KafkaClusterSpec, KafkaClusterStatus};
-pub use mirror::{KafkaMirror, KafkaMirrorSpec, KafkaMirrorStatus};
 pub use partitions::{KafkaPartitions, KafkaPartitionsSpec};
 pub use topic::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus};
 pub use user::{KafkaUser, KafkaUserSpec, KafkaUserStatus};

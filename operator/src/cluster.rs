@@ -8,7 +8,6 @@ mod editions;
 mod emptying;
 mod listeners;
 mod lost;
-mod object_storage;
 mod obstacles;
 mod pools;
 mod quantity;
@@ -226,7 +225,6 @@ async fn reconcile(
             return Ok(true);
         }
     };
-    cluster.has_mirrors = handle.state().had_mirrors;
     let (rests, volumes) = match apply_all(handle, context, observed, &mut cluster, memory, findings).await {
         Ok(applied) => applied,
         Err(problem) => {

@@ -11,19 +11,17 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_control::Refusal;
-use milena_replicas::{Partition, PartitionError};
+use milena_replicas::{Partition, PartitionError, View};
 use tokio::time::{Instant, sleep};
 
 use super::{Call, request_wait};
-use crate::mirrors::{Mirrors, TopicPassage};
 
 /// How often it is looked whether the other replicas have followed.
 const LOOKS: Duration = Duration::from_millis(2);
 
 /// Answers one request.
-pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let until = Instant::now() + request_wait(request.timeout_ms);
+pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let view = call.node.view();
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
     call.learn(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let (mut waits, mut topics) = (Vec::new(), Vec::new());
@@ -33,9 +31,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         for asked in &topic.partitions {
             let answer = DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
             let deleted = match may {
-                true => {
-                    delete(call, mirrors, (&topic.name, asked.partition_index), asked.offset, until).await
-                }
+                true => delete(&view, &topic.name, asked.partition_index, asked.offset),
                 false => Err(PartitionError::unauthorized(asked.partition_index)),
             };
             partitions.push(match deleted {
@@ -54,6 +50,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         }
         topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
     }
+    let until = Instant::now() + request_wait(request.timeout_ms);
     loop {
         // A broker that is down is not waited for.
         let view = call.node.view();
@@ -78,14 +75,12 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
     DeleteRecordsResponse::default().with_topics(topics)
 }
 
-async fn delete(
-    call: &Call,
-    mirrors: &Mirrors,
-    (topic, index): (&str, i32),
+fn delete(
+    view: &View,
+    topic: &str,
+    index: i32,
     offset: i64,
-    until: Instant,
 ) -> Result<(Arc<Partition>, i64), PartitionError> {
-    let view = call.node.view();
     let refuse = |code, message: &'static str| Err(PartitionError::new(index, code, message));
     let Some(topic) = view.image.topic(topic) else {
         return refuse(ResponseError::UnknownTopicOrPartition, "no such topic here");
@@ -97,12 +92,6 @@ async fn delete(
     if !replica.config().deletes_records() {
         return refuse(ResponseError::PolicyViolation, "the topic's cleanup.policy does not include delete");
     }
-    replica.check_leads()?;
-    let refused = |refusal: Refusal| PartitionError::new(index, refusal.code, refusal.message);
-    let wait = until.saturating_duration_since(Instant::now());
-    let start = match TopicPassage::open(mirrors, &topic.name, wait).await.map_err(refused)? {
-        Some(passage) => passage.delete_records(index, offset).await.map_err(refused)?,
-        None => replica.delete_records(offset)?,
-    };
+    let start = replica.delete_records(offset)?;
     Ok((replica.clone(), start))
 }

@@ -86,7 +86,6 @@ impl Wanted {
             replicas: topic.spec.replicas,
             assignment: Default::default(),
             config: topic.spec.config.clone(),
-            mirrored: None,
             earlier: Some(Earlier {
                 id: self.id,
                 replaces: self.replaces,

@@ -172,7 +172,6 @@ pub fn topic(name: &str, partitions: i32) -> NewTopic {
         assignment: Default::default(),
         config: BTreeMap::new(),
         earlier: None,
-        mirrored: None,
     }
 }
 

@@ -21,7 +21,6 @@ use crate::cluster::Cluster;
 use crate::disks::Disks;
 use crate::gathering::Gathering;
 use crate::min_in_sync::MinInSync;
-use crate::mirrors::Mirrored;
 use crate::older::Reported;
 use crate::rebalance::Rebalance;
 use crate::recovery::Recoveries;
@@ -72,8 +71,6 @@ pub struct Controller {
     pub(crate) reported: Reported,
     /// What lies on brokers' disks beside what is served.
     pub(crate) disks: Disks,
-    /// Which mirrors there are, and which partitions are to change sides.
-    pub(crate) mirrored: Mirrored,
     /// When leadership goes back to the first replicas.
     pub(crate) rebalance: Rebalance,
     /// What keeps partitions on brokers that are to have none.
@@ -140,7 +137,6 @@ impl Controller {
             restores: Restores::new(),
             reported: Reported::new(),
             disks: Disks::default(),
-            mirrored: Mirrored::default(),
             rebalance: Rebalance::default(),
             obstacles: Obstacles::default(),
             by_load: ByLoad::default(),
@@ -382,7 +378,6 @@ impl Controller {
             || !self.dirty_chunks.is_empty()
             || !self.absent.is_empty()
             || !self.doomed.is_empty()
-            || self.mirrored.has_switches()
     }
 
     /// The state of every partition of a topic that is known, in order: for the embedded mode.

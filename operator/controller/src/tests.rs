@@ -11,7 +11,6 @@ mod events;
 mod identity;
 mod joining;
 mod lease;
-mod mirrors;
 mod moves;
 mod paused;
 mod placement;

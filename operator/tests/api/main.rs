@@ -8,7 +8,6 @@ mod definitions;
 mod hanging;
 mod installed;
 mod installing;
-mod mirrors;
 mod namespaces;
 mod operator;
 mod paused;

@@ -11,7 +11,6 @@
 mod both_protocols;
 mod consumer_scripts;
 mod consumers;
-mod copies;
 mod interleavings;
 mod large_group;
 #[path = "../../../storage/tests/support/mutate.rs"]

@@ -183,8 +183,7 @@ fn look(
     }
     loop {
         let round = session.read(view, asking, all);
-        let awaits_bucket = asking.waits_for_bucket && round.reads_bucket && round.bytes == 0;
-        if round.is_urgent || ((round.bytes >= min_bytes || is_late) && !awaits_bucket) {
+        if round.bytes >= min_bytes || round.is_urgent || is_late {
             return Some(session.commit(round, all));
         }
         *found = Some(round.bytes);

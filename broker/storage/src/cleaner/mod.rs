@@ -10,7 +10,6 @@
 //! after that time.
 
 mod candidate;
-mod elsewhere;
 mod filter;
 mod install;
 mod offset_map;
@@ -34,7 +33,6 @@ use crate::{
 };
 
 pub use candidate::Cleanable;
-pub use elsewhere::Compaction;
 pub use task::CleanTask;
 pub use throttle::Throttle;
 

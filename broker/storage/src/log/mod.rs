@@ -12,7 +12,6 @@ mod roll;
 mod set_aside;
 mod shared;
 mod snapshots;
-mod tiers;
 mod truncate;
 mod turn;
 mod wipe;
@@ -24,7 +23,6 @@ pub(crate) use shared::{Offsets, Shared};
 pub use append::AppendInfo;
 pub use flush::FlushTask;
 pub use open::{LogStart, OpenMode, RecoveryReport};
-pub use tiers::{ActiveSegment, SealedSegment};
 
 use std::{path::Path, sync::Arc};
 

@@ -573,14 +573,14 @@ spec:
                     - message: 'allowed: at least 4, at most 2147483647'
                       rule: int(string(self)) >= 4 && int(string(self)) <= 2147483647
                   log.local.retention.bytes:
-                    description: 'The default of local.retention.bytes for topics that do not set it. Without effect: there is no tiered storage. Default: -2.'
+                    description: 'The default of local.retention.bytes for topics that do not set it. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2'
                       rule: int(string(self)) >= -2
                   log.local.retention.ms:
-                    description: 'The default of local.retention.ms for topics that do not set it. Without effect: there is no tiered storage. Default: -2.'
+                    description: 'The default of local.retention.ms for topics that do not set it. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -609,6 +609,31 @@ spec:
                     type: string
                   log.preallocate:
                     description: 'The default of preallocate for topics that do not set it. Default: false.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
+                  log.remote.copy.lag.bytes:
+                    description: 'The default of remote.copy.lag.bytes for topics that do not set it. Default: -1.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least -1'
+                      rule: int(string(self)) >= -1
+                  log.remote.copy.lag.ms:
+                    description: 'The default of remote.copy.lag.ms for topics that do not set it. Default: 0.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least -1'
+                      rule: int(string(self)) >= -1
+                  log.remote.storage.enable:
+                    description: 'The default of remote.storage.enable for topics that do not set it. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -734,6 +759,20 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  milena.backup.interval.ms:
+                    description: 'How often topics, settings, rights and groups'' offsets are written to the bucket, as a moment to restore. Default: 60000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 100'
+                      rule: int(string(self)) >= 100
+                  milena.backup.retention.ms:
+                    description: 'How long one moment of each hour is kept. Those of the last hour are all kept. Default: 604800000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0'
+                      rule: int(string(self)) >= 0
                   milena.deleted.topics.retention.ms:
                     description: 'How long a topic that was deleted through Kubernetes can be brought back; 0: it goes at once. Its logs go earlier where a disk needs the room. What Kafka clients delete goes at once. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -807,6 +846,20 @@ spec:
                       rule: int(string(self)) >= 1
                   milena.reassignment.max.bytes.per.second:
                     description: 'What one broker sends at most to replicas that copy a whole log, because partitions move or a broker began on an empty disk. What producers write meanwhile is sent on top, so that each catches up. Moves by hand may have a limit of their own (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1'
+                      rule: int(string(self)) >= 1
+                  milena.remote.delete.delay.ms:
+                    description: 'How long an object stays in the bucket after its manifest has ceased to name it. Default: 3600000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0'
+                      rule: int(string(self)) >= 0
+                  milena.remote.segment.ms:
+                    description: 'A segment of a tiered topic is closed so long after its first record, so that the bucket is never far behind. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -966,6 +1019,73 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  remote.fetch.max.wait.ms:
+                    description: 'How long a fetch waits for records from the bucket. Default: 500.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  remote.list.offsets.request.timeout.ms:
+                    description: 'How long a search by time waits for the bucket. Default: 30000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1'
+                      rule: int(string(self)) >= 1
+                  remote.log.index.file.cache.total.size.bytes:
+                    description: 'Most bytes of indexes and records from the bucket that a broker keeps on its disk. Default: 1073741824.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1'
+                      rule: int(string(self)) >= 1
+                  remote.log.manager.copier.thread.pool.size:
+                    description: 'Most segments that a broker copies at a time. Default: 10.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  remote.log.manager.copy.max.bytes.per.second:
+                    description: 'Most bytes a second that a broker copies to the bucket. Default: 9223372036854775807.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1'
+                      rule: int(string(self)) >= 1
+                  remote.log.manager.fetch.max.bytes.per.second:
+                    description: 'Most bytes a second that a broker reads from the bucket for consumers. Default: 9223372036854775807.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1'
+                      rule: int(string(self)) >= 1
+                  remote.log.manager.task.interval.ms:
+                    description: 'How often segments to copy or delete are looked for. Default: 30000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1'
+                      rule: int(string(self)) >= 1
+                  remote.log.reader.threads:
+                    description: 'Most reads from the bucket that a broker has under way. Default: 10.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  remote.log.storage.system.enable:
+                    description: 'Whether there is tiered storage. Without effect: spec.objectStorage, or --object-storage, switches it on. Default: false.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
                   replica.alter.log.dirs.io.max.bytes.per.second:
                     description: 'Most bytes a second that a broker copies from one of its log directories to another. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -1382,6 +1502,26 @@ spec:
                       maxLength: 64
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
+                    log.remote.copy.lag.bytes:
+                      maximum: 9.223372036854776e18
+                      minimum: -1.0
+                      pattern: ^[+-]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    log.remote.copy.lag.ms:
+                      maximum: 9.223372036854776e18
+                      minimum: -1.0
+                      pattern: ^[+-]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    log.remote.storage.enable:
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
                     log.retention.bytes:
                       maximum: 9.223372036854776e18
                       minimum: -9.223372036854776e18
@@ -1429,6 +1569,16 @@ spec:
                       x-kubernetes-int-or-string: true
                     message.max.bytes:
                       maximum: 2147483647.0
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    milena.backup.interval.ms:
+                      maximum: 9.223372036854776e18
+                      minimum: 100.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    milena.backup.retention.ms:
+                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -1480,6 +1630,16 @@ spec:
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
+                    milena.remote.delete.delay.ms:
+                      maximum: 9.223372036854776e18
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    milena.remote.segment.ms:
+                      maximum: 9.223372036854776e18
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
                     milena.replica.silence.max.ms:
                       maximum: 9.223372036854776e18
                       minimum: 500.0
@@ -1517,6 +1677,36 @@ spec:
                       x-kubernetes-int-or-string: true
                     producer.id.expiration.ms:
                       maximum: 2147483647.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    remote.fetch.max.wait.ms:
+                      maximum: 2147483647.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    remote.list.offsets.request.timeout.ms:
+                      maximum: 9.223372036854776e18
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    remote.log.index.file.cache.total.size.bytes:
+                      maximum: 9.223372036854776e18
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    remote.log.manager.copier.thread.pool.size:
+                      maximum: 2147483647.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    remote.log.manager.copy.max.bytes.per.second:
+                      maximum: 9.223372036854776e18
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    remote.log.manager.fetch.max.bytes.per.second:
+                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -1616,6 +1806,36 @@ spec:
                 x-kubernetes-validations:
                 - message: settings of one group stand under its id, which is not empty
                   rule: '!('''' in self)'
+              copyOf:
+                description: 'As restoreFrom, for a cluster that is thrown away: its topics, and all that it wrote to its own bucket, go with it.'
+                properties:
+                  excludeTopics:
+                    description: Topics that are left out although they are among those.
+                    items:
+                      pattern: ^[A-Za-z0-9._*-]+$
+                      type: string
+                    maxItems: 1000
+                    type: array
+                  moment:
+                    description: 'A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Left out: all that the bucket has.'
+                    maxLength: 64
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$
+                    type: string
+                  topics:
+                    description: 'Names of topics, in which * stands for anything. Left out: all.'
+                    items:
+                      pattern: ^[A-Za-z0-9._*-]+$
+                      type: string
+                    maxItems: 1000
+                    type: array
+                  url:
+                    description: The objectStorage.url of that cluster. Endpoint and credentials are those of this cluster's objectStorage.
+                    maxLength: 512
+                    pattern: ^((s3|gs|az)://[A-Za-z0-9][A-Za-z0-9/_.=-]*|file:///.+)$
+                    type: string
+                required:
+                - url
+                type: object
               image:
                 description: 'Image of the brokers. Left out: the one that the operator was installed with.'
                 maxLength: 1024
@@ -1915,6 +2135,37 @@ spec:
                 - selector
                 type: object
                 x-kubernetes-map-type: atomic
+              objectStorage:
+                description: The bucket for topics with remote.storage.enable, from which the cluster can be made anew. Brokers restart for a change.
+                properties:
+                  credentialsSecret:
+                    description: 'A Secret with keys such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Left out: brokers use their pod''s identity.'
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  endpoint:
+                    description: 'The server, where it is not the cloud''s own: http://minio.storage:9000. For Azure: https://ACCOUNT.blob.core.windows.net.'
+                    maxLength: 512
+                    pattern: ^https?://[^ @?]+$
+                    type: string
+                  region:
+                    description: 'The region of an S3 bucket. Left out: that of the pod''s identity, else us-east-1.'
+                    maxLength: 64
+                    pattern: ^[A-Za-z0-9_-]+$
+                    type: string
+                  serviceAccountAnnotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the brokers' ServiceAccount that give it an identity, such as eks.amazonaws.com/role-arn.
+                    type: object
+                  url:
+                    description: s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. No other cluster may write there.
+                    maxLength: 512
+                    pattern: ^((s3|gs|az)://[A-Za-z0-9][A-Za-z0-9/_.=-]*|file:///.+)$
+                    type: string
+                required:
+                - url
+                type: object
               pod:
                 description: Where the brokers' pods run and what they carry.
                 properties:
@@ -3510,6 +3761,36 @@ spec:
                     description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                     type: object
                 type: object
+              restoreFrom:
+                description: A new cluster begins with the topics, settings, rights, offsets and records in another cluster's bucket.
+                properties:
+                  excludeTopics:
+                    description: Topics that are left out although they are among those.
+                    items:
+                      pattern: ^[A-Za-z0-9._*-]+$
+                      type: string
+                    maxItems: 1000
+                    type: array
+                  moment:
+                    description: 'A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Left out: all that the bucket has.'
+                    maxLength: 64
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$
+                    type: string
+                  topics:
+                    description: 'Names of topics, in which * stands for anything. Left out: all.'
+                    items:
+                      pattern: ^[A-Za-z0-9._*-]+$
+                      type: string
+                    maxItems: 1000
+                    type: array
+                  url:
+                    description: The objectStorage.url of that cluster. Endpoint and credentials are those of this cluster's objectStorage.
+                    maxLength: 512
+                    pattern: ^((s3|gs|az)://[A-Za-z0-9][A-Za-z0-9/_.=-]*|file:///.+)$
+                    type: string
+                required:
+                - url
+                type: object
               storage:
                 description: The volumes of each broker.
                 properties:
@@ -3619,6 +3900,14 @@ spec:
               rule: '!has(self.zookeeper) || !has(self.authorization)'
             - message: beside spec.zookeeper no listener can be named zookeeper or have port 2181
               rule: '!has(self.zookeeper) || !has(self.listeners) || self.listeners.all(one, one.name != ''zookeeper'' && one.port != 2181)'
+            - message: 'spec.restoreFrom and spec.copyOf exclude each other: the first is for a cluster that stays'
+              rule: '!has(self.restoreFrom) || !has(self.copyOf)'
+            - message: 'spec.restoreFrom needs spec.objectStorage with another url: a restored cluster writes to a prefix of its own'
+              rule: '!has(self.restoreFrom) || has(self.objectStorage) && self.objectStorage.url != self.restoreFrom.url'
+            - message: 'spec.copyOf needs spec.objectStorage with another url: a copy writes to a prefix of its own'
+              rule: '!has(self.copyOf) || has(self.objectStorage) && self.objectStorage.url != self.copyOf.url'
+            - message: 'spec.copyOf needs storage.deleteWithCluster: true: its volumes are of no use once its objects are gone'
+              rule: '!has(self.copyOf) || self.storage.deleteWithCluster'
           status:
             description: What the operator sees of a cluster.
             properties:

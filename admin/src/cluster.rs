@@ -46,7 +46,7 @@ struct KnownBrokers {
 type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 /// Topics to ask about.
-pub(crate) enum Topics<'a> {
+pub enum Topics<'a> {
     /// None: brokers alone.
     None,
     /// All.
@@ -74,22 +74,22 @@ impl Cluster {
     }
 
     /// Asks any broker.
-    pub(crate) async fn ask_any<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
+    pub async fn ask_any<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
         self.entrance().await?.ask(request, newest).await
     }
 
     /// Asks one broker.
-    pub(crate) async fn ask<R: Request>(&self, broker: i32, request: &R, newest: i16) -> Result<R::Response> {
+    pub async fn ask<R: Request>(&self, broker: i32, request: &R, newest: i16) -> Result<R::Response> {
         self.broker(broker).await?.ask(request, newest).await
     }
 
     /// Asks the controller.
-    pub(crate) async fn ask_controller<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
+    pub async fn ask_controller<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
         self.controller().await?.ask(request, newest).await
     }
 
     /// A connection to the controller, which any broker is where Kafka keeps its metadata itself.
-    pub(crate) async fn controller(&self) -> Result<Connection> {
+    pub async fn controller(&self) -> Result<Connection> {
         let controller = self.known(|known| known.controller);
         let controller = match controller {
             Some(controller) => Some(controller),
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// Asks every broker, side by side: each one's answer by its id.
-    pub(crate) async fn ask_all<R: Request>(
+    pub async fn ask_all<R: Request>(
         &self,
         request: &R,
         newest: i16,
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// Brokers and topics as any broker knows them. What it says of brokers is remembered.
-    pub(crate) async fn metadata(&self, topics: &Topics<'_>) -> Result<MetadataResponse> {
+    pub async fn metadata(&self, topics: &Topics<'_>) -> Result<MetadataResponse> {
         let topics = match topics {
             Topics::None => Some(Vec::new()),
             Topics::All => None,
@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     /// A connection to one broker that nobody else uses: answers that take long hold up no others.
-    pub(crate) async fn apart(&self, broker: i32) -> Result<Connection> {
+    pub async fn apart(&self, broker: i32) -> Result<Connection> {
         let endpoint = self.endpoint(broker).await?;
         Connection::open(&self.0.config, self.0.encryption.as_ref(), &endpoint).await
     }
@@ -173,7 +173,7 @@ impl Cluster {
     }
 
     /// A connection to one broker.
-    pub(crate) async fn broker(&self, broker: i32) -> Result<Connection> {
+    pub async fn broker(&self, broker: i32) -> Result<Connection> {
         let endpoint = self.endpoint(broker).await?;
         self.connection(&endpoint).await
     }
@@ -188,7 +188,7 @@ impl Cluster {
     }
 
     /// A connection to any broker: to that which answered before, else to the first that does.
-    pub(crate) async fn entrance(&self) -> Result<Connection> {
+    pub async fn entrance(&self) -> Result<Connection> {
         let (entrance, brokers) =
             self.known(|known| (known.entrance.clone(), known.brokers.values().cloned().collect::<Vec<_>>()));
         let mut first = None;
@@ -203,6 +203,17 @@ impl Cluster {
             }
         }
         Err(first.unwrap_or_else(|| Error::Setting("bootstrap.servers names no broker".to_owned())))
+    }
+
+    /// Gives up the broker that is asked where any will do, for it keeps silent: another one is looked for.
+    pub fn leave_entrance(&self) {
+        let slot = self.known(|known| {
+            let entrance = known.entrance.take()?;
+            known.connections.remove(&Endpoint { broker: None, ..entrance })
+        });
+        if let Some(connection) = slot.and_then(|slot| slot.try_lock().ok()?.clone()) {
+            connection.close("it keeps silent");
+        }
     }
 
     async fn connection(&self, endpoint: &Endpoint) -> Result<Connection> {

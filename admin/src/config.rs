@@ -1,10 +1,13 @@
 //! How a cluster is reached: addresses and Kafka's own client settings.
 
+mod issuer;
 mod jaas;
 mod properties;
 
 use std::{fmt, sync::Arc, time::Duration};
 
+pub use issuer::Issuer;
+pub use jaas::options as jaas_options;
 pub use properties::Properties;
 
 use crate::{Dial, Endpoint, Error, Result, Tcp};
@@ -67,6 +70,8 @@ pub enum Sasl {
     Token(String),
     /// OAUTHBEARER with the token in this file, which is read for each connection: Kubernetes replaces it.
     TokenFile(String),
+    /// OAUTHBEARER with tokens that an issuer gives for a client's id and secret.
+    Issuer(Box<Issuer>),
 }
 
 impl fmt::Debug for Tls {
@@ -101,7 +106,7 @@ impl Sasl {
             Sasl::Plain { .. } => "PLAIN",
             Sasl::Scram { sha512: false, .. } => "SCRAM-SHA-256",
             Sasl::Scram { sha512: true, .. } => "SCRAM-SHA-512",
-            Sasl::Token(_) | Sasl::TokenFile(_) => "OAUTHBEARER",
+            Sasl::Token(_) | Sasl::TokenFile(_) | Sasl::Issuer(_) => "OAUTHBEARER",
         }
     }
 }

@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
+    marker::PhantomData,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicI32, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -18,7 +19,7 @@ use kafka_protocol::{
     },
     protocol::{Decodable, Encodable as _, HeaderVersion, Message, Request, StrBytes},
 };
-use tokio::time::timeout;
+use tokio::{sync::oneshot, time::timeout};
 
 use crate::{Config, Endpoint, Error, Kafka, Result, pipe::Pipe, sasl::Proof, tls::Encryption};
 
@@ -33,6 +34,33 @@ struct Inner {
     pipe: Pipe,
     correlation_id: AtomicI32,
     versions: Versions,
+    /// From then on the broker may end the login at any request (KIP-368).
+    login_ends: OnceLock<Instant>,
+}
+
+/// A request that is on its way.
+pub struct Pending<R> {
+    connection: Connection,
+    answered: oneshot::Receiver<Bytes>,
+    version: i16,
+    request: PhantomData<fn() -> R>,
+}
+
+impl<R: Request> Pending<R> {
+    /// Waits for its answer.
+    ///
+    /// # Errors
+    /// None comes.
+    pub async fn answer(self) -> Result<R::Response> {
+        let patience = self.connection.0.patience;
+        self.answer_within(patience).await
+    }
+
+    async fn answer_within(self, patience: Duration) -> Result<R::Response> {
+        let inner = &self.connection.0;
+        let header_version = R::Response::header_version(self.version);
+        inner.decode(inner.receive(self.answered, header_version, patience).await?, self.version)
+    }
 }
 
 /// The versions of each API that the broker serves.
@@ -74,6 +102,7 @@ impl Connection {
             pipe: Pipe::new(stream),
             correlation_id: AtomicI32::new(0),
             versions: Versions::new(),
+            login_ends: OnceLock::new(),
         };
         inner.versions = inner.ask_versions().await.map_err(|error| match error {
             Error::Lost { reason, .. } => unreachable(reason),
@@ -81,14 +110,19 @@ impl Connection {
         })?;
         if let Some(sasl) = &config.sasl {
             let refused = |reason| Error::Login { address: address.clone(), reason };
-            inner.log_in(sasl.mechanism(), Proof::new(sasl).map_err(refused)?).await?;
+            inner.log_in(sasl.mechanism(), Proof::new(sasl).await.map_err(refused)?).await?;
         }
         Ok(Connection(Arc::new(inner)))
     }
 
     /// Whether nothing more can be asked here.
     pub fn is_closed(&self) -> bool {
-        self.0.pipe.is_closed()
+        self.0.pipe.is_closed() || self.0.login_ends.get().is_some_and(|end| *end <= Instant::now())
+    }
+
+    /// Ends it for all that use it.
+    pub(crate) fn close(&self, reason: &str) {
+        self.0.pipe.close(reason);
     }
 
     /// The newest version of an API that both know, up to `newest`.
@@ -104,8 +138,30 @@ impl Connection {
     /// # Errors
     /// There is no such version, or no answer.
     pub async fn ask<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
+        self.ask_within(request, newest, self.0.patience).await
+    }
+
+    /// As [`Connection::ask`], with a time of its own for the answer.
+    ///
+    /// # Errors
+    /// As [`Connection::ask`].
+    pub async fn ask_within<R: Request>(
+        &self,
+        request: &R,
+        newest: i16,
+        patience: Duration,
+    ) -> Result<R::Response> {
+        self.send(request, newest).await?.answer_within(patience).await
+    }
+
+    /// Queues a request behind those before, and does not wait for its answer.
+    ///
+    /// # Errors
+    /// There is no version that both know, or the connection has ended: nothing was sent.
+    pub async fn send<R: Request>(&self, request: &R, newest: i16) -> Result<Pending<R>> {
         let version = self.0.version::<R>(newest)?;
-        self.0.ask(request, version).await
+        let answered = self.0.send(request, version).await?;
+        Ok(Pending { connection: self.clone(), answered, version, request: PhantomData })
     }
 }
 
@@ -134,16 +190,41 @@ impl Inner {
 
     /// Sends a request; the answer is its body.
     async fn exchange<R: Request>(&self, request: &R, version: i16) -> Result<Bytes> {
+        let answered = self.send(request, version).await?;
+        self.receive(answered, R::Response::header_version(version), self.patience).await
+    }
+
+    async fn send<R: Request>(&self, request: &R, version: i16) -> Result<oneshot::Receiver<Bytes>> {
         let correlation_id = self.correlation_id.fetch_add(1, Ordering::Relaxed);
         let frame = self
             .frame(request, version, correlation_id)
             .map_err(|reason| Error::Malformed { what: "the request".to_owned(), reason })?;
-        let lost = |reason: String| Error::Lost { address: self.address.clone(), reason };
-        let answer = timeout(self.patience, self.pipe.exchange(correlation_id, frame)).await;
-        let mut answer =
-            answer.map_err(|_| lost(format!("none within {:?}", self.patience)))?.map_err(lost)?;
-        ResponseHeader::decode(&mut answer, R::Response::header_version(version)).map_err(|error| {
-            Error::Malformed { what: format!("the answer of {}", self.address), reason: error.to_string() }
+        let queued = timeout(self.patience, self.pipe.send(correlation_id, frame)).await;
+        queued.map_err(|_| self.give_up(self.patience))?.map_err(|reason| self.lost(reason))
+    }
+
+    fn lost(&self, reason: String) -> Error {
+        Error::Lost { address: self.address.clone(), reason }
+    }
+
+    /// Answers come in order: behind one that stays away no other would come.
+    fn give_up(&self, patience: Duration) -> Error {
+        let reason = format!("none within {patience:?}");
+        self.pipe.close(&reason);
+        self.lost(reason)
+    }
+
+    async fn receive(
+        &self,
+        answered: oneshot::Receiver<Bytes>,
+        header_version: i16,
+        patience: Duration,
+    ) -> Result<Bytes> {
+        let answer = timeout(patience, answered).await.map_err(|_| self.give_up(patience))?;
+        let mut answer = answer.map_err(|_| self.lost(self.pipe.why()))?;
+        ResponseHeader::decode(&mut answer, header_version).map_err(|error| Error::Malformed {
+            what: format!("the answer of {}", self.address),
+            reason: error.to_string(),
         })?;
         Ok(answer)
     }
@@ -206,6 +287,11 @@ impl Inner {
             let response = self.ask(&request, version).await?;
             if let Some(error) = Kafka::new(response.error_code, response.error_message.as_deref()) {
                 return Err(refused(error.to_string()));
+            }
+            if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {
+                // With time to spare for requests that are on their way.
+                let usable = Duration::from_millis(lifetime_ms - lifetime_ms / 8);
+                let _ = Instant::now().checked_add(usable).map(|end| self.login_ends.set(end));
             }
             answer = response.auth_bytes;
         }

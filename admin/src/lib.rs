@@ -26,6 +26,7 @@ mod error;
 mod groups;
 mod health;
 mod log_dirs;
+mod mirrors;
 mod moves;
 mod offsets;
 mod pipe;
@@ -45,8 +46,9 @@ mod writer;
 
 pub use brokers::{Broker, Overview};
 pub use clients::ConnectedClient;
-pub use cluster::Cluster;
-pub use config::{Config, Properties, Sasl, Tls};
+pub use cluster::{Cluster, Topics};
+pub use config::{Config, Issuer, Properties, Sasl, Tls, jaas_options};
+pub use connection::{Connection, Pending};
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{Error, Kafka, Result};
 pub use groups::{
@@ -55,6 +57,7 @@ pub use groups::{
 };
 pub use health::{Ailing, Condition, Health};
 pub use log_dirs::{LogDir, Replica};
+pub use mirrors::{MayBeMissing, Mirror, MirrorCondition, MirrorOrder, MirroredTopic};
 pub use moves::Move;
 pub use offsets::{Offsets, Place};
 pub use quotas::{QuotaOwner, Quotas, parse_limit};

@@ -9,6 +9,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     sync::{mpsc, oneshot},
+    task::AbortHandle,
 };
 
 use crate::Stream;
@@ -24,6 +25,7 @@ const QUEUED_REQUESTS: usize = 64;
 pub struct Pipe {
     requests: mpsc::Sender<Request>,
     end: Arc<OnceLock<String>>,
+    task: AbortHandle,
 }
 
 struct Request {
@@ -41,29 +43,36 @@ impl Pipe {
     pub fn new(stream: Box<dyn Stream>) -> Pipe {
         let (requests, queue) = mpsc::channel(QUEUED_REQUESTS);
         let end = Arc::new(OnceLock::new());
-        tokio::spawn(run(stream, queue, Arc::clone(&end)));
-        Pipe { requests, end }
+        let task = tokio::spawn(run(stream, queue, Arc::clone(&end))).abort_handle();
+        Pipe { requests, end, task }
     }
 
-    /// Sends a whole frame. The answer is a frame without its length, from the correlation id on.
+    /// Queues a whole frame behind those before. The answer is a frame without its length, from the correlation id on.
     ///
     /// # Errors
     /// Why the connection has ended.
-    pub async fn exchange(&self, correlation_id: i32, frame: Bytes) -> Result<Bytes, String> {
+    pub async fn send(&self, correlation_id: i32, frame: Bytes) -> Result<oneshot::Receiver<Bytes>, String> {
         let (answer, answered) = oneshot::channel();
         let request = Request { frame, waiter: Waiter { correlation_id, answer } };
         if self.requests.send(request).await.is_err() {
             return Err(self.why());
         }
-        answered.await.map_err(|_| self.why())
+        Ok(answered)
+    }
+
+    /// Ends the connection, and with it every request that waits.
+    pub fn close(&self, reason: &str) {
+        let _ = self.end.set(reason.to_owned());
+        self.task.abort();
     }
 
     /// Whether nothing more can be asked here.
     pub fn is_closed(&self) -> bool {
-        self.requests.is_closed()
+        self.requests.is_closed() || self.end.get().is_some()
     }
 
-    fn why(&self) -> String {
+    /// Why the connection has ended.
+    pub fn why(&self) -> String {
         self.end.get().cloned().unwrap_or_else(|| "the connection has ended".to_owned())
     }
 }
@@ -116,14 +125,17 @@ async fn read_answers(
 
 async fn next_frame(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> io::Result<Bytes> {
     loop {
+        let mut lacking = READ_BUFFER_BYTES;
         if let Some(first) = buffer.first_chunk::<4>() {
             let length = announced(first)?;
+            // All at once: a buffer that grows step by step is copied each time.
+            lacking = (4 + length).saturating_sub(buffer.len());
             if buffer.len() >= 4 + length {
                 buffer.advance(4);
                 return Ok(buffer.split_to(length).freeze());
             }
         }
-        buffer.reserve(READ_BUFFER_BYTES);
+        buffer.reserve(lacking);
         if read.read_buf(buffer).await? == 0 {
             let text = "the other end closes the connection";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
@@ -148,6 +160,22 @@ fn invalid(text: &str) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Pipe {
+        async fn exchange(&self, correlation_id: i32, frame: Bytes) -> Result<Bytes, String> {
+            self.send(correlation_id, frame).await?.await.map_err(|_| self.why())
+        }
+    }
+
+    #[tokio::test]
+    async fn closing_ends_what_waits() {
+        let (here, _there) = tokio::io::duplex(64);
+        let pipe = Pipe::new(Box::new(here));
+        let waits = pipe.send(1, frame(1, "q").into()).await.unwrap();
+        pipe.close("enough");
+        assert!(pipe.is_closed() && waits.await.is_err());
+        assert_eq!(pipe.why(), "enough");
+    }
 
     fn frame(correlation_id: i32, body: &str) -> Vec<u8> {
         let length = i32::try_from(4 + body.len()).unwrap();

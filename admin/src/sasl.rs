@@ -1,5 +1,6 @@
 //! What a client sends to prove itself, message by message.
 
+mod issuer;
 mod scram;
 
 use std::fs;
@@ -27,18 +28,22 @@ impl Proof {
     /// Begins one.
     ///
     /// # Errors
-    /// When the token's file cannot be read, or no random number be had.
-    pub fn new(sasl: &Sasl) -> Result<Proof, String> {
+    /// When the token's file cannot be read, its issuer gives none, or no random number can be had.
+    pub async fn new(sasl: &Sasl) -> Result<Proof, String> {
         let single = |message: String| Proof::Single { message: message.into(), sent: false };
-        let bearer = |token: &str| single(format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", token.trim()));
+        let bearer = |token: &str, extensions: &[String]| {
+            let extensions: String = extensions.iter().map(|pair| format!("{pair}\u{1}")).collect();
+            single(format!("n,,\u{1}auth=Bearer {}\u{1}{extensions}\u{1}", token.trim()))
+        };
         Ok(match sasl {
             Sasl::Plain { username, password } => single(format!("\0{username}\0{password}")),
             Sasl::Scram { username, password, sha512 } => {
                 Proof::Scram(Box::new(Scram::new(username, password, *sha512)?))
             }
-            Sasl::Token(token) => bearer(token),
+            Sasl::Token(token) => bearer(token, &[]),
+            Sasl::Issuer(issuer) => bearer(&issuer::request_token(issuer).await?, &issuer.extensions),
             Sasl::TokenFile(path) => match fs::read_to_string(path) {
-                Ok(token) => bearer(&token),
+                Ok(token) => bearer(&token, &[]),
                 Err(error) => return Err(format!("the token in {path} cannot be read: {error}")),
             },
         })

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use milena_certificates::{Servers, certified_key, read_certificates, read_private_key};
-use rustls::{ClientConfig, crypto::ring::default_provider, pki_types::ServerName};
+use rustls::{ClientConfig, RootCertStore, crypto::ring::default_provider, pki_types::ServerName};
 use tokio_rustls::TlsConnector;
 
 use crate::{Endpoint, Error, Result, Stream, config::Tls};
@@ -18,9 +18,12 @@ impl Encryption {
         let setting = |error: &dyn std::fmt::Display| Error::Setting(format!("TLS: {error}"));
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(|error| setting(&error))?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(servers(tls)?));
+            .map_err(|error| setting(&error))?;
+        let builder = match servers(tls)? {
+            Some(servers) => builder.dangerous().with_custom_certificate_verifier(Arc::new(servers)),
+            None => builder
+                .with_root_certificates(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }),
+        };
         let config = match &tls.identity {
             None => builder.with_no_client_auth(),
             Some(pem) => {
@@ -43,19 +46,15 @@ impl Encryption {
     }
 }
 
-/// Which brokers are believed.
-fn servers(tls: &Tls) -> Result<Servers> {
+/// Which brokers are believed. None: those that browsers believe, for this machine has no authorities, as the brokers' image.
+fn servers(tls: &Tls) -> Result<Option<Servers>> {
     let wrong = |error: &dyn std::fmt::Display| Error::Setting(format!("ssl.truststore: {error}"));
-    let trusted = match &tls.authorities {
-        Some(pem) => read_certificates(pem).map_err(|error| wrong(&error))?,
-        None => rustls_native_certs::load_native_certs().certs,
+    let servers = match &tls.authorities {
+        Some(pem) => {
+            let trusted = read_certificates(pem).map_err(|error| wrong(&error))?;
+            Some(Servers::new(trusted).map_err(|error| wrong(&error))?)
+        }
+        None => Servers::new(rustls_native_certs::load_native_certs().certs).ok(),
     };
-    let servers = Servers::new(trusted).map_err(|error| match tls.authorities {
-        Some(_) => wrong(&error),
-        None => Error::Setting(
-            "no authority's certificate is known: this machine has none, and ssl.truststore.location names no file"
-                .to_owned(),
-        ),
-    })?;
-    Ok(if tls.any_host { servers.of_any_host() } else { servers })
+    Ok(if tls.any_host { servers.map(Servers::of_any_host) } else { servers })
 }

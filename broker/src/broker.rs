@@ -13,6 +13,7 @@ use crate::{
     fetch::{CacheLimits, SessionCache},
     login::Logins,
     metrics::Metrics,
+    mirrors::Mirrors,
     node::Node,
     peers::{Identity, Peers},
 };
@@ -31,6 +32,8 @@ pub struct Broker {
     pub fetch_sessions: Arc<SessionCache>,
     /// Replicas on their way from one log directory to another.
     pub moves: Arc<Moves>,
+    /// Other clusters that this one follows.
+    pub mirrors: Arc<Mirrors>,
     lags: Arc<Lags>,
 }
 
@@ -54,8 +57,10 @@ impl Broker {
         let fetch_sessions =
             Arc::new(SessionCache::new(limits, node.metrics.fetch_session_evictions.clone()));
         let peers = Arc::new(Peers::new(node.clone(), identity));
+        let coordinators = Arc::new(Coordinators::new(peers.clone()));
         Broker {
-            coordinators: Arc::new(Coordinators::new(peers.clone())),
+            mirrors: Arc::new(Mirrors::new(node.clone(), coordinators.clone())),
+            coordinators,
             logins: Arc::new(Logins::new(node.clone())),
             moves: Arc::new(Moves::new(node.throttles.directories.clone())),
             fetch_sessions,
@@ -77,6 +82,6 @@ impl Broker {
         // Reads every partition: when the metrics are read, and not as time passes.
         metrics.show_replicas(self.node.id, &view.hosted);
         metrics.show_replication(&view.hosted);
-        metrics.text().unwrap_or_default()
+        crate::archive::metrics_text(&self.node) + &metrics.text().unwrap_or_default()
     }
 }

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf};
 use clap::Parser;
 use milena_control_kubernetes::KubernetesArgs;
 
-use crate::memory::SMALLEST_LIMIT;
+use crate::{archive::ObjectStorageArgs, memory::SMALLEST_LIMIT};
 
 /// Kafka for Kubernetes, in Rust: the broker.
 ///
@@ -54,8 +54,8 @@ pub struct Cli {
     #[arg(long = "config", env = "MILENA_CONFIG", value_name = "KEY=VALUE", value_delimiter = '\n', value_parser = key_value)]
     pub config: Vec<(String, String)>,
 
-    /// A YAML file of KafkaCluster and KafkaTopic objects, as kubectl apply takes it. May be repeated; in the
-    /// environment one a line.
+    /// A YAML file of Milena's objects and their Secrets, as kubectl apply takes it. KafkaMirrors are followed as the
+    /// file changes. May be repeated; in the environment one a line.
     #[arg(long, env = "MILENA_APPLY", value_name = "FILE", value_delimiter = '\n')]
     pub apply: Vec<PathBuf>,
 
@@ -98,6 +98,10 @@ pub struct Cli {
     /// What a process that runs already is to do; without a command a process starts.
     #[command(subcommand)]
     pub command: Option<Command>,
+
+    /// The cluster's bucket, and the one that it begins from.
+    #[command(flatten)]
+    pub archive: ObjectStorageArgs,
 
     /// Set by the operator: what a broker in a pod needs to know.
     #[command(flatten)]

@@ -6,6 +6,7 @@
 
 pub mod advertised;
 pub mod api;
+pub mod archive;
 mod assignments;
 pub mod auth;
 mod broker;
@@ -21,6 +22,7 @@ pub mod logging;
 pub mod login;
 pub mod memory;
 pub mod metrics;
+pub mod mirrors;
 pub mod node;
 mod page;
 pub mod peers;

@@ -1,5 +1,6 @@
 //! What a broker counts, in the Prometheus text format.
 
+mod mirrors;
 mod requests;
 
 use std::{
@@ -20,6 +21,7 @@ use tracing::info;
 
 use crate::trail::Trail;
 
+pub use mirrors::MirrorMetrics;
 pub use requests::{RequestMetrics, RequestStage, RequestTimer};
 
 /// Counters and gauges of one broker. Each is an atomic: counting costs a record's path nanoseconds.
@@ -99,6 +101,8 @@ pub struct Metrics {
     pub trail: Arc<Trail>,
     /// 1 while the control plane can be reached.
     pub coordination_reachable: Gauge,
+    /// KafkaMirrors.
+    pub mirrors: MirrorMetrics,
     coordinators: Family<CoordinatorLabels, Gauge>,
 }
 
@@ -265,6 +269,7 @@ impl Metrics {
             "Coordinators, one for each partition led here of a topic that keeps groups or transactions";
         registry.register("coordinators", help, coordinators.clone());
         Metrics {
+            mirrors: MirrorMetrics::register(&mut registry),
             registry,
             cleaner,
             requests,

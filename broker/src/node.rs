@@ -3,7 +3,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicI64, Ordering},
     },
     time::Duration,
@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use crate::{
     advertised::Advertised,
+    archive::Storage,
     auth::{quotas::Rates, rights::Authorizer},
     memory,
     metrics::Metrics,
@@ -52,6 +53,8 @@ pub struct Node {
     pub throttles: Throttles,
     /// What clients may use in a second.
     pub rates: Rates,
+    /// The cluster's bucket, where it has one; set before the logs are opened.
+    pub object_storage: OnceLock<Arc<Storage>>,
     /// Counts this broker's starts (`leaseTransitions`).
     epoch: AtomicI64,
     started: watch::Sender<bool>,
@@ -92,6 +95,7 @@ impl Node {
             control,
             dirs,
             throttles,
+            object_storage: OnceLock::new(),
             epoch: AtomicI64::new(0),
             started: watch::Sender::new(false),
             fatal: watch::Sender::new(None),

@@ -70,6 +70,10 @@ impl Host for Served {
         wanted.served.map(|served| login_ways(&served.listeners)).unwrap_or_default()
     }
 
+    fn has_mirrors(&self) -> bool {
+        self.process.brokers().iter().any(|broker| !broker.view().image.mirrors.is_empty())
+    }
+
     fn allows_changes(&self) -> bool {
         self.process.brokers().iter().any(|broker| broker.config().page_changes)
     }

@@ -1,14 +1,17 @@
 //! What this broker answers the operator: how far its logs go, for a recovery election (rule 8); which states it remembers,
 //! after etcd was restored (rule 13); which topics lie in its log directories that it does not serve, before topics are made
-//! (rule 12); how full its disks are and how much traffic it has, for the balance by load.
+//! (rule 12); how full its disks are and how much traffic it has, for the balance by load; how far its mirrors are (rule 15).
 
 mod usage;
 
 use std::collections::BTreeMap;
 
-use milena_crds::partition::{PartitionKey, Recollection, Report};
+use milena_crds::{
+    mirror::{MirrorReport, Phase},
+    partition::{PartitionKey, Recollection, Report},
+};
 use milena_internal::{
-    Question, disk_topics, disk_topics::DiskTopic, known_states, known_states::Asked, log_ends,
+    Question, disk_topics, disk_topics::DiskTopic, known_states, known_states::Asked, log_ends, mirrors,
 };
 use milena_replicas::View;
 use tokio::task::block_in_place;
@@ -16,13 +19,14 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use crate::{
+    broker::Broker,
     disks::{generation, unserved},
     node::Node,
 };
 
 /// The frame of the answer to a question.
-pub fn answer(node: &Node, question: &Question) -> Vec<u8> {
-    let id = node.id;
+pub fn answer(broker: &Broker, question: &Question) -> Vec<u8> {
+    let (node, id) = (&broker.node, broker.node.id);
     match question {
         Question::LogEnds(question) => {
             log_ends::Answer { broker: id, reports: log_ends(node, &question.partitions) }.encode()
@@ -37,7 +41,23 @@ pub fn answer(node: &Node, question: &Question) -> Vec<u8> {
             disk_topics::Answer { broker: id, epoch, generation, topics, more: false }.encode()
         }
         Question::Usage(_) => block_in_place(|| usage::measure(node)).encode(),
+        Question::Mirrors(_) => mirrors::Answer { broker: id, mirrors: mirror_reports(broker) }.encode(),
     }
+}
+
+/// What this broker says of each mirror.
+pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
+    let (mut reports, view) = (broker.mirrors.reports(), broker.node.view());
+    for report in &mut reports {
+        let plan = view.image.mirrors.get(&report.name);
+        if plan.is_some_and(|plan| plan.without_source && plan.phase == Phase::Holding) {
+            let led = view.hosted.replicas().filter(|replica| replica.is_leader());
+            let ours = led.filter(|replica| replica.state().mirror.as_deref() == Some(report.name.as_str()));
+            report.ends =
+                ours.map(|replica| (replica.topic_id, replica.index, replica.high_watermark())).collect();
+        }
+    }
+    reports
 }
 
 /// What is known of these partitions: those whose log is open here, and that by the newest state, of that leader

@@ -21,6 +21,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use crate::{
+    archive,
     broker::Broker,
     cli::Cli,
     connections::{serve_clients, serve_internal_port},
@@ -57,6 +58,9 @@ pub fn run(cli: Cli) -> Result<(), String> {
         return control::send_order(embedded::main_dir(&cli)?, command);
     }
     allow_many_files();
+    if cli.archive.object_storage.is_some() {
+        milena_control::cluster::Features::announce_object_storage();
+    }
     let (mut builder, budgets) = (tokio::runtime::Builder::new_multi_thread(), memory::budgets());
     if let Some((workers, blocking)) = budgets.threads() {
         info!(bytes = budgets.limit(), "buffers, caches and max.connections are fitted to the memory limit");
@@ -113,10 +117,17 @@ impl Running {
         for kind in &coordinators::KINDS {
             tokio::spawn((kind.follow)(broker.coordinators.clone(), stop.subscribe()));
         }
+        tokio::spawn(broker.mirrors.clone().follow_plans(stop.subscribe()));
         let members =
             internal.map(|listener| serve_internal_port(listener, broker.clone(), stop.subscribe()));
         let clients = serve_clients(listeners, broker.clone(), stop.subscribe());
+        archive::start(&broker, stop.subscribe());
+        let restored = archive::until_restored(broker.node.clone(), stop.subscribe());
         let server = tokio::spawn(async {
+            let clients = async {
+                restored.await;
+                clients.await;
+            };
             join!(clients, OptionFuture::from(members));
         });
         Running { broker, stop, server, manager }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use crate::{assignments, node::Node};
 
 /// How long a client waits at most for a topic to be made by the way (Metadata, FindCoordinator).
-const BY_THE_WAY: Duration = Duration::from_secs(5);
+pub const BY_THE_WAY: Duration = Duration::from_secs(5);
 
 /// A topic as CreateTopics describes it; what is left out takes the cluster's defaults.
 #[derive(Clone, Debug, Default)]
@@ -40,19 +40,14 @@ pub struct TopicRequest {
 pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> {
     let config = node.config();
     let view = node.view();
-    names::check_topic_name(&asked.name)
-        .map_err(|error| Refusal::new(ResponseError::InvalidTopicException, error.to_string()))?;
+    check_name(&asked.name)?;
     check_free(node, &view, &asked.name)?;
     let (assignment, asked_count) = check_assignment(&view, &asked)?;
     let (partitions, replicas) = match asked_count {
         Some((partitions, replicas)) => (partitions, Some(replicas)),
         None => (asked.partitions.unwrap_or(config.num_partitions), asked.replicas),
     };
-    if !(1..=MAX_PARTITIONS).contains(&partitions) {
-        let message =
-            format!("Number of partitions was set to {partitions}; it must be 1 to {MAX_PARTITIONS}.");
-        return Err(Refusal::new(ResponseError::InvalidPartitions, message));
-    }
+    check_partitions(partitions)?;
     // Where nobody sets the default, the control plane waits for as many brokers as it takes.
     let is_set = config.values.all().contains_key("default.replication.factor");
     if let Some(replicas) = replicas.or(is_set.then_some(config.default_replication_factor)) {
@@ -60,12 +55,47 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
     }
     settings::check_topic_config(&asked.config)
         .map_err(|error| Refusal::new(ResponseError::InvalidConfig, error.to_string()))?;
+    check_tier_settings(node, None, &asked.config)?;
     let config = asked
         .config
         .iter()
         .map(|(name, value)| (name.clone(), settings::canonical(name, value.as_str()).into()));
     let (replicas, config) = (replicas.map(i32::from), config.collect());
-    Ok(NewTopic { name: asked.name, partitions, replicas, assignment, config, earlier: None })
+    Ok(NewTopic { name: asked.name, partitions, replicas, assignment, config, earlier: None, mirrored: None })
+}
+
+/// Checks a topic that a mirror's source has.
+///
+/// # Errors
+/// Kafka's error and a message with the wrong value.
+pub fn check_copy(node: &Node, name: &str, partitions: i32) -> Result<(), Refusal> {
+    check_name(name)?;
+    if node.dirs.in_service().any(|dir| dir.ignores_case()) {
+        check_spelling(name, node.view().image.topics.keys().map(|other| &**other))?;
+    }
+    check_partitions(partitions)
+}
+
+fn check_name(name: &str) -> Result<(), Refusal> {
+    names::check_topic_name(name)
+        .map_err(|error| Refusal::new(ResponseError::InvalidTopicException, error.to_string()))
+}
+
+fn check_partitions(partitions: i32) -> Result<(), Refusal> {
+    if (1..=MAX_PARTITIONS).contains(&partitions) {
+        return Ok(());
+    }
+    let message = format!("Number of partitions was set to {partitions}; it must be 1 to {MAX_PARTITIONS}.");
+    Err(Refusal::new(ResponseError::InvalidPartitions, message))
+}
+
+/// Checks what a topic's settings, which were those of `before`, say of tiered storage.
+///
+/// # Errors
+/// INVALID_CONFIG, with what to do.
+pub fn check_tier_settings(node: &Node, before: Option<&Config>, wanted: &Config) -> Result<(), Refusal> {
+    milena_config::check_tier_settings(&node.config(), before, wanted, node.object_storage.get().is_some())
+        .map_err(|message| Refusal::new(ResponseError::InvalidConfig, message))
 }
 
 /// The replicas that are named for partitions, and how many of both that makes; nothing where none are named.

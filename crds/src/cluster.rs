@@ -2,6 +2,7 @@
 // Columns of one type look like attributes given twice.
 #![allow(clippy::duplicated_attributes)]
 
+mod object_storage;
 mod pod;
 mod pools;
 mod upgrade;
@@ -25,6 +26,7 @@ use crate::{
     user::{Authorization, SharedQuotas},
 };
 
+pub use object_storage::{ObjectStorage, Origin};
 pub use pod::{PodOptions, PodPart};
 pub use pools::Pool;
 pub use upgrade::{Upgrade, Window};
@@ -154,6 +156,15 @@ pub struct KafkaClusterSpec {
     /// Whether leaders and replicas move where disks or traffic of brokers differ for long. Left out: they do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance: Option<Balance>,
+    /// The bucket for topics with remote.storage.enable, from which the cluster can be made anew. Brokers restart for a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object_storage: Option<ObjectStorage>,
+    /// A new cluster begins with the topics, settings, rights, offsets and records in another cluster's bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<Origin>,
+    /// As restoreFrom, for a cluster that is thrown away: its topics, and all that it wrote to its own bucket, go with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_of: Option<Origin>,
 }
 
 impl KafkaClusterSpec {
@@ -177,6 +188,9 @@ impl KafkaClusterSpec {
             pools: Vec::new(),
             namespaces: None,
             balance: None,
+            object_storage: None,
+            restore_from: None,
+            copy_of: None,
         }
     }
 }

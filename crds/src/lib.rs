@@ -9,6 +9,7 @@ pub mod credentials;
 pub mod deleted;
 pub mod elections;
 pub mod listeners;
+pub mod mirror;
 pub mod moves;
 pub mod names;
 pub mod namespaces;
@@ -23,6 +24,7 @@ pub mod user;
 pub mod value;
 
 pub use cluster::{KafkaCluster, KafkaClusterSpec, KafkaClusterStatus};
+pub use mirror::{KafkaMirror, KafkaMirrorSpec, KafkaMirrorStatus};
 pub use partitions::{KafkaPartitions, KafkaPartitionsSpec};
 pub use topic::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus};
 pub use user::{KafkaUser, KafkaUserSpec, KafkaUserStatus};

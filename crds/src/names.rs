@@ -44,6 +44,10 @@ pub const NOT_FROM_GIT: [(&str, &str); 2] = [
 /// Annotation of a KafkaTopic: the topic's id. The operator writes it there, so that it goes with backups of the object; a
 /// person does to bring back a deleted topic, or to adopt the data of a missing one.
 pub const TOPIC_ID: &str = "milena.dev/topic-id";
+/// Annotation of a KafkaTopic: the name of the KafkaMirror that it belongs to.
+pub const MIRROR: &str = "milena.dev/mirror";
+/// Annotation of a KafkaMirror: `true` lets the cut go ahead without the source, whose newest records may be missing then.
+pub const CUT_WITHOUT_SOURCE: &str = "milena.dev/cut-without-source";
 /// Annotation of a KafkaCluster: ids of deleted and missing topics whose data may go, with commas between them.
 pub const DROP_TOPICS: &str = "milena.dev/drop-topics";
 /// Annotation of a KafkaTopic: elections to hold, as [`crate::elections`] describes them. The operator takes it away.
@@ -107,6 +111,8 @@ pub const DELETED_FOR_GOOD: &str = "milena.dev/deleted-for-good";
 /// Annotation of a broker's Lease: how many bytes replicas that are being added lack of the partitions that it leads;
 /// there only while some do.
 pub const BYTES_TO_SEND: &str = "milena.dev/bytes-to-send";
+/// Annotation of a broker's Lease: how it fares with its bucket, `Ready` or `Reason: message`; there only where it has one.
+pub const OBJECT_STORAGE: &str = "milena.dev/object-storage";
 /// Annotation of a broker's Lease, written by the operator, which believes that the process of that broker epoch is gone:
 /// leaders remove it from their in-sync replicas. A renewal takes it away.
 pub const BELIEVED_DEAD: &str = "milena.dev/believed-dead";

@@ -1,5 +1,6 @@
 //! The state of one partition: its text in KafkaPartitions, and the changes that the coordination rules allow.
 
+mod mirror;
 mod offline;
 mod reassign;
 mod removal;
@@ -11,6 +12,8 @@ mod unclean;
 
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use uuid::Uuid;
 
@@ -51,8 +54,8 @@ pub struct Member {
 ///
 /// Text form, exactly one space between fields:
 /// `replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-1,1.11d09ac2-0 elr=`; without a leader
-/// `leader=none`; while it moves to other brokers with ` adding=3 removing=1` behind that. What is read holds the
-/// invariants of [`PartitionState::validate`].
+/// `leader=none`; while it moves to other brokers with ` adding=3 removing=1` behind that; while it follows another
+/// cluster with ` mirror=old-kafka` at the end. What is read holds the invariants of [`PartitionState::validate`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PartitionState {
     /// Brokers that hold a replica, in order of preference as leader; while it moves those of before and of after.
@@ -71,6 +74,8 @@ pub struct PartitionState {
     pub adding: Vec<i32>,
     /// Replicas that leave once all others are in sync, in replica order.
     pub removing: Vec<i32>,
+    /// The KafkaMirror whose source decides what the log holds: the leader appends only what it fetched from there.
+    pub mirror: Option<Arc<str>>,
 }
 
 /// A partition of a topic; the key of its state in KafkaPartitions, `<topic id>/<partition>`.
@@ -135,6 +140,9 @@ impl PartitionState {
         }
         if self.isr.iter().any(|member| self.in_elr(member.broker).is_some()) {
             return Err("a replica is in ISR and ELR");
+        }
+        if self.mirror.as_ref().is_some_and(|name| name.is_empty() || name.contains([' ', '='])) {
+            return Err("the mirror's name is none");
         }
         match self.leader {
             Some(leader) if self.in_isr(leader).is_none() => Err("the leader is not in the ISR"),

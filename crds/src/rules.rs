@@ -5,7 +5,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::CustomResourceExt as _;
 
-use crate::{KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser};
+use crate::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser};
 
 /// A rule on the field at `path`; the object itself where the path is empty.
 struct Rule {
@@ -106,6 +106,31 @@ const ZOOKEEPER: &[Rule] = &[
     },
 ];
 
+/// Rules of spec.restoreFrom and spec.copyOf.
+const ORIGINS: &[Rule] = &[
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.restoreFrom) || !has(self.copyOf)",
+        message: "'spec.restoreFrom and spec.copyOf exclude each other: the first is for a cluster that stays'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.restoreFrom) || has(self.objectStorage) && self.objectStorage.url != self.restoreFrom.url",
+        message: "'spec.restoreFrom needs spec.objectStorage with another url: a restored cluster writes to a prefix of its \
+                  own'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.copyOf) || has(self.objectStorage) && self.objectStorage.url != self.copyOf.url",
+        message: "'spec.copyOf needs spec.objectStorage with another url: a copy writes to a prefix of its own'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.copyOf) || self.storage.deleteWithCluster",
+        message: "'spec.copyOf needs storage.deleteWithCluster: true: its volumes are of no use once its objects are gone'",
+    },
+];
+
 /// Rules of spec.listeners.
 const LISTENERS: &[Rule] = &[
     Rule {
@@ -178,7 +203,8 @@ const USER: &[Rule] = &[
 #[must_use]
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     vec![
-        [CLUSTER, LISTENERS, POOLS, ZOOKEEPER].into_iter().fold(KafkaCluster::crd(), with_rules),
+        [CLUSTER, LISTENERS, POOLS, ZOOKEEPER, ORIGINS].into_iter().fold(KafkaCluster::crd(), with_rules),
+        with_rules(KafkaMirror::crd(), &[]),
         with_rules(KafkaPartitions::crd(), &[]),
         with_rules(KafkaTopic::crd(), TOPIC),
         with_rules(KafkaUser::crd(), USER),
@@ -188,7 +214,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
 /// How many rules there are besides those of the settings; for tests.
 #[must_use]
 pub fn count() -> usize {
-    TOPIC.len() + CLUSTER.len() + LISTENERS.len() + POOLS.len() + ZOOKEEPER.len() + USER.len()
+    TOPIC.len() + CLUSTER.len() + LISTENERS.len() + POOLS.len() + ZOOKEEPER.len() + ORIGINS.len() + USER.len()
 }
 
 fn with_rules(mut definition: CustomResourceDefinition, rules: &[Rule]) -> CustomResourceDefinition {

@@ -178,6 +178,12 @@ impl KafkaTopic {
         }
     }
 
+    /// The name of the KafkaMirror that the topic belongs to.
+    #[must_use]
+    pub fn mirror(&self) -> Option<&str> {
+        self.annotations().get(names::MIRROR).map(String::as_str).filter(|name| !name.is_empty())
+    }
+
     /// The id that no other object has: its uid.
     #[must_use]
     pub fn own_id(&self) -> Option<Uuid> {

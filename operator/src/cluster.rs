@@ -8,6 +8,7 @@ mod editions;
 mod emptying;
 mod listeners;
 mod lost;
+mod object_storage;
 mod obstacles;
 mod pools;
 mod quantity;
@@ -225,6 +226,7 @@ async fn reconcile(
             return Ok(true);
         }
     };
+    cluster.has_mirrors = handle.state().had_mirrors;
     let (rests, volumes) = match apply_all(handle, context, observed, &mut cluster, memory, findings).await {
         Ok(applied) => applied,
         Err(problem) => {

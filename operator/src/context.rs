@@ -33,6 +33,8 @@ pub struct Context {
     pub synced: watch::Receiver<bool>,
     /// The same of users and their Secrets, which an operator with the rights of an earlier version may not read.
     pub users_synced: watch::Receiver<bool>,
+    /// The same of KafkaMirrors, whose definition may be missing.
+    pub mirrors_synced: watch::Receiver<bool>,
     /// Writes Events.
     pub recorder: Recorder,
     /// By what brokers know this operator.
@@ -57,6 +59,11 @@ impl Context {
     /// Waits until users and their Secrets are known. `false` when the operator ends.
     pub async fn knows_users(&self) -> bool {
         self.users_synced.clone().wait_for(|filled| *filled).await.is_ok()
+    }
+
+    /// Waits until KafkaMirrors are known. `false` when the operator ends.
+    pub async fn knows_mirrors(&self) -> bool {
+        self.mirrors_synced.clone().wait_for(|filled| *filled).await.is_ok()
     }
 
     /// Waits until this replica does not hold the Lease.

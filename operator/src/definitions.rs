@@ -16,7 +16,10 @@ use crate::error::Error;
 /// The kinds, by their plurals, in the order in which objects are made: what others need comes first.
 pub const KINDS: [&str; 4] = ["kafkaclusters", "kafkausers", "kafkatopics", "kafkapartitions"];
 
-/// The kind that came last.
+/// A kind of which no copies are kept: the operator works without its definition.
+pub const MIRRORS: &str = "kafkamirrors";
+
+/// The one of [`KINDS`] that came last.
 const USERS: &str = "kafkausers";
 
 /// Wait before an API server is asked again that did not answer.
@@ -56,7 +59,8 @@ impl Definition {
     pub fn tell_end(&self) {
         tracing::warn!(
             resource = self.plural,
-            "the definition was deleted, and with it every object: brokers go on, and the objects are made again when it is back"
+            "the definition was deleted, and with it every object: brokers go on, and all objects but KafkaMirrors are made \
+             again when it is back"
         );
         self.ended.send_replace(true);
     }

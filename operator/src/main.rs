@@ -19,6 +19,7 @@ mod leader;
 mod liveness;
 mod logging;
 mod metrics;
+mod mirrors;
 mod namespaces;
 mod partitions;
 mod requests;
@@ -92,6 +93,7 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
     let client = api::connect(metrics.clone())?;
     let (synced, synced_seen) = channel::channel(false);
     let (users_synced, users_synced_seen) = channel::channel(false);
+    let (mirrors_synced, mirrors_synced_seen) = channel::channel(false);
     let (holder, holds) = channel::channel(false);
     let (leader, leader_seen) = channel::channel(false);
     let (ended, mut has_ended) = channel::channel(false);
@@ -119,13 +121,14 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
         leader: leader_seen,
         synced: synced_seen,
         users_synced: users_synced_seen,
+        mirrors_synced: mirrors_synced_seen,
         recorder: Recorder::new(client.clone(), reporter),
         identity: liveness::Identity::new()?,
     };
     if let Some(release) = args.adopt_definitions {
         tokio::spawn(installation::adopt_definitions(client.clone(), args.lease_namespace, release));
     }
-    watches::start(&context, synced, users_synced, &ended);
+    watches::start(&context, synced, users_synced, mirrors_synced, &ended);
     tokio::spawn(copies::lead_once_all_is_back(client.clone(), context.scope.clone(), holds, leader));
     let candidate = leader::Candidate::new(&context, args.identity, holder);
     let mut candidate = tokio::spawn(candidate.run(stopped));

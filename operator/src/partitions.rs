@@ -34,11 +34,11 @@ use crate::liveness::{Gone, Liveness};
 use crate::world::Handle;
 
 use events::Events;
-use questions::Questions;
 use statuses::Statuses;
 use summary::Told;
 
 pub use objects::{Objects, Versions};
+pub use questions::Questions;
 pub use summary::summarize;
 
 /// Objects written at once.

@@ -4,7 +4,7 @@
 use std::{
     collections::{HashMap, HashSet},
     fmt::Debug,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures::StreamExt as _;
@@ -31,6 +31,8 @@ const BATCH: usize = 256;
 
 /// Wait before a watch is asked for again that was refused: definitions come back, and so does the right to Secrets.
 const REFUSED_WATCH_DELAY: Duration = Duration::from_secs(10);
+/// Not before it has been refused for so long: definitions that are being installed are there in a moment.
+const LASTING_REFUSAL: Duration = Duration::from_secs(30);
 
 /// Namespace and name of an object.
 pub type ObjectName = (String, String);
@@ -84,13 +86,14 @@ where
         .backoff(WatchBackoff::default())
         .ready_chunks(BATCH)
         .boxed();
-    let (mut is_refused, mut definition) = (false, watch.definition);
+    let (mut refused_since, mut definition) = (None, watch.definition);
     while let Some(events) = stream.next().await {
         let mut is_wished = false;
         for event in events {
             match event {
                 Ok(event) => {
                     metrics.saw(&watch.resource);
+                    refused_since.take_if(|_| matches!(event, Event::InitDone));
                     if let Some(definition) = &mut definition {
                         if !is_wished && index.loses(&event) {
                             // The answer counts for all that has come by now.
@@ -107,7 +110,7 @@ where
                     index.take(event, watch.cluster_of, &mut sink);
                 }
                 Err(error) if watch.may_be_refused && is_refusal(&error) => {
-                    if !std::mem::replace(&mut is_refused, true) {
+                    if refused_since.is_none() {
                         tracing::warn!(
                             resource = watch.resource,
                             %error,
@@ -115,7 +118,9 @@ where
                              its version"
                         );
                     }
-                    tokio::time::sleep(REFUSED_WATCH_DELAY).await;
+                    if refused_since.get_or_insert_with(Instant::now).elapsed() >= LASTING_REFUSAL {
+                        tokio::time::sleep(REFUSED_WATCH_DELAY).await;
+                    }
                 }
                 Err(error) => {
                     tracing::warn!(resource = watch.resource, %error, "a watch broke; trying again");
@@ -134,7 +139,8 @@ fn is_refusal(error: &watcher::Error) -> bool {
     else {
         return false;
     };
-    matches!(cause, kube::Error::Api(status) if status.is_forbidden() || status.is_not_found())
+    // That there is no such kind is said in plain text, without a reason.
+    matches!(cause, kube::Error::Api(status) if status.is_forbidden() || status.code == 404)
 }
 
 /// Which objects are known, so that a new list shows which are missing.

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher::Config;
 use kube::{Api, Resource, ResourceExt as _};
-use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser, names};
+use milena_crds::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names};
 use milena_kubeclient::Guarded;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
@@ -23,8 +23,9 @@ use crate::clock::Clock;
 use crate::cluster;
 use crate::context::Context;
 use crate::copies;
-use crate::definitions::{Definition, KINDS};
+use crate::definitions::{Definition, KINDS, MIRRORS};
 use crate::leader::Namespaces;
+use crate::mirrors;
 use crate::partitions;
 use crate::secrets::{Component, rights};
 use crate::users;
@@ -35,8 +36,14 @@ use crate::world::{Handle, World, cluster_label};
 const SECRETS: Duration = Duration::from_secs(5);
 
 /// Starts every watch. `synced` becomes true when each has brought its first list, but for those of users and their Secrets: for
-/// them `users_synced` does. `ended`: a definition was deleted, and with it what is watched here.
-pub fn start(context: &Context, synced: Sender<bool>, users_synced: Sender<bool>, ended: &Sender<bool>) {
+/// them `users_synced` does, and `mirrors_synced` for KafkaMirrors. `ended`: a definition was deleted, and with it what is watched here.
+pub fn start(
+    context: &Context,
+    synced: Sender<bool>,
+    users_synced: Sender<bool>,
+    mirrors_synced: Sender<bool>,
+    ended: &Sender<bool>,
+) {
     let (claimed, clock) = (Namespaces::claim(context), Clock::start());
     let (namespaces, new_namespaces) = mpsc::unbounded_channel();
     let listed = Sender::new(BTreeSet::new());
@@ -49,12 +56,14 @@ pub fn start(context: &Context, synced: Sender<bool>, users_synced: Sender<bool>
         tokio::spawn(run_users(Arc::clone(&handle), begin.clone(), known.clone()));
         tokio::spawn(copies::run(Arc::clone(&handle), begin.clone()));
         tokio::spawn(apart::run(Arc::clone(&handle), begin.clone()));
+        tokio::spawn(mirrors::run(Arc::clone(&handle), begin.clone(), clock));
         tokio::spawn(partitions::run(handle, begin.clone(), clock));
     }));
     tokio::spawn(watch_secrets(context.clone(), Arc::clone(&world), new_namespaces, listed));
     tokio::spawn(crate::namespaces::run(Arc::clone(&world), context.clone()));
     tokio::spawn(cluster::sweep(context.clone()));
     start_late_ones(context, &world, users_synced, ended);
+    start_mirrors(context, &world, mirrors_synced, ended);
     let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: false, ended };
     let (scope, client) = (&context.scope, &context.client);
 
@@ -106,6 +115,15 @@ fn start_late_ones(context: &Context, world: &Arc<World>, synced: Sender<bool>, 
             into.owned(&plural, change);
         });
     }
+    starter.lists.done();
+}
+
+/// KafkaMirrors came later still: users do not wait for them.
+fn start_mirrors(context: &Context, world: &Arc<World>, synced: Sender<bool>, ended: &Sender<bool>) {
+    let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: true, ended };
+    let (apis, into) = (context.scope.apis(&context.client), Arc::clone(world));
+    let of_mirror: fn(&KafkaMirror) -> Option<String> = |mirror| Some(mirror.spec.cluster.clone());
+    starter.add(apis, MIRRORS, &Config::default(), of_mirror, move |change| into.mirror(change));
     starter.lists.done();
 }
 
@@ -175,7 +193,7 @@ impl Starter<'_> {
             self.lists.one_more();
             let (sink, lists, mut listed) = (sink.clone(), Arc::clone(&self.lists), false);
             let (resource, may_be_refused) = (resource.to_owned(), self.may_be_refused);
-            let definition = KINDS.iter().find(|kind| **kind == resource);
+            let definition = KINDS.iter().chain([&MIRRORS]).find(|kind| **kind == resource);
             let definition =
                 definition.map(|kind| Definition::new(self.context.client.clone(), kind, self.ended.clone()));
             let watch =

@@ -12,7 +12,7 @@ use kube::{Resource, ResourceExt as _};
 use milena_controller::{Controller, Removal};
 use milena_crds::listeners::ListenerType;
 use milena_crds::topic::requests::Remembers as _;
-use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser};
+use milena_crds::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser};
 use milena_internal::introduction::members;
 use tokio::sync::Notify;
 
@@ -35,6 +35,10 @@ pub struct State {
     pub owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
     /// Its users, without their rights, by name of the object.
     pub users: BTreeMap<String, Arc<KafkaUser>>,
+    /// Its KafkaMirrors, by name.
+    pub mirrors: BTreeMap<String, Arc<KafkaMirror>>,
+    /// It has had one since the operator started. Its brokers keep their rights, by which they learn that the last is gone.
+    pub had_mirrors: bool,
     /// Secrets that the operator made for it and for its users.
     pub secrets: BTreeMap<String, Known>,
     /// Topics and partitions.
@@ -57,7 +61,16 @@ impl State {
     fn is_empty(&self) -> bool {
         let summary = self.controller.summary();
         let known = summary.topics + self.objects.len() + self.owned.len() + self.brokers.processes().len();
-        self.cluster.is_none() && known == 0 && self.users.is_empty()
+        self.cluster.is_none() && known == 0 && self.users.is_empty() && self.mirrors.is_empty()
+    }
+
+    /// A KafkaMirror as a watch or an answer shows it. One that is older than what is known is passed over.
+    pub fn apply_mirror(&mut self, mirror: KafkaMirror) {
+        let version =
+            |mirror: &KafkaMirror| mirror.resource_version().and_then(|text| text.parse::<u64>().ok());
+        if self.mirrors.get(&mirror.name_any()).is_none_or(|known| version(known) <= version(&mirror)) {
+            self.mirrors.insert(mirror.name_any(), Arc::new(mirror));
+        }
     }
 
     /// A KafkaUser as it is now.
@@ -88,6 +101,8 @@ pub struct Handle {
     pub wake_partitions: Notify,
     /// Wakes the task that looks after users.
     pub wake_users: Notify,
+    /// Wakes the task that looks after mirrors.
+    pub wake_mirrors: Notify,
     /// Wakes the task that keeps copies.
     pub wake_copies: Notify,
 }
@@ -98,6 +113,8 @@ impl Handle {
             cluster: None,
             owned: BTreeMap::new(),
             users: BTreeMap::new(),
+            mirrors: BTreeMap::new(),
+            had_mirrors: false,
             secrets: BTreeMap::new(),
             controller: Controller::new(&name.1),
             objects: Objects::default(),
@@ -113,6 +130,7 @@ impl Handle {
             wake_objects: Notify::new(),
             wake_partitions: Notify::new(),
             wake_users: Notify::new(),
+            wake_mirrors: Notify::new(),
             wake_copies: Notify::new(),
         }
     }
@@ -146,6 +164,7 @@ enum Wake {
     Both,
     Users,
     ObjectsAndUsers,
+    Mirrors,
     All,
     Neither,
 }
@@ -194,6 +213,9 @@ impl World {
         }
         if empty || matches!(wake, Wake::Users | Wake::ObjectsAndUsers | Wake::All) {
             handle.wake_users.notify_one();
+        }
+        if empty || matches!(wake, Wake::Mirrors | Wake::All) {
+            handle.wake_mirrors.notify_one();
         }
         if wake != Wake::Neither {
             self.register.wake(name);
@@ -251,6 +273,27 @@ impl World {
                 None => drop(state.users.remove(&name)),
             }
             Wake::Users
+        });
+    }
+
+    /// A change of a KafkaMirror. One of its status alone wakes no task.
+    pub fn mirror(&self, change: Change<KafkaMirror>) {
+        let Some((cluster, name, mirror)) = sort(change, |mirror| Some(mirror.spec.cluster.clone())) else {
+            return;
+        };
+        self.change(&cluster, |state| {
+            let wish = |one: &KafkaMirror| (one.uid(), one.metadata.generation, one.annotations().clone());
+            let is_news = state.mirrors.get(&name).map(|known| wish(known)) != mirror.as_ref().map(wish);
+            match mirror {
+                Some(mirror) => state.apply_mirror(mirror),
+                None => drop(state.mirrors.remove(&name)),
+            }
+            match std::mem::replace(&mut state.had_mirrors, true) {
+                // Brokers get further rights.
+                false => Wake::All,
+                true if is_news => Wake::Mirrors,
+                true => Wake::Neither,
+            }
         });
     }
 

@@ -13,6 +13,8 @@ from harness.driver import ClientError
 from harness.records import Record, contents
 
 INVALID_CONFIG = 40
+# What Kafka 4.4 adds (KIP-1241), with its defaults.
+LATER = {"remote.copy.lag.ms": "0", "remote.copy.lag.bytes": "-1"}
 
 
 @functools.cache
@@ -45,6 +47,7 @@ def described(java, name):
 
 
 def test_every_setting_is_described_as_kafka_does(described):
+    assert {name: described.pop(name)["value"] for name in LATER} == LATER
     assert set(described) == set(kafka())
     for name, shown in described.items():
         facts = kafka()[name]
@@ -69,7 +72,7 @@ def test_the_tool_shows_them_all(broker, described, name):
         "--entity-name", name,
     )  # fmt: skip
     rows = dict(re.findall(r"^  ([a-z0-9.]+)=(.*) sensitive=false synonyms=\{", shown, re.MULTILINE))
-    assert rows == {setting: default(setting) for setting in kafka()}
+    assert rows == {setting: default(setting) for setting in kafka()} | LATER
 
 
 def edges(name):
@@ -96,7 +99,7 @@ def edges(name):
     return found
 
 
-# What is known and refused, for the reason that the message gives: docs/settings.md lists it as restricted.
+# What a broker without a bucket refuses.
 RESTRICTED = {"remote.storage.enable": "true"}
 
 

@@ -39,10 +39,13 @@ def test_every_query_finds_what_it_is_about(demo, operator):
     rules = [rule["expr"] for group in objects["PrometheusRule"]["spec"]["groups"] for rule in group["rules"]]
     # An alert finds nothing while all is well; what it looks at is there all the same.
     figures = sorted({name for rule in rules for name in re.findall(r"milena_\w+", rule)})
+    # Brokers without a bucket have none of its figures: tests/clients/test_buckets.py reads them.
+    figures = [name for name in figures if not name.startswith("milena_bucket_")]
 
     def all_find_something():
         found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)
-        if empty := [query for query in shown + figures if not found[query] and "elections_total" not in query]:
+        # Only a cluster with a mirror has its figures: tests/clients/test_mirror_commands.py looks for those.
+        if empty := [query for query in shown + figures if not found[query] and not re.search("elections_total|_mirror_", query)]:
             raise Refused(f"no series: {empty}")
         return found
 

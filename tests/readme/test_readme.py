@@ -1,7 +1,9 @@
 """What the manual shows is so: its commands run, their output is as printed, its links lead somewhere."""
 
+import dataclasses
 import json
 import os
+import re
 import subprocess
 import textwrap
 from pathlib import Path
@@ -9,6 +11,7 @@ from pathlib import Path
 import pytest
 from harness import wait
 from harness.broker import BINARY, Broker
+from harness.mirror import ApacheKafka
 
 import page
 from page import REPOSITORY
@@ -45,6 +48,8 @@ PARTS = {
 IN_KUBERNETES = "secure.yaml"
 # A part of a pod, which tests/cluster/test_g_identity.py runs.
 POD = "spec:\n  serviceAccountName:"
+# An object that only Strimzi takes.
+STRIMZI = "apiVersion: kafka.strimzi.io/"
 
 
 def tool(variable):
@@ -79,7 +84,7 @@ def link(folder, *paths):
 
 def test_every_command_is_run():
     for block in page.blocks():
-        assert block.walk in ("", "laptop", "kubernetes", "operations"), f"{block.where}: no walk {block.walk}"
+        assert block.walk in ("", "laptop", "kubernetes", "operations", "migrating"), f"{block.where}: no walk {block.walk}"
         for line in block.text.splitlines() if block.walk == "" and block.language in ("sh", "python") else ():
             assert any(line.startswith(known) for known in ELSEWHERE), f"{block.where}: nothing runs '{line}'"
 
@@ -122,6 +127,25 @@ def test_laptop(tmp_path):
     assert wait.is_free(9092), "the walk needs port 9092"
     link(tmp_path, "examples")
     Walk(tmp_path).go(steps("laptop"))
+
+
+def test_migrating(tmp_path):
+    """From a real Apache Kafka, with free ports in the place of the page's."""
+    tool("MILENA_KAFKA_TOOLS")
+    with ApacheKafka() as source:
+        (tmp_path / "server.properties").write_text((source.root / "server.properties").read_text())
+        ports = {"9092": str(source.port), "9192": str(wait.free_ports(1))}
+
+        def with_ports(block):
+            return dataclasses.replace(block, text=re.sub(r"\b9[01]92\b", lambda port: ports[port[0]], block.text))
+
+        Walk(tmp_path).go(map(with_ports, steps("migrating")))
+
+
+def test_objects_of_strimzi_are_converted_whole():
+    (shown,) = [block.text for block in page.blocks() if block.text.startswith(STRIMZI)]
+    said = subprocess.run(["milena", "convert"], executable=BINARY, input=shown, capture_output=True, text=True)
+    assert said.stderr.endswith("1 object, 0 fields left out.\n"), said.stderr
 
 
 @pytest.fixture
@@ -183,7 +207,7 @@ def test_operations(walk):
     """What the pages under docs/ show, in the cluster that the README makes."""
     making = [block for block in steps("kubernetes") if block.language == "sh"][:2]
     walk.go([*making, *steps("operations")])
-    objects = [one for one in page.blocks() if one.language == "yaml" and not one.text.startswith(POD)]
+    objects = [one for one in page.blocks() if one.language == "yaml" and not one.text.startswith((POD, STRIMZI))]
     shown = {block.where: whole_object(block.text) for block in objects}
     shown[IN_KUBERNETES] = (REPOSITORY / "examples" / IN_KUBERNETES).read_text()
     refused = [f"{where}: {said}" for where, text in shown.items() if (said := refusal(text))]

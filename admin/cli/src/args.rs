@@ -11,7 +11,8 @@ use clap::{
 use milena_admin::{GroupWatch, units};
 
 use crate::commands::{
-    consume, groups, health, log_dirs, log_levels, produce, quotas, rights, settings, topics, users,
+    backup, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, quotas, rights,
+    settings, topics, users,
 };
 
 pub use words::in_order;
@@ -158,6 +159,15 @@ pub enum Command {
     /// List the clients that are connected: address, login, since when
     #[command(visible_aliases = ["client", "connections"])]
     Clients,
+    /// Show how far behind mirrors of other clusters are; cut over, and go back
+    #[command(visible_alias = "mirrors", after_help = mirror::EXAMPLES)]
+    Mirror(mirror::Args),
+    /// Print Milena's objects and a KafkaMirror for Strimzi's YAML, a server.properties or an mm2.properties
+    #[command(after_help = convert::EXAMPLES)]
+    Convert(convert::Args),
+    /// List the moments in a cluster's bucket that it can be restored at; delete what a copy wrote
+    #[command(visible_alias = "backups", after_help = backup::EXAMPLES)]
+    Backup(backup::Args),
     /// Write completions for a shell
     #[command(after_help = "Example:\n  source <(milena completions bash)")]
     Completions {

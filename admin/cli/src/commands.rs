@@ -1,12 +1,15 @@
 //! The commands, a file each: what they take, and how they show what the cluster answers.
 
+pub mod backup;
 pub mod brokers;
 pub mod clients;
 pub mod consume;
+pub mod convert;
 pub mod groups;
 pub mod health;
 pub mod log_dirs;
 pub mod log_levels;
+pub mod mirror;
 pub mod produce;
 pub mod quotas;
 pub mod rights;
@@ -38,6 +41,12 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
     {
         return log_levels::run_for_operator(levels, args.connect.namespace.as_deref(), out).await;
     }
+    if let Command::Convert(files) = &args.command {
+        return convert::run(files, &args.connect, out);
+    }
+    if let Command::Backup(args) = args.command {
+        return backup::run(args, out).await;
+    }
     let cluster = connect(&args.connect).await?;
     match args.command {
         Command::Topics(args) => topics::run(args, &cluster, out).await,
@@ -54,7 +63,8 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
         Command::Quotas(args) => quotas::run(args, &cluster, out).await,
         Command::Transactions => transactions::run(&cluster, out).await,
         Command::Clients => clients::run(&cluster, out).await,
-        Command::Completions { .. } => Ok(()),
+        Command::Mirror(args) => mirror::run(args, &cluster, out).await,
+        Command::Backup(_) | Command::Convert(_) | Command::Completions { .. } => Ok(()),
     }
 }
 

@@ -12,6 +12,7 @@ mod output;
 use std::{env, fmt, io, process::ExitCode};
 
 pub use args::parse;
+pub use input::time::time as parse_time;
 
 use args::Args;
 use output::{Out, escape};

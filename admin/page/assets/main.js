@@ -9,6 +9,7 @@ import { loginForm } from "./login.js";
 import { here } from "./place.js";
 import { group } from "./group.js";
 import { groups } from "./groups.js";
+import { mirrors } from "./mirrors.js";
 import { overview } from "./overview.js";
 import { records } from "./records.js";
 import { topic } from "./topic.js";
@@ -29,7 +30,7 @@ function view({ path }) {
   const [room, name, part] = path;
   if (room === "topics" && name !== undefined) return part === undefined || part === "records" ? records : topic;
   if (room === "groups" && name !== undefined) return group;
-  return new Map(Object.entries({ topics, groups, clients })).get(room) ?? overview;
+  return new Map(Object.entries({ topics, groups, clients, mirrors })).get(room) ?? overview;
 }
 
 function refresh() {
@@ -77,6 +78,7 @@ function render(wanted, place, told, address) {
   name(wanted, place);
   for (const link of document.querySelectorAll("header nav a")) {
     const room = link.dataset.view;
+    if (room === "mirrors") link.hidden = !session.mirrors && place.path[0] !== room;
     if (room === (place.path[0] ?? "overview")) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
     // From within a list its own link leads to its beginning.

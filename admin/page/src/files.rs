@@ -40,6 +40,7 @@ const FILES: &[(&str, &str, &[u8])] = &[
     file!("keyboard.js", SCRIPT),
     file!("login.js", SCRIPT),
     file!("main.js", SCRIPT),
+    file!("mirrors.js", SCRIPT),
     file!("overview.js", SCRIPT),
     file!("parts.js", SCRIPT),
     file!("place.js", SCRIPT),

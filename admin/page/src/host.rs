@@ -18,6 +18,9 @@ pub trait Host: Send + Sync + 'static {
     /// Whether the page may change the cluster.
     fn allows_changes(&self) -> bool;
 
+    /// Whether the cluster mirrors another one.
+    fn has_mirrors(&self) -> bool;
+
     /// Bytes of the broker's memory that one answer may take.
     fn memory_bytes(&self) -> usize;
 

@@ -38,9 +38,12 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
         "session" => {
             // A login that fails does so here.
             session.cluster().await?;
-            answer::json(
-                &json!({ "login": page.host.login_ways(), "changes": page.host.allows_changes(), "version": env!("CARGO_PKG_VERSION") }),
-            )
+            answer::json(&json!({
+                "login": page.host.login_ways(),
+                "changes": page.host.allows_changes(),
+                "mirrors": page.host.has_mirrors(),
+                "version": env!("CARGO_PKG_VERSION"),
+            }))
         }
         "overview" => overview::answer(session).await,
         "traffic" => {
@@ -53,6 +56,7 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
         "clients" => clients::connected(session, &call).await,
         "transactions" => clients::transactions(session).await,
         "quotas" => clients::quotas(session).await,
+        "mirrors" => answer::json(&json!({ "mirrors": session.cluster().await?.mirrors().await? })),
         "export" => records::export(session, &call, page.host.memory_bytes()).await,
         "topic" => topic::partitions(session, &call).await,
         "settings" => topic::settings(session, &call).await,

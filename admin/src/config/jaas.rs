@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, iter::Peekable, str::Chars};
 
-use super::{Properties, Sasl};
+use super::{Issuer, Properties, Sasl};
 use crate::{Error, Result};
 
 pub fn sasl(properties: &Properties) -> Result<Sasl> {
@@ -27,30 +27,36 @@ pub fn sasl(properties: &Properties) -> Result<Sasl> {
             let sha512 = mechanism.ends_with("512");
             credentials().map(|(username, password)| Sasl::Scram { username, password, sha512 })
         }
-        "OAUTHBEARER" => token(properties),
+        "OAUTHBEARER" => token(properties, &options),
         _ => Err(Error::Setting(format!(
             "sasl.mechanism is PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER here, not {mechanism}"
         ))),
     }
 }
 
-fn token(properties: &Properties) -> Result<Sasl> {
+fn token(properties: &Properties, options: &BTreeMap<String, String>) -> Result<Sasl> {
     if let Some(token) = properties.get("sasl.oauthbearer.token") {
         return Ok(Sasl::Token(token.to_owned()));
     }
-    let place = properties.get("sasl.oauthbearer.token.endpoint.url");
-    match place.and_then(|url| url.strip_prefix("file://")) {
+    // The option is that of Strimzi's login module.
+    let of_strimzi = options.get("oauth.token.endpoint.uri").map(String::as_str);
+    let Some(url) = properties.get("sasl.oauthbearer.token.endpoint.url").or(of_strimzi) else {
+        let text = "OAUTHBEARER takes a token, sasl.oauthbearer.token, or sasl.oauthbearer.token.endpoint.url: file:///… for a \
+                    file with one, https://… for an issuer";
+        return Err(Error::Setting(text.to_owned()));
+    };
+    match url.strip_prefix("file://") {
         Some(path) => Ok(Sasl::TokenFile(path.to_owned())),
-        None => Err(Error::Setting(
-            "OAUTHBEARER takes a token, sasl.oauthbearer.token, or a file with one, sasl.oauthbearer.token.endpoint.url=file:///…"
-                .to_owned(),
-        )),
+        None => Ok(Sasl::Issuer(Box::new(Issuer::from_properties(url, properties, options)?))),
     }
 }
 
 /// The options of a login module: `org.….PlainLoginModule required username="alice" password="secret";`. What is wrong is said
 /// without any of it: a password that is not quoted as it should be looks like other options.
-fn options(text: &str) -> Result<BTreeMap<String, String>> {
+///
+/// # Errors
+/// [`Error::Setting`] where they cannot be read.
+pub fn options(text: &str) -> Result<BTreeMap<String, String>> {
     let wrong = || {
         Error::Setting(
             "sasl.jaas.config cannot be read: it is like MODULE required username=\"…\" password=\"…\"; and a \" or \\ within \

@@ -8,10 +8,15 @@ use crate::{Error, Result};
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties(BTreeMap<String, String>);
 
+/// The number of a line, from 1, and the name and value in it.
+type Line = (usize, String, String);
+
 /// What librdkafka calls otherwise, and Kafka's name for it.
 const PROPERTY_SYNONYMS: &[(&str, &str)] = &[
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
+    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
+    ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
     ("socket.timeout.ms", "request.timeout.ms"),
     ("ssl.ca.location", "ssl.truststore.location"),
     ("ssl.ca.pem", "ssl.truststore.certificates"),
@@ -39,7 +44,7 @@ impl Properties {
     pub fn read(path: &Path) -> Result<Properties> {
         let bytes = fs::read(path)
             .map_err(|error| Error::Setting(format!("{} cannot be read: {error}", path.display())))?;
-        Properties::parse(&text(&bytes))
+        Properties::parse(&Properties::decode(&bytes))
             .map_err(|error| Error::Setting(format!("{}: {error}", path.display())))
     }
 
@@ -48,7 +53,21 @@ impl Properties {
     /// # Errors
     /// [`Error::Setting`] for an escape that is none.
     pub fn parse(text: &str) -> Result<Properties> {
+        let lines =
+            Properties::lines(text).map_err(|(line, why)| Error::Setting(format!("line {line}: {why}")))?;
         let mut properties = Properties::default();
+        for (_, name, value) in lines {
+            properties.set(&name, value);
+        }
+        Ok(properties)
+    }
+
+    /// Each setting of a text as it is written: its line, from 1, its name and its value.
+    ///
+    /// # Errors
+    /// The line of an escape that is none, and what is wrong with it.
+    pub fn lines(text: &str) -> std::result::Result<Vec<Line>, (usize, String)> {
+        let mut settings = Vec::new();
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let mut lines = text.lines().enumerate();
         while let Some((number, line)) = lines.next() {
@@ -63,17 +82,34 @@ impl Properties {
             }
             let (name, value) = split(&line);
             let wrong = || {
-                let number = number + 1;
-                Error::Setting(format!(
-                    "line {number}: \\u begins a letter with four digits; a backslash itself is \\\\"
-                ))
+                (number + 1, "\\u begins a letter with four digits; a backslash itself is \\\\".to_owned())
             };
             let [name, value] = [name, value].map(unescaped);
             // Kafka passes over blanks around a value, escaped ones, too.
-            let value = value.ok_or_else(wrong)?;
-            properties.set(&name.ok_or_else(wrong)?, value.trim_matches(|letter| letter <= ' '));
+            let value = value.ok_or_else(wrong)?.trim_matches(|letter| letter <= ' ').to_owned();
+            settings.push((number + 1, name.ok_or_else(wrong)?, value));
         }
-        Ok(properties)
+        Ok(settings)
+    }
+
+    /// The text of a file as it was saved: in UTF-8, by a shell of Windows in UTF-16, or in Latin-1, which Java reads.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> String {
+        let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+            let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
+            String::from_utf16_lossy(&units)
+        };
+        match bytes {
+            [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
+            [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
+            // Without a mark the first letter tells, which is one of ASCII.
+            [1..=127, 0, ..] => utf16(bytes, u16::from_le_bytes),
+            [0, 1..=127, ..] => utf16(bytes, u16::from_be_bytes),
+            _ => match str::from_utf8(bytes) {
+                Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
+                Err(_) => bytes.iter().copied().map(char::from).collect(),
+            },
+        }
     }
 
     /// Says something anew, by Kafka's name or librdkafka's.
@@ -126,23 +162,8 @@ impl Properties {
 fn in_place(name: &str) -> &'static str {
     match name {
         "ssl.truststore.location" => "ssl.truststore.certificates",
+        "https.ca.location" => "https.ca.pem",
         _ => "ssl.keystore.key and ssl.keystore.certificate.chain",
-    }
-}
-
-/// The text of a file as it was saved: in UTF-8, by a shell of Windows in UTF-16, or in Latin-1, which Java reads.
-fn text(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match bytes {
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        _ => match str::from_utf8(bytes) {
-            Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-            Err(_) => bytes.iter().copied().map(char::from).collect(),
-        },
     }
 }
 
@@ -239,7 +260,10 @@ mod tests {
             utf16(u16::to_be_bytes),
             latin1,
         ] {
-            assert_eq!(Properties::parse(&text(&bytes)).unwrap().get("sasl.password"), Some("größe"));
+            assert_eq!(
+                Properties::parse(&Properties::decode(&bytes)).unwrap().get("sasl.password"),
+                Some("größe")
+            );
         }
     }
 
@@ -260,7 +284,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_text_is_too_much(bytes: Vec<u8>, letters in "[a=\\\\u0-9\n ]*") {
-            let _ = Properties::parse(&text(&bytes));
+            let _ = Properties::parse(&Properties::decode(&bytes));
             let _ = Properties::parse(&letters);
         }
     }

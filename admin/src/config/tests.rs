@@ -95,3 +95,45 @@ fn no_message_shows_a_secret() {
         assert!(!format!("{error} {error:?}").contains(secret), "{lines}: {error}");
     }
 }
+
+#[test]
+fn an_issuer_is_named_as_each_client_does() {
+    let url = "sasl.oauthbearer.token.endpoint.url=https://login.example/realms/a/token";
+    for lines in [
+        format!("{url}\nsasl.jaas.config=a.B required clientId='id' clientSecret='s' scope='kafka';"),
+        format!(
+            "{url}\nsasl.oauthbearer.client.id=id\nsasl.oauthbearer.client.secret=s\nsasl.oauthbearer.scope=kafka"
+        ),
+        "sasl.jaas.config=a.B required oauth.client.id='id' oauth.client.secret='s' oauth.scope='kafka' \
+         oauth.token.endpoint.uri='https://login.example:443/realms/a/token';"
+            .to_owned(),
+    ] {
+        let sasl =
+            config(&format!("security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n{lines}")).unwrap().sasl;
+        let Some(Sasl::Issuer(issuer)) = sasl else { panic!("{lines}") };
+        assert_eq!(format!("{}{}", issuer.endpoint, issuer.path), "login.example:443/realms/a/token");
+        assert_eq!(
+            (&*issuer.client_id, &*issuer.client_secret, issuer.scope.as_deref()),
+            ("id", "s", Some("kafka"))
+        );
+        assert!(issuer.tls.is_some());
+    }
+}
+
+#[test]
+fn certificates_and_keys_may_stand_in_the_settings_themselves() {
+    let made = rcgen::generate_simple_self_signed(["kafka".to_owned()]).unwrap();
+    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    for [trust, chain, own] in [
+        ["ssl.truststore.certificates", "ssl.keystore.certificate.chain", "ssl.keystore.key"],
+        ["ssl.ca.pem", "ssl.certificate.pem", "ssl.key.pem"],
+    ] {
+        let mut properties = Properties::parse("security.protocol=SSL\nssl.keystore.type=PEM").unwrap();
+        for (name, value) in [(trust, &certificate), (chain, &certificate), (own, &key)] {
+            properties.set(name, value);
+        }
+        let tls = Config::from_properties(&properties).unwrap().tls.unwrap();
+        assert!(tls.authorities.is_some() && tls.identity.is_some());
+        assert!(crate::tls::Encryption::new(&tls).is_ok(), "{trust}");
+    }
+}

@@ -69,6 +69,10 @@ broker_config! {
     max_reauth: Duration = "connections.max.reauth.ms";
     /// How long a login may take.
     login_time: Duration = "milena.login.timeout.ms";
+    /// Between two moments that are written to the bucket.
+    backup_interval: Duration = "milena.backup.interval.ms";
+    /// How long moments are kept there.
+    backup_retention_ms: i64 = "milena.backup.retention.ms";
     /// Connections at a time whose clients have not logged in yet.
     max_pending_logins: usize = "milena.login.max.connections";
     /// Longest message of a login in bytes.
@@ -110,6 +114,26 @@ broker_config! {
     directories_rate: i64 = "replica.alter.log.dirs.io.max.bytes.per.second";
     /// Bytes a second to replicas that are added.
     reassignment_rate: i64 = "milena.reassignment.max.bytes.per.second";
+    /// Bytes a second to the bucket.
+    remote_copy_rate: i64 = "remote.log.manager.copy.max.bytes.per.second";
+    /// Bytes a second from the bucket, for consumers.
+    remote_fetch_rate: i64 = "remote.log.manager.fetch.max.bytes.per.second";
+    /// How often retention is looked after in the bucket.
+    remote_task_interval: Duration = "remote.log.manager.task.interval.ms";
+    /// Segments that are copied to the bucket at a time.
+    remote_copiers: usize = "remote.log.manager.copier.thread.pool.size";
+    /// Ranges that are read from the bucket at a time.
+    remote_readers: usize = "remote.log.reader.threads";
+    /// How long a fetch that has nothing else waits for the bucket at least.
+    remote_fetch_wait: Duration = "remote.fetch.max.wait.ms";
+    /// How long a search by time waits for the bucket.
+    remote_search_timeout: Duration = "remote.list.offsets.request.timeout.ms";
+    /// Bytes of the cache on disk for what was read from the bucket.
+    remote_cache_bytes: i64 = "remote.log.index.file.cache.total.size.bytes";
+    /// After how many milliseconds a tiered segment with records is sealed.
+    remote_segment_ms: i64 = "milena.remote.segment.ms";
+    /// For how many milliseconds an object stays that no manifest names any more.
+    remote_delete_delay_ms: i64 = "milena.remote.delete.delay.ms";
     /// Whether compacted topics are compacted.
     cleaner_enabled: bool = "log.cleaner.enable";
     /// How often logs to compact are looked for.

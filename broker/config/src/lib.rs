@@ -3,11 +3,13 @@
 mod broker;
 mod layers;
 mod throttled;
+mod tier;
 mod topic;
 mod values;
 
 pub use broker::BrokerConfig;
 pub use layers::Layers;
 pub use throttled::Throttled;
+pub use tier::check_tier_settings;
 pub use topic::{MinInSync, TopicConfig};
 pub use values::{ReplicaSelector, SecurityProtocol, Values};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_crds::{partition::PartitionState, settings, settings::Config};
 use milena_records::{Codec, Compression, TimestampType};
-use milena_storage::LogConfig;
+use milena_storage::{LogConfig, TierConfig};
 
 use super::{
     BrokerConfig,
@@ -31,6 +31,8 @@ pub struct TopicConfig {
     pub throttled_leaders: Throttled,
     /// Replicas whose fetching is throttled (`follower.replication.throttled.replicas`).
     pub throttled_followers: Throttled,
+    /// What goes to object storage, and when.
+    pub tier: TierConfig,
     /// What the log goes by.
     pub log: LogConfig,
 }
@@ -58,6 +60,7 @@ impl TopicConfig {
             throttled_followers: Throttled::read(
                 &settings.get::<String>("follower.replication.throttled.replicas"),
             ),
+            tier: settings.tier(),
             log: LogConfig {
                 segment_bytes: settings.get("segment.bytes"),
                 segment_ms: settings.get("segment.ms"),
@@ -127,6 +130,25 @@ impl Effective<'_> {
         match settings::topic_setting(name) {
             Some(setting) => T::read(&settings::effective(setting, self.own, self.broker.all())),
             None => T::read(""),
+        }
+    }
+
+    fn tier(&self) -> TierConfig {
+        // One value of each of these settings stands for that of another.
+        let unless = |name: &str, stands_for: i64, other: i64| match self.get(name) {
+            value if value == stands_for => other,
+            value => value,
+        };
+        let local_retention_ms = unless("local.retention.ms", -2, self.get("retention.ms"));
+        let local_retention_bytes = unless("local.retention.bytes", -2, self.get("retention.bytes"));
+        TierConfig {
+            enabled: self.get("remote.storage.enable"),
+            copy_disabled: self.get("remote.log.copy.disable"),
+            delete_on_disable: self.get("remote.log.delete.on.disable"),
+            local_retention_ms,
+            local_retention_bytes,
+            copy_lag_ms: unless("remote.copy.lag.ms", -1, local_retention_ms),
+            copy_lag_bytes: unless("remote.copy.lag.bytes", -1, local_retention_bytes),
         }
     }
 

@@ -9,6 +9,7 @@ use std::{
 use milena_crds::{
     KafkaPartitions, KafkaPartitionsSpec, KafkaTopic,
     deleted::DeletedTopic,
+    mirror::MirrorPlans,
     partition::{PartitionKey, PartitionState},
     settings::Config,
     topic::MAX_PARTITIONS,
@@ -16,7 +17,10 @@ use milena_crds::{
 use tracing::warn;
 use uuid::Uuid;
 
-use crate::cluster::{BrokerInfo, ClusterImage, Settings, Topic, Users};
+use crate::{
+    cluster::{BrokerInfo, ClusterImage, Settings, Topic, Users},
+    mirrored::{Origin, read_annotations},
+};
 
 /// Keeps what the objects say and the picture that follows from it.
 #[derive(Default)]
@@ -34,6 +38,8 @@ struct Named {
     name: Arc<str>,
     config: Config,
     replicas: Option<i32>,
+    mirror: Option<Arc<str>>,
+    origin: Option<Origin>,
 }
 
 #[derive(Default)]
@@ -75,6 +81,13 @@ impl Assembler {
         }
     }
 
+    /// The plans of mirrors.
+    pub fn set_mirrors(&mut self, plans: MirrorPlans) {
+        if *self.image.mirrors != plans {
+            self.image.mirrors = Arc::new(plans);
+        }
+    }
+
     /// Changes what is known of users; `change` answers whether that is anything new.
     pub fn change_users(&mut self, change: impl FnOnce(&mut Users) -> bool) {
         let mut users = self.image.users.as_ref().clone();
@@ -103,10 +116,13 @@ impl Assembler {
     /// A KafkaTopic that was made or changed.
     pub fn apply_topic(&mut self, topic: &KafkaTopic) {
         let Some(id) = topic.topic_id() else { return };
+        let (mirror, origin) = read_annotations(topic);
         let named = Named {
             name: Arc::from(topic.topic_name()),
             config: topic.spec.config.clone(),
             replicas: topic.spec.replicas,
+            mirror,
+            origin,
         };
         self.topics.insert(id, named);
         self.rebuild(id);
@@ -220,6 +236,9 @@ impl Assembler {
         let held = &self.image.held;
         let acts = |partition| !held.contains(&PartitionKey { topic_id: id, partition });
         let topic = Topic {
+            // A KafkaTopic that has lost its annotation stays the mirror's until the cut.
+            mirror: named.mirror.clone().or_else(|| states.values().find_map(|state| state.mirror.clone())),
+            origin: named.origin.clone(),
             id,
             name: named.name.clone(),
             config: named.config.clone(),

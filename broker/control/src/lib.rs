@@ -7,10 +7,12 @@ use std::{
     sync::Arc,
 };
 
-use futures::future::BoxFuture;
+use futures::{StreamExt as _, future::BoxFuture, stream};
 use kafka_protocol::ResponseError;
 use milena_crds::{
+    KafkaMirror, KafkaUserSpec,
     elections::Wish,
+    mirror::Serving,
     moves::Moves,
     names,
     partition::{PartitionKey, PartitionState},
@@ -27,12 +29,15 @@ use crate::{
     users::{AclChanges, CredentialEdit},
 };
 
+pub use mirrored::{Mirrored, Origin};
 pub use spelling::check_spelling;
 
 pub mod assembler;
 pub mod cluster;
 pub mod embedded;
 pub mod listeners;
+pub mod mirrored;
+pub mod mirrors;
 #[cfg(test)]
 #[path = "../../storage/tests/support/mutate.rs"]
 mod mutate;
@@ -41,6 +46,9 @@ pub mod quotas;
 mod spelling;
 pub mod users;
 pub mod wanted;
+
+/// So many topics are on their way to the API server at a time.
+const TOPICS_AT_ONCE: usize = 32;
 
 /// What a broker needs from the control plane.
 ///
@@ -55,12 +63,35 @@ pub trait ControlPlane: Send + Sync {
     /// Makes a KafkaTopic object. The answer is its topic id.
     fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<Uuid, Refusal>>;
 
+    /// Makes many, and answers for each in order.
+    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
+        let made: Vec<_> = topics.into_iter().map(|topic| self.create_topic(topic)).collect();
+        Box::pin(stream::iter(made).buffered(TOPICS_AT_ONCE).collect())
+    }
+
     /// Raises the number of partitions of a topic to `count`. `assignment`: the replicas of the new ones; empty where the
     /// control plane is to choose.
     fn grow_topic(&self, name: &str, count: i32, assignment: Moves) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Sets (some) or resets (none) topic settings; settings that are not named stay.
     fn alter_topic(&self, name: &str, changes: ConfigChanges) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Makes a topic that exists a mirror's. It keeps its id and its records.
+    fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Writes a whole KafkaUser of this cluster, or deletes it (none).
+    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// The KafkaMirrors of this cluster with their status, without `spec.source.config`.
+    fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>>;
+
+    /// Says which cluster is to serve a mirror's topics, and whether a cut may do without the source.
+    fn set_serving(
+        &self,
+        mirror: &str,
+        serving: Serving,
+        without_source: bool,
+    ) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Sets (some) or resets (none) settings of one broker, or of all where none is named; settings that are not named stay.
     fn alter_brokers(
@@ -100,6 +131,9 @@ pub trait ControlPlane: Send + Sync {
     /// Says how many bytes replicas that are being added lack of what a broker leads. It is told when there is something
     /// to tell anyway.
     fn lacks(&self, _broker: i32, _bytes: u64) {}
+
+    /// Says how this broker fares with its bucket: `Ready`, or `Reason: message`.
+    fn report_object_storage(&self, _state: String) {}
 
     /// Says that a deleted topic is not to be kept any longer: this broker's disk needs the room. `uid`: of the KafkaTopic
     /// whose deletion it was.
@@ -161,6 +195,8 @@ pub struct NewTopic {
     pub config: Config,
     /// The deleted topic that comes back by it, with all that it had.
     pub earlier: Option<Earlier>,
+    /// Where it follows a topic of another cluster.
+    pub mirrored: Option<Mirrored>,
 }
 
 /// A deleted topic that is to come back.
@@ -181,6 +217,9 @@ impl NewTopic {
     pub fn annotations(&self) -> Option<BTreeMap<String, String>> {
         if let Some(earlier) = &self.earlier {
             return Some(earlier.annotations.clone());
+        }
+        if let Some(mirrored) = &self.mirrored {
+            return Some(mirrored.annotations());
         }
         let assignment = (!self.assignment.0.is_empty()).then(|| self.assignment.to_string())?;
         Some([(names::ASSIGN.to_owned(), assignment)].into())

@@ -12,6 +12,7 @@ pub mod introduction;
 pub mod keys;
 pub mod known_states;
 pub mod log_ends;
+pub mod mirrors;
 pub mod tls;
 pub mod usage;
 
@@ -23,8 +24,8 @@ pub use keys::{KeyPair, PublicKey};
 pub use tls::Tls;
 
 /// What a broker of this release can do, as its Lease says: from 2 on it answers [`disk_topics`], from 3 on it keeps the logs
-/// of deleted topics, from 4 on it answers [`usage`]. Brokers of the first release say nothing, and understand the other questions.
-pub const VERSION: u32 = 4;
+/// of deleted topics, from 4 on it answers [`usage`], from 5 on it follows [`mirrors`]. Brokers of the first release say nothing, and understand the other questions.
+pub const VERSION: u32 = 5;
 
 /// A question of an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +38,8 @@ pub enum Question {
     DiskTopics(disk_topics::Question),
     /// How full disks are, and how much traffic there is.
     Usage(usage::Question),
+    /// How far mirrors are.
+    Mirrors(mirrors::Question),
 }
 
 impl Question {
@@ -50,6 +53,7 @@ impl Question {
             known_states::KEY => known_states::Question::decode(frame).map(Self::KnownStates),
             disk_topics::KEY => disk_topics::Question::decode(frame).map(Self::DiskTopics),
             usage::KEY => usage::Question::decode(frame).map(Self::Usage),
+            mirrors::KEY => mirrors::Question::decode(frame).map(Self::Mirrors),
             _ => return None,
         })
     }
@@ -69,6 +73,8 @@ mod tests {
         assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::DiskTopics(asked))));
         let asked = usage::Question {};
         assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::Usage(asked))));
+        let asked = mirrors::Question {};
+        assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::Mirrors(asked))));
         for request in [&[][..], &[0], &[0, 18, 0, 4], &[0, 3, 0, 12, 0, 0, 0, 1]] {
             assert_eq!(Question::decode(request), None);
         }

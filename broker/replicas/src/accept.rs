@@ -18,12 +18,12 @@ pub struct ProduceVersion(pub i16);
 
 impl ProduceVersion {
     /// Message sets of magic 0 and 1: before the record batches of Kafka 0.11.
-    fn takes_message_sets(self) -> bool {
+    pub fn takes_message_sets(self) -> bool {
         self.0 < 3
     }
 
     /// zstd (KIP-110).
-    fn takes_zstd(self) -> bool {
+    pub fn takes_zstd(self) -> bool {
         self.0 >= 7
     }
 }

@@ -69,6 +69,9 @@ impl Partition {
         if !self.is_leader() {
             return Err(self.not_leader());
         }
+        if self.is_mirrored() {
+            return Err(PartitionError::diverted(self.index));
+        }
         let now_ms = clock::now_ms();
         let config = self.config.load();
         let accepted = aside(records.len() > LONG_CHECK, || accept(records, &config, version, now_ms))
@@ -143,6 +146,9 @@ impl Partition {
         let mut log = self.log.lock();
         let Some(open) = &mut *log else { return Err(self.not_leader()) };
         let epoch = self.epoch_to_append_in(all)?;
+        if !self.mirroring.admits(&batch.header, origin, open.producers()) {
+            return Err(PartitionError::diverted(self.index));
+        }
         if !guard::admits(guard, &batch.header, open.producers(), epoch) {
             return Err(match guard {
                 // Clients come again after that, and the coordinator is asked again.
@@ -175,16 +181,18 @@ impl Partition {
             base_offset: info.base_offset,
             last_offset: info.last_offset,
             log_append_time_ms: info.log_append_time,
-            log_start_offset: info.log_start_offset,
+            log_start_offset: self.log_start_with(info.log_start_offset).unwrap_or(-1),
             bytes: u64::try_from(batch.bytes.len()).unwrap_or(0),
             leader_epoch: epoch,
         })
     }
 
     /// The leader epoch of what is appended now. `all`: enough replicas have to be in sync.
-    fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
+    pub(super) fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
         let replica = self.replica.lock();
-        let Some(leader) = replica.leader() else { return Err(self.not_leader()) };
+        let Some(leader) = replica.leader().filter(|_| !self.is_held()) else {
+            return Err(self.not_leader());
+        };
         if all && !leader.has_enough_in_sync() {
             let message = "fewer replicas are in sync than min.insync.replicas asks for";
             return Err(self.error(ResponseError::NotEnoughReplicas, message));
@@ -198,7 +206,7 @@ impl Partition {
     }
 
     /// The log has come further, or is as durable as asked further on.
-    fn advance(&self) {
+    pub(super) fn advance(&self) {
         let mut replica = self.replica.lock();
         let moved = self.note_ends(&mut replica, &self.reader());
         self.publish(&replica, moved);

@@ -22,6 +22,8 @@ pub struct PartitionError {
     pub records: Vec<(i32, RecordFault)>,
     /// First offset of the log, -1 where it was not asked: by it producers tell why they are not known.
     pub log_start_offset: i64,
+    /// A mirror has the say: what was to be written goes to its source, or waits.
+    pub is_diverted: bool,
 }
 
 impl PartitionError {
@@ -34,7 +36,15 @@ impl PartitionError {
             leader: None,
             records: Vec::new(),
             log_start_offset: -1,
+            is_diverted: false,
         }
+    }
+
+    /// Nothing is appended now, because of a mirror. Clients and coordinators come again after that.
+    pub fn diverted(partition: i32) -> PartitionError {
+        let message = "the partition belongs to a KafkaMirror, and takes no records here now";
+        let error = PartitionError::new(partition, ResponseError::NotEnoughReplicas, message);
+        PartitionError { is_diverted: true, ..error }
     }
 
     /// The client may not do that with the topic.

@@ -44,6 +44,14 @@ impl Partition {
 
     /// Takes a follower's fetch in: its position counts from here on.
     pub fn serve_follower(&self, fetch: &FollowerFetch) -> Served {
+        if self.is_held() && self.leads_in(fetch.leader_epoch) {
+            // The follower would take this empty log for the partition's.
+            return Served {
+                answer: LeaderAnswer::Refused(Refusal::NotLeader),
+                moved: false,
+                may_join: false,
+            };
+        }
         let reader = self.reader();
         let mut replica = self.replica.lock();
         // The follower may have what an append is about to tell of.
@@ -180,6 +188,9 @@ impl Partition {
             }
         };
         let (end, begins_later) = (log.log_end_offset(), log.log_start_offset() != began);
+        if done.is_ok() {
+            self.release_hold(log);
+        }
         // This replica may have stood down meanwhile, but follows no other: that takes the log's lock, too.
         let mut replica = self.replica.lock();
         let Some(follower) = replica.follower_mut() else { return Taken::Nothing };

@@ -23,7 +23,9 @@ use super::{
     exchanges::{Exchanges, FollowerSlot},
     leadership::LeadershipEpochs,
     log_view::Seen,
+    mirror::Mirroring,
     overtaking::EarlyBatches,
+    tiers::Tiers,
     waiters::Waiters,
     watch::{Mailbox, Watchers},
 };
@@ -79,6 +81,10 @@ pub struct Partition {
     pub(super) is_copy_noted: AtomicBool,
     /// Batches of producers that the log does not know.
     pub(super) early: EarlyBatches,
+    /// What a KafkaMirror means for appends.
+    pub(super) mirroring: Mirroring,
+    /// Its part in the bucket, where the broker has one.
+    pub(super) tiers: Option<Box<Tiers>>,
 }
 
 impl Partition {
@@ -90,8 +96,12 @@ impl Partition {
         me: Member,
         config: Arc<TopicConfig>,
         state: PartitionState,
-        log: Log,
+        mut log: Log,
     ) -> Partition {
+        let mirroring = Mirroring::of(&state);
+        if state.mirror.is_some() {
+            log.set_config(mirroring.log_config(&config));
+        }
         let reader = log.reader();
         // In what is there this broker may have led (rule 10).
         let remembered = log.latest_epoch().map_or(-1, |latest| latest.epoch);
@@ -118,6 +128,8 @@ impl Partition {
             isr_queued: AtomicBool::new(false),
             is_copy_noted: AtomicBool::new(false),
             early: EarlyBatches::default(),
+            mirroring,
+            tiers: None,
             flush_waiters: Waiters::default(),
             watchers: Watchers::default(),
         }
@@ -150,6 +162,7 @@ impl Partition {
         // Set once, here.
         let _ = partition.myself.set(Arc::downgrade(&partition));
         partition.with_log(|log| partition.listen(log));
+        partition.listen_to_bucket();
         partition
     }
 
@@ -171,7 +184,7 @@ impl Partition {
     pub fn set_config(&self, config: Arc<TopicConfig>) {
         let mut log = self.log.lock();
         if let Some(log) = &mut *log {
-            log.set_config(Arc::new(config.log.clone()));
+            log.set_config(self.mirroring.log_config(&config));
         }
         let mut replica = self.replica.lock();
         let min_in_sync = config.min_in_sync.of(&self.state());
@@ -187,7 +200,13 @@ impl Partition {
     /// OFFSET_OUT_OF_RANGE beyond the high watermark.
     pub fn delete_records(&self, offset: i64) -> Result<i64, PartitionError> {
         let mut log = self.log.lock();
-        let Some(log) = log.as_mut().filter(|_| self.is_leader()) else { return Err(self.not_leader()) };
+        let Some(log) = log.as_mut().filter(|_| self.is_leader() && !self.is_held()) else {
+            return Err(self.not_leader());
+        };
+        if self.is_mirrored() {
+            let message = "the partition follows the source of a KafkaMirror; delete the records there";
+            return Err(self.error(ResponseError::PolicyViolation, message));
+        }
         let high_watermark = self.high_watermark();
         let offset = if offset == -1 { high_watermark } else { offset };
         if !(0..=high_watermark).contains(&offset) {
@@ -197,7 +216,7 @@ impl Partition {
         let start = log.delete_records(offset).map_err(|error| self.storage_error(&error))?;
         self.watchers.mark();
         self.exchanges.each(FollowerSlot::queue);
-        Ok(start)
+        Ok(self.delete_in_bucket(offset).unwrap_or(start))
     }
 
     /// The lowest offset at which a log of this partition begins, of the leader's and those of the other replicas that
@@ -206,7 +225,7 @@ impl Partition {
         let state = self.state();
         let others = state.replicas.iter().filter(|id| **id != self.me.broker && is_up(**id));
         let lowest = others.map(|id| self.exchanges.log_start_of(*id)).min();
-        lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset())
+        lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset()).min(self.start_in_manifest())
     }
 
     /// The high watermark: consumers read below it.
@@ -278,7 +297,7 @@ impl Partition {
         let mut guard = self.log.lock();
         let Some(log) = &mut *guard else { return Ok(None) };
         let mut new = swap(log)?;
-        new.set_config(Arc::new(self.config.load().log.clone()));
+        new.set_config(self.mirroring.log_config(&self.config.load()));
         self.listen(&new);
         self.reader.store(Arc::new(new.reader()));
         let old = std::mem::replace(log, new);

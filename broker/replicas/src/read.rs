@@ -12,7 +12,7 @@ use crate::{clock, stalls::watched};
 
 /// Records of up to so many bytes are always brought into memory: the calls that sending them from their file takes
 /// cost more than the copy.
-const ALWAYS_IN_MEMORY: usize = 4 * 1024;
+pub(super) const ALWAYS_IN_MEMORY: usize = 4 * 1024;
 
 /// Most bytes of records that one answer brings into memory. What a consumer at the log's end finds is less, mostly,
 /// and is cheaper to copy than to send from a file.
@@ -74,12 +74,14 @@ pub struct Fetched {
     pub diverging: Option<(i32, i64)>,
     /// An in-sync replica in the consumer's rack, to read from instead (KIP-392).
     pub nearer: Option<i32>,
+    /// The records come from the bucket, a chunk at a time; where there are none, they are on their way.
+    pub is_from_bucket: bool,
 }
 
 impl Fetched {
     /// Whether the client is told at once, however long it would wait for records.
     pub fn is_urgent(&self) -> bool {
-        self.diverging.is_some() || self.nearer.is_some()
+        self.diverging.is_some() || self.nearer.is_some() || (self.is_from_bucket && !self.records.is_empty())
     }
 }
 
@@ -122,7 +124,7 @@ impl Partition {
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER.
     pub fn check_leads(&self) -> Result<(), PartitionError> {
-        if self.is_leader() { Ok(()) } else { Err(self.not_leader()) }
+        if self.is_leader() && !self.is_held() { Ok(()) } else { Err(self.not_leader()) }
     }
 
     /// Whole batches, from the one that holds the offset on; many of them stay in their file.
@@ -130,7 +132,9 @@ impl Partition {
     /// # Errors
     /// OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER, or a wrong leader epoch.
     pub fn fetch(&self, from: FetchFrom, limits: ReadLimits) -> Result<Fetched, PartitionError> {
-        self.fetch_with(from, limits, |end| watched(|| self.locate(from.offset, end, limits)))
+        self.fetch_from_tiers(from, limits, |from| {
+            self.fetch_with(from, limits, |end| watched(|| self.locate(from.offset, end, limits)))
+        })
     }
 
     /// As [`Partition::fetch`], with the batches in memory.
@@ -142,11 +146,15 @@ impl Partition {
         from: FetchFrom,
         limits: ReadLimits,
     ) -> Result<(Fetched, Bytes), PartitionError> {
-        let mut bytes = Bytes::new();
-        let found = self.fetch_with(from, limits, |end| {
-            bytes = watched(|| self.read_log(from.offset, end, limits))?;
-            Ok(Records::Memory(bytes.clone()))
+        let found = self.fetch_from_tiers(from, ReadLimits { in_memory: usize::MAX, ..limits }, |from| {
+            self.fetch_with(from, limits, |end| {
+                watched(|| self.read_log(from.offset, end, limits)).map(Records::Memory)
+            })
         })?;
+        let bytes = match &found.records {
+            Records::Memory(bytes) => bytes.clone(),
+            Records::File(_) => Bytes::new(),
+        };
         Ok((found, bytes))
     }
 
@@ -197,6 +205,10 @@ impl Partition {
         if from.offset >= found.end {
             return Ok(0);
         }
+        if from.offset < self.reader().log_start_offset() {
+            // Only a read tells what the cache of the bucket has.
+            return Ok(milena_records::MAX_LENGTH);
+        }
         let place = watched(|| self.reader().locate(from.offset, max_bytes, found.end, true))
             .map_err(|error| self.storage_error(&error))?;
         Ok(place.map_or(0, |place| place.len))
@@ -209,14 +221,17 @@ impl Partition {
     pub fn check_fetch(&self, from: FetchFrom) -> Result<Fetched, PartitionError> {
         self.check_epoch(from.leader_epoch)?;
         let serves = self.is_leader() || (from.any_replica && self.follows());
-        if !serves {
+        if !serves || self.is_held() {
             return Err(self.not_leader());
         }
         let high_watermark = self.high_watermark();
         let log_end = self.reader().log_end_offset();
-        let start = self.reader().log_start_offset();
+        let log_start_offset = self.start_for_fetch(from.offset)?;
+        let start = log_start_offset.max(0);
         let diverging = self.divergence(from)?;
-        if diverging.is_none() && !(start..=log_end).contains(&from.offset) {
+        // A group's committed offset is the source's, which may be ahead: the consumer waits for it.
+        let furthest = if self.is_mirrored() { i64::MAX } else { log_end };
+        if diverging.is_none() && !(start..=furthest).contains(&from.offset) {
             let message = format!("offset {} is out of range: the log is [{start}, {log_end})", from.offset);
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }
@@ -231,10 +246,11 @@ impl Partition {
             records: Records::NONE,
             high_watermark,
             last_stable_offset,
-            log_start_offset: start,
+            log_start_offset,
             end,
             diverging,
             nearer: None,
+            is_from_bucket: false,
             aborted: Vec::new(),
         })
     }
@@ -299,6 +315,15 @@ impl Partition {
     /// # Errors
     /// A transaction index cannot be read.
     pub fn aborted(&self, from: FetchFrom, found: &Fetched) -> Result<Vec<(i64, i64)>, PartitionError> {
+        // Where records may leave the disk at any moment, the fetch has looked them up itself.
+        if self.tiers.is_some() { Ok(found.aborted.clone()) } else { self.aborted_on_disk(from, found) }
+    }
+
+    pub(super) fn aborted_on_disk(
+        &self,
+        from: FetchFrom,
+        found: &Fetched,
+    ) -> Result<Vec<(i64, i64)>, PartitionError> {
         if from.reach != Reach::LastStableOffset || found.records.is_empty() {
             return Ok(Vec::new());
         }
@@ -322,7 +347,7 @@ impl Partition {
     }
 
     /// Whether this leader may tell how far a client of that reach can read (rule 4); where the log ends is known always.
-    fn tells_latest(&self, reach: Reach) -> Result<bool, PartitionError> {
+    pub(super) fn tells_latest(&self, reach: Reach) -> Result<bool, PartitionError> {
         if reach == Reach::LogEnd {
             return Ok(true);
         }
@@ -342,8 +367,8 @@ impl Partition {
         }
     }
 
-    /// The log start offset.
-    pub fn earliest_offset(&self) -> FoundOffset {
+    /// The first offset on this disk.
+    pub fn earliest_local_offset(&self) -> FoundOffset {
         let offset = self.reader().log_start_offset();
         FoundOffset { offset, timestamp: -1, leader_epoch: self.reader().epoch_at(offset).unwrap_or(-1) }
     }
@@ -387,7 +412,7 @@ impl Partition {
     }
 
     /// Records that may not be read are not told of.
-    fn readable(
+    pub(super) fn readable(
         &self,
         reach: Reach,
         tells_latest: bool,
@@ -413,6 +438,9 @@ impl Partition {
         let current = self.state().leader_epoch;
         if epoch == current {
             return Ok((epoch, self.reader().log_end_offset()));
+        }
+        if let Some(end) = self.epoch_end_in_bucket(epoch) {
+            return Ok(end);
         }
         Ok(self.reader().epoch_end_offset(epoch).map_or((-1, -1), |end| (end.epoch, end.end_offset)))
     }

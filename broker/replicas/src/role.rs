@@ -25,7 +25,11 @@ impl Partition {
             now_ms: clock::steady_ms(),
         };
         let led = replica.leader().is_some();
-        match replica.learn(state, source, conditions) {
+        let learned = replica.learn(state, source, conditions);
+        if learned != Learned::Refused {
+            self.note_mirror(log, state);
+        }
+        match learned {
             Learned::Refused => {
                 let known = replica.lowest_epoch();
                 if state.leader_epoch < known {

@@ -159,6 +159,11 @@ impl Leader {
         self.advance()
     }
 
+    /// The leader's own log begins anew at `offset`, for all below is committed and kept in the bucket (rule 20).
+    pub fn go_on_from(&mut self, offset: i64) {
+        (self.start, self.log_end, self.durable_end, self.high_watermark) = (offset, offset, offset, offset);
+    }
+
     /// A follower fetches. `log` is the leader's own. A position counts only in this epoch and for the generation that
     /// sent it, and only where the follower's log is the beginning of this one (rules 2, 3 and 6).
     pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {

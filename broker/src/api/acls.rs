@@ -10,7 +10,6 @@ use kafka_protocol::{
     messages::{
         CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
         DescribeAclsResponse,
-        create_acls_request::AclCreation,
         create_acls_response::AclCreationResult,
         delete_acls_request::DeleteAclsFilter,
         delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl},
@@ -19,48 +18,18 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{
-    AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, CLUSTER_NAME, Filter, Operations,
-    PatternFilter, bindings, number, user_of_principal,
+    AclOperation, AclPatternType, AclResourceType, Binding, Filter, PatternFilter, bindings,
 };
 use milena_control::{Refusal, cluster::Users, users::AclChanges};
 
 use super::{Call, group_text::text};
+use crate::auth::bindings::{
+    ANY, KINDS, KINDS_OF_TOKENS, MATCH, OPERATIONS_OF_TOKENS, PATTERNS, PERMISSIONS, find, invalid,
+    number_of, operation, operation_number, read,
+};
 
 /// How long a change may take until this broker goes by it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
-/// What stands for any value in a filter.
-const ANY: i8 = 1;
-/// Kafka has rules about delegation tokens, too: resources and operations of which there are none here.
-const KINDS_OF_TOKENS: [i8; 2] = [6, 7];
-const OPERATIONS_OF_TOKENS: [i8; 2] = [13, 14];
-/// Patterns that are about the resource of a name.
-const MATCH: i8 = 2;
-
-/// Kafka's numbers of what rules are made of.
-const KINDS: [(i8, AclResourceType); 4] = [
-    (2, AclResourceType::Topic),
-    (3, AclResourceType::Group),
-    (4, AclResourceType::Cluster),
-    (5, AclResourceType::TransactionalId),
-];
-const PATTERNS: [(i8, AclPatternType); 2] = [(3, AclPatternType::Literal), (4, AclPatternType::Prefix)];
-const PERMISSIONS: [(i8, AclPermission); 2] = [(2, AclPermission::Deny), (3, AclPermission::Allow)];
-
-fn find<T: Copy>(table: &[(i8, T)], number: i8) -> Option<T> {
-    table.iter().find(|(known, _)| *known == number).map(|(_, value)| *value)
-}
-
-fn number_of<T: PartialEq>(table: &[(i8, T)], value: &T) -> i8 {
-    table.iter().find(|(_, known)| known == value).map_or(0, |(number, _)| *number)
-}
-
-fn operation(wanted: i8) -> Option<AclOperation> {
-    Operations::ALL.iter().find(|operation| operation_number(*operation) == wanted)
-}
-
-fn operation_number(operation: AclOperation) -> i8 {
-    i8::try_from(number(operation)).unwrap_or_default()
-}
 
 fn is_off(call: &Call) -> bool {
     call.node.view().image.users.authorization.is_none()
@@ -126,7 +95,7 @@ fn described(binding: Binding) -> AclDescription {
 pub async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsResponse {
     let wanted: Vec<Result<Binding, Refusal>> = match is_off(call) {
         true => request.creations.iter().map(|_| Err(no_authorizer())).collect(),
-        false => request.creations.iter().map(wanted).collect(),
+        false => request.creations.iter().map(read).collect(),
     };
     let add: Vec<Binding> = wanted.iter().flatten().cloned().collect();
     let failed = change(call, add, true).await;
@@ -240,42 +209,6 @@ fn late() -> Refusal {
 
 fn no_authorizer() -> Refusal {
     Refusal::new(ResponseError::SecurityDisabled, "No Authorizer is configured.")
-}
-
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(ResponseError::InvalidRequest, message)
-}
-
-/// The rule that a client wants to be there.
-fn wanted(creation: &AclCreation) -> Result<Binding, Refusal> {
-    let unknown = |what: &str, number: i8| invalid(format!("Invalid {what} {number}"));
-    if KINDS_OF_TOKENS.contains(&creation.resource_type) {
-        return Err(invalid("There are no delegation tokens here, and no rules about them"));
-    }
-    let kind = find(&KINDS, creation.resource_type)
-        .ok_or_else(|| unknown("resource type", creation.resource_type))?;
-    let pattern = find(&PATTERNS, creation.resource_pattern_type)
-        .ok_or_else(|| unknown("patternType", creation.resource_pattern_type))?;
-    let user = user_of_principal(&creation.principal).filter(|user| !user.is_empty()).ok_or_else(|| {
-        invalid(format!("'{}' is no principal of a user, such as User:alice", &*creation.principal))
-    })?;
-    let name = creation.resource_name.to_string();
-    if name.is_empty() {
-        return Err(invalid("Invalid empty resource name"));
-    }
-    if kind == AclResourceType::Cluster && name != CLUSTER_NAME {
-        return Err(invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}")));
-    }
-    Ok(Binding {
-        kind,
-        name,
-        pattern,
-        user: user.to_owned(),
-        host: creation.host.to_string(),
-        operation: operation(creation.operation).ok_or_else(|| unknown("operation", creation.operation))?,
-        permission: find(&PERMISSIONS, creation.permission_type)
-            .ok_or_else(|| unknown("permissionType", creation.permission_type))?,
-    })
 }
 
 /// A filter as the protocol has it.

@@ -12,12 +12,14 @@ use kafka_protocol::{
 use milena_control::{ConfigChanges, Refusal};
 
 use super::{Call, config_changes, config_changes::Subject};
+use crate::mirrors::Mirrors;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let jobs = request.resources.iter().map(|resource| async {
         let changed = config_changes::apply(
             call,
+            mirrors,
             resource.resource_type,
             &resource.resource_name,
             request.validate_only,

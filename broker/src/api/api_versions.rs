@@ -14,6 +14,7 @@ use milena_control::cluster::Features;
 use milena_protocol::response_frame;
 
 use super::{Answer, Call, other_protocols, table::TABLE};
+use crate::mirrors::coordinators::Relay;
 
 /// Without and with the versions that are unstable.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
@@ -48,8 +49,14 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     let supported = shown.map(|(name, level)| {
         SupportedFeatureKey::default().with_name(name_of(name)).with_min_version(0).with_max_version(level)
     });
-    let common = call.node.view().image.features();
-    let finalized = common.iter().map(|(name, level)| {
+    let image = &call.node.view().image;
+    let (common, limit) = (image.features(), Relay::transaction_version_limit(image));
+    let levels = || {
+        common
+            .iter()
+            .map(|(name, level)| (name, if name == "transaction.version" { level.min(limit) } else { level }))
+    };
+    let finalized = levels().map(|(name, level)| {
         let name = name_of(name);
         FinalizedFeatureKey::default()
             .with_name(name)
@@ -57,7 +64,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .with_max_version_level(level)
     });
     // Clients go by the answer with the highest epoch: it rises with the levels.
-    let epoch = common.iter().map(|(_, level)| i64::from(level)).sum();
+    let epoch = levels().map(|(_, level)| i64::from(level)).sum();
     ApiVersionsResponse::default()
         .with_api_keys(served(call).to_vec())
         .with_supported_features(supported.collect())

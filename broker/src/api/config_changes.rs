@@ -16,7 +16,10 @@ use super::{
     Call, broker_loggers,
     describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_broker_name, check_rights},
 };
-use crate::trail::{object_of_brokers, shown};
+use crate::{
+    mirrors::{Mirrors, TopicPassage},
+    trail::{object_of_brokers, shown},
+};
 
 /// How long a change may take until this broker goes by it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
@@ -32,6 +35,7 @@ pub struct Subject<'a> {
 /// Makes the changes that `changes` derives from the settings of a topic, of brokers or of a group as they are.
 pub async fn apply(
     call: &Call,
+    mirrors: &Mirrors,
     resource_type: i8,
     name: &str,
     validate_only: bool,
@@ -40,7 +44,22 @@ pub async fn apply(
     let refused = |message: String| Err(Refusal::new(ResponseError::InvalidRequest, message));
     check_rights(call, AclOperation::AlterConfigs, resource_type, name).await?;
     match resource_type {
-        TOPIC => apply_to_topic(call, name, validate_only, changes).await,
+        TOPIC => match TopicPassage::open(mirrors, name, APPLIED_WITHIN).await? {
+            Some(passage) => {
+                let changed = passage
+                    .alter(|set| changes(&Subject { set, find: topic_setting }), validate_only)
+                    .await?;
+                if !validate_only {
+                    call.changed(
+                        AclOperation::AlterConfigs,
+                        format_args!("topic/{name}"),
+                        Some(shown(&changed)),
+                    );
+                }
+                Ok(())
+            }
+            None => apply_to_topic(call, name, validate_only, changes).await,
+        },
         BROKER => apply_to_brokers(call, name, validate_only, changes).await,
         GROUP => apply_to_group(call, name, validate_only, changes).await,
         BROKER_LOGGER => {
@@ -75,6 +94,7 @@ async fn apply_to_topic(
     let mut changes = changes(&Subject { set: &topic.config, find: topic_setting })?;
     forget_what_is_not_set(&topic.config, &mut changes);
     settings::check_topic_config(&after(&topic.config, &changes)).map_err(invalid)?;
+    crate::topics::check_tier_settings(&call.node, Some(&topic.config), &after(&topic.config, &changes))?;
     for (name, value) in &mut changes {
         *value = value.take().map(|value| canonical(name, &value));
     }

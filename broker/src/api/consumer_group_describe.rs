@@ -23,7 +23,10 @@ use super::{
     group_text::{nullable, text},
     operations,
 };
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::Coordinators,
+    mirrors::{Mirrors, coordinators::answered},
+};
 
 /// What members of either protocol are called from version 1 on (KIP-1099).
 const CLASSIC: i8 = 0;
@@ -33,12 +36,13 @@ const CONSUMER: i8 = 1;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let asked = request.include_authorized_operations;
     let mut groups = Vec::with_capacity(request.group_ids.len());
     for group_id in request.group_ids {
-        let group = hide(call, describe(call, coordinators, group_id.clone()).await).await;
+        let group = hide(call, describe(call, coordinators, mirrors, group_id.clone()).await).await;
         let asked = asked && group.error_code == 0;
         let operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
         groups.push(group.with_authorized_operations(operations));
@@ -63,10 +67,19 @@ async fn hide(call: &Call, group: DescribedGroup) -> DescribedGroup {
         .with_group_id(group.group_id)
 }
 
-async fn describe(call: &Call, coordinators: &Coordinators, group_id: GroupId) -> DescribedGroup {
+async fn describe(
+    call: &Call,
+    coordinators: &Coordinators,
+    mirrors: &Mirrors,
+    group_id: GroupId,
+) -> DescribedGroup {
     if !call.may(AclOperation::Describe, AclResourceType::Group, &group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return DescribedGroup::default().with_error_code(code).with_group_id(group_id);
+    }
+    let passed = mirrors.relay.describe_consumer(&group_id).await;
+    if let Some(group) = answered(passed, |code| DescribedGroup::default().with_error_code(code)) {
+        return group.with_group_id(group_id);
     }
     let found = coordinators
         .groups

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     auth::rights::Rights,
     coordinators::{Coordinators, show_topics},
+    mirrors::{Mirrors, coordinators::answered},
 };
 
 /// From this version on members choose their ids themselves.
@@ -43,28 +44,36 @@ impl Viewer for Rights {
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    match beat(call, coordinators, request).await {
-        Ok(heartbeat) => answer(heartbeat),
-        Err(refusal) => ConsumerGroupHeartbeatResponse::default()
-            .with_error_code(refusal.error.code())
-            .with_error_message(Some(text(refusal.message)).filter(|message| !message.is_empty())),
+    let failed = |code| ConsumerGroupHeartbeatResponse::default().with_error_code(code);
+    let refused = |refusal: Refusal| {
+        let message = Some(text(refusal.message)).filter(|message| !message.is_empty());
+        failed(refusal.error.code()).with_error_message(message)
+    };
+    let member = match admit(call, &request).await {
+        Ok(member) => member,
+        Err(refusal) => return refused(refusal),
+    };
+    let passed = mirrors.relay.consumer_heartbeat(call.head.api_version, &request, &member).await;
+    match answered(passed, failed) {
+        Some(response) => response,
+        None => beat(call, coordinators, member).await.map_or_else(refused, answer),
     }
 }
 
-async fn beat(
-    call: &Call,
-    coordinators: &Coordinators,
-    request: ConsumerGroupHeartbeatRequest,
-) -> HeartbeatResponse {
+async fn admit(call: &Call, request: &ConsumerGroupHeartbeatRequest) -> Result<HeartbeatRequest, Refusal> {
     if call.node.view().image.features().level("group.version") == 0 {
         let message =
             "not every broker of this cluster has the consumer protocol yet: set group.protocol=classic";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
-    check_rights(call, &request).await?;
-    let request = translate(call, request)?;
+    check_rights(call, request).await?;
+    translate(call, request.clone())
+}
+
+async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
     // It is heard even while nothing can be written: sessions go on.

@@ -16,14 +16,24 @@ use milena_control::Refusal;
 use milena_crds::moves::Moves;
 
 use super::{Call, create_topics::ids, request_wait};
-use crate::{assignments, auth::rights::unauthorized, topics, trail::is_made};
+use crate::{
+    assignments,
+    auth::rights::unauthorized,
+    mirrors::{Mirrors, TopicPassage},
+    topics,
+    trail::is_made,
+};
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+pub async fn handle(
+    call: &Call,
+    mirrors: &Mirrors,
+    request: CreatePartitionsRequest,
+) -> CreatePartitionsResponse {
     let wait = request_wait(request.timeout_ms);
     let jobs = request.topics.iter().map(|topic| async {
         let answer = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
-        match grow(call, topic, request.validate_only, wait).await {
+        match grow(call, mirrors, topic, request.validate_only, wait).await {
             Ok(()) => answer,
             Err(refusal) => answer
                 .with_error_code(refusal.code.code())
@@ -35,6 +45,7 @@ pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePart
 
 async fn grow(
     call: &Call,
+    mirrors: &Mirrors,
     asked: &CreatePartitionsTopic,
     validate_only: bool,
     wait: Duration,
@@ -42,6 +53,7 @@ async fn grow(
     if !call.may(AclOperation::Alter, AclResourceType::Topic, &asked.name).await {
         return Err(unauthorized(AclResourceType::Topic));
     }
+    let passage = TopicPassage::open(mirrors, &asked.name, wait).await?;
     let view = call.node.view();
     let topic = view.image.topic(&asked.name).ok_or_else(|| {
         let message = format!("There is no topic '{}'.", &*asked.name);
@@ -56,10 +68,16 @@ async fn grow(
         }
     };
     if validate_only {
-        return Ok(());
+        return match passage {
+            Some(passage) => passage.grow(asked.count, true).await,
+            None => Ok(()),
+        };
     }
     call.pay_for_partitions(asked.count.saturating_sub(topic.partition_count()))?;
-    let grown = topics::grow(&call.node, topic, asked.count, assignment, wait).await;
+    let grown = match passage {
+        Some(passage) => passage.grow(asked.count, false).await,
+        None => topics::grow(&call.node, topic, asked.count, assignment, wait).await,
+    };
     if is_made(&grown) {
         let change = format!("{} partitions", asked.count);
         call.changed(AclOperation::Alter, format_args!("topic/{}", topic.name), Some(change));

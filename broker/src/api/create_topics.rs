@@ -19,13 +19,14 @@ use milena_crds::{ConfigValue, settings::Config};
 use super::{Call, describe_configs, request_wait};
 use crate::{
     auth::rights::unauthorized,
+    mirrors::{Mirrors, TopicPassage},
     topics,
     topics::{TopicRequest, earlier::Wanted},
     trail::is_made,
 };
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub async fn handle(call: &Call, mirrors: &Mirrors, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let wait = request_wait(request.timeout_ms);
     let mut times: HashMap<&str, usize> = HashMap::new();
     for topic in &request.topics {
@@ -40,13 +41,14 @@ pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsRe
             continue;
         }
         answered.push(name);
-        jobs.push(one(call, topic, twice, request.validate_only, wait));
+        jobs.push(one(call, mirrors, topic, twice, request.validate_only, wait));
     }
     CreateTopicsResponse::default().with_topics(join_all(jobs).await)
 }
 
 async fn one(
     call: &Call,
+    mirrors: &Mirrors,
     topic: &CreatableTopic,
     twice: bool,
     validate_only: bool,
@@ -59,7 +61,7 @@ async fn one(
         true => 0,
         false => ResponseError::TopicAuthorizationFailed.code(),
     };
-    match create(call, topic, twice, validate_only, wait).await {
+    match create(call, mirrors, topic, twice, validate_only, wait).await {
         Ok((_, made)) if configs_error != 0 => answer
             .with_error_message(None)
             .with_topic_id(made.as_ref().map(|made| made.id).unwrap_or_default())
@@ -83,6 +85,7 @@ async fn one(
 
 async fn create(
     call: &Call,
+    mirrors: &Mirrors,
     topic: &CreatableTopic,
     twice: bool,
     validate_only: bool,
@@ -98,7 +101,10 @@ async fn create(
     }
     let asked = asked(topic)?;
     let checked = match Wanted::of(&asked)? {
-        None => topics::check_new(&call.node, asked)?,
+        None => match TopicPassage::open(mirrors, &asked.name, wait).await? {
+            Some(passage) => return pass_on(call, &passage, (topic, asked), validate_only).await,
+            None => topics::check_new(&call.node, asked)?,
+        },
         Some(wanted) => bring_back(call, &asked.name, wanted).await?,
     };
     if validate_only {
@@ -111,6 +117,27 @@ async fn create(
         call.changed(operation, format_args!("topic/{}", checked.name), Some(change));
     }
     Ok((checked, Some(made?)))
+}
+
+/// Has a mirror's source make the topic, which judges the request by its own rules.
+async fn pass_on(
+    call: &Call,
+    passage: &TopicPassage,
+    (topic, asked): (&CreatableTopic, TopicRequest),
+    validate_only: bool,
+) -> Result<(NewTopic, Option<Arc<Topic>>), Refusal> {
+    let mut partitions = asked.partitions.unwrap_or(call.node.config().num_partitions);
+    if !validate_only {
+        call.pay_for_partitions(partitions.max(1))?;
+    }
+    let (made, mut config) = (passage.create(topic, validate_only).await?, asked.config);
+    if let Some(made) = &made {
+        (partitions, config) = (made.partition_count(), made.config.clone());
+        let change = format!("{partitions} partitions");
+        call.changed(AclOperation::Create, format_args!("topic/{}", made.name), Some(change));
+    }
+    let (name, replicas, assignment) = (asked.name, asked.replicas.map(i32::from), Default::default());
+    Ok((NewTopic { name, partitions, replicas, assignment, config, earlier: None, mirrored: None }, made))
 }
 
 /// Checks the way back of a deleted topic. Its records can be read under its new name, and another topic is deleted where it takes

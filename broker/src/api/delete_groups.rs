@@ -7,26 +7,37 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, Response};
 
 use super::{Call, group_text::code};
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::Coordinators,
+    mirrors::{Mirrors, coordinators::group_outcome},
+};
 
 /// Answers one request.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group_id in request.groups_names {
-        let error = delete(call, coordinators, &group_id).await.err();
+        let error = delete(call, coordinators, mirrors, &group_id).await.err();
         results.push(DeletableGroupResult::default().with_group_id(group_id).with_error_code(code(error)));
     }
     DeleteGroupsResponse::default().with_results(results)
 }
 
-async fn delete(call: &Call, coordinators: &Coordinators, group_id: &str) -> Result<(), Error> {
+async fn delete(
+    call: &Call,
+    coordinators: &Coordinators,
+    mirrors: &Mirrors,
+    group_id: &str,
+) -> Result<(), Error> {
     if !call.may(AclOperation::Delete, AclResourceType::Group, group_id).await {
         return Err(Error::GroupAuthorizationFailed);
     }
+    let is_deleted_at_source =
+        group_outcome(mirrors.relay.delete_group(group_id).await).transpose()?.is_some();
     let deleted = coordinators
         .groups
         .ask(group_id, |coordinator, token, now_ms, effects| {
@@ -34,6 +45,7 @@ async fn delete(call: &Call, coordinators: &Coordinators, group_id: &str) -> Res
         })
         .await?;
     match deleted {
+        Response::DeleteGroup(Err(Error::GroupIdNotFound)) if is_deleted_at_source => Ok(()),
         Response::DeleteGroup(result) => result,
         _ => Err(Error::UnknownServerError),
     }

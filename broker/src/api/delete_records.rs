@@ -11,17 +11,19 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_replicas::{Partition, PartitionError, View};
+use milena_control::Refusal;
+use milena_replicas::{Partition, PartitionError};
 use tokio::time::{Instant, sleep};
 
 use super::{Call, request_wait};
+use crate::mirrors::{Mirrors, TopicPassage};
 
 /// How often it is looked whether the other replicas have followed.
 const LOOKS: Duration = Duration::from_millis(2);
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let view = call.node.view();
+pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let until = Instant::now() + request_wait(request.timeout_ms);
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
     call.learn(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let (mut waits, mut topics) = (Vec::new(), Vec::new());
@@ -31,7 +33,9 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
         for asked in &topic.partitions {
             let answer = DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
             let deleted = match may {
-                true => delete(&view, &topic.name, asked.partition_index, asked.offset),
+                true => {
+                    delete(call, mirrors, (&topic.name, asked.partition_index), asked.offset, until).await
+                }
                 false => Err(PartitionError::unauthorized(asked.partition_index)),
             };
             partitions.push(match deleted {
@@ -50,7 +54,6 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
         }
         topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
     }
-    let until = Instant::now() + request_wait(request.timeout_ms);
     loop {
         // A broker that is down is not waited for.
         let view = call.node.view();
@@ -75,12 +78,14 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
     DeleteRecordsResponse::default().with_topics(topics)
 }
 
-fn delete(
-    view: &View,
-    topic: &str,
-    index: i32,
+async fn delete(
+    call: &Call,
+    mirrors: &Mirrors,
+    (topic, index): (&str, i32),
     offset: i64,
+    until: Instant,
 ) -> Result<(Arc<Partition>, i64), PartitionError> {
+    let view = call.node.view();
     let refuse = |code, message: &'static str| Err(PartitionError::new(index, code, message));
     let Some(topic) = view.image.topic(topic) else {
         return refuse(ResponseError::UnknownTopicOrPartition, "no such topic here");
@@ -92,6 +97,12 @@ fn delete(
     if !replica.config().deletes_records() {
         return refuse(ResponseError::PolicyViolation, "the topic's cleanup.policy does not include delete");
     }
-    let start = replica.delete_records(offset)?;
+    replica.check_leads()?;
+    let refused = |refusal: Refusal| PartitionError::new(index, refusal.code, refusal.message);
+    let wait = until.saturating_duration_since(Instant::now());
+    let start = match TopicPassage::open(mirrors, &topic.name, wait).await.map_err(refused)? {
+        Some(passage) => passage.delete_records(index, offset).await.map_err(refused)?,
+        None => replica.delete_records(offset)?,
+    };
     Ok((replica.clone(), start))
 }

@@ -15,18 +15,29 @@ use milena_control::Refusal;
 use uuid::Uuid;
 
 use super::{Call, metadata::topic_name, request_wait};
-use crate::{auth::rights::unauthorized, topics, trail::is_made};
+use crate::{
+    auth::rights::unauthorized,
+    mirrors::{Mirrors, TopicPassage},
+    topics,
+    trail::is_made,
+};
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let wait = request_wait(request.timeout_ms);
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
     let asked = by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)));
-    let jobs = asked.map(|(name, id)| one(call, name, id, wait));
+    let jobs = asked.map(|(name, id)| one(call, mirrors, name, id, wait));
     DeleteTopicsResponse::default().with_responses(join_all(jobs).await)
 }
 
-async fn one(call: &Call, name: Option<TopicName>, id: Uuid, wait: Duration) -> DeletableTopicResult {
+async fn one(
+    call: &Call,
+    mirrors: &Mirrors,
+    name: Option<TopicName>,
+    id: Uuid,
+    wait: Duration,
+) -> DeletableTopicResult {
     // An empty name beside an id is none.
     let name = name.filter(|name| id.is_nil() || !name.is_empty());
     let answer = DeletableTopicResult::default().with_name(name.clone()).with_topic_id(id);
@@ -68,7 +79,11 @@ async fn one(call: &Call, name: Option<TopicName>, id: Uuid, wait: Duration) -> 
     if let Err(refusal) = call.pay_for_partitions(topic.partition_count()) {
         return refused(answer, refusal);
     }
-    let deleted = topics::delete(&call.node, topic.id, wait).await;
+    let deleted = match TopicPassage::open(mirrors, &topic.name, wait).await {
+        Ok(Some(passage)) => passage.delete(topic).await,
+        Ok(None) => topics::delete(&call.node, topic.id, wait).await,
+        Err(refusal) => return refused(answer, refusal),
+    };
     if is_made(&deleted) {
         call.changed(AclOperation::Delete, format_args!("topic/{}", topic.name), None::<&str>);
     }

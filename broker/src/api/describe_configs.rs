@@ -3,7 +3,9 @@
 mod connections;
 mod deleted_topics;
 mod json_list;
+mod mirrors;
 mod offsets_reached;
+mod peer_cluster;
 
 use std::borrow::Cow;
 
@@ -62,6 +64,8 @@ pub async fn handle(
             deleted_topics::describe(call, &resource).await
         } else if connections::is_asked(&resource) {
             connections::describe(call, &resource).await
+        } else if mirrors::is_asked(&resource) {
+            mirrors::describe(call, &resource).await
         } else if offsets_reached::is_asked(&resource) {
             offsets_reached::describe(call, coordinators, &resource).await
         } else {
@@ -138,6 +142,9 @@ fn describe(
                 let message = format!("There is no topic '{name}'.");
                 Refusal::new(ResponseError::UnknownTopicOrPartition, message)
             })?;
+            if peer_cluster::is_asked(resource) {
+                return Ok(peer_cluster::describe(call, &view.image, topic));
+            }
             Ok(topic_settings(&call.node.config(), &topic.config, &topic.partitions))
         }
         BROKER => {

@@ -15,7 +15,10 @@ use super::{
     group_text::{nullable, text},
     operations,
 };
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::Coordinators,
+    mirrors::{Mirrors, coordinators::answered},
+};
 
 /// From this version on a group that does not exist is an error (KIP-1043).
 const TELLS_NOT_FOUND: i16 = 6;
@@ -24,12 +27,13 @@ const TELLS_NOT_FOUND: i16 = 6;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let asked = request.include_authorized_operations;
     let mut groups = Vec::with_capacity(request.groups.len());
     for group_id in request.groups {
-        let group = describe(call, coordinators, group_id.clone()).await;
+        let group = describe(call, coordinators, mirrors, group_id.clone()).await;
         let asked = asked && group.error_code == 0;
         let operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
         groups.push(group.with_authorized_operations(operations));
@@ -37,10 +41,19 @@ pub async fn handle(
     DescribeGroupsResponse::default().with_groups(groups)
 }
 
-async fn describe(call: &Call, coordinators: &Coordinators, group_id: GroupId) -> DescribedGroup {
+async fn describe(
+    call: &Call,
+    coordinators: &Coordinators,
+    mirrors: &Mirrors,
+    group_id: GroupId,
+) -> DescribedGroup {
     if !call.may(AclOperation::Describe, AclResourceType::Group, &group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return DescribedGroup::default().with_error_code(code).with_group_id(group_id);
+    }
+    let passed = mirrors.relay.describe(&group_id).await;
+    if let Some(group) = answered(passed, |code| DescribedGroup::default().with_error_code(code)) {
+        return group.with_group_id(group_id);
     }
     let found =
         coordinators.groups.with(&group_id, |coordinator, _, _| coordinator.describe(&group_id)).await;

@@ -17,12 +17,13 @@ use milena_coordinators::{
 use milena_replicas::clock;
 
 use super::{Call, group_text::text};
-use crate::coordinators::Coordinators;
+use crate::{coordinators::Coordinators, mirrors::Mirrors};
 
 /// Answers DescribeTransactions.
 pub async fn describe(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let mut states = Vec::with_capacity(request.transactional_ids.len());
@@ -34,9 +35,13 @@ pub async fn describe(
             states.push(refused.with_transactional_id(id));
             continue;
         }
-        let found =
-            coordinators.transactions.with(&id, |coordinator, _, _| coordinator.describe(&id).map(described));
-        let mut state = match found.await {
+        let found = match mirrors.relay.describe_transaction(&id).await {
+            Ok(state) => Ok(Some(state)),
+            Err(_) => {
+                coordinators.transactions.with(&id, |here, _, _| here.describe(&id).map(described)).await
+            }
+        };
+        let mut state = match found {
             _ if id.is_empty() => refused(Error::InvalidRequest),
             Ok(found) => found.unwrap_or_else(|| refused(Error::TransactionalIdNotFound)),
             Err(error) => refused(error),

@@ -52,7 +52,10 @@ async fn answer_in_time(
 ) -> Result<FetchAnswer, ResponseError> {
     let mut asking = asking(call, request);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(asking.max_bytes);
-    let deadline = Instant::now() + request_wait(request.max_wait_ms);
+    let began = Instant::now();
+    let deadline = began + request_wait(request.max_wait_ms);
+    let bucket_deadline =
+        call.node.object_storage.get().map_or(began, |_| began + call.node.config().remote_fetch_wait);
     let mailbox = fetch.mailbox();
     loop {
         let view = call.node.view();
@@ -63,13 +66,15 @@ async fn answer_in_time(
             .learn(AclOperation::Read, AclResourceType::Topic, unknown.iter().map(|name| &**name))
             .await;
         let reserved = reserve_memory(&call.node.limits, &mut asking).await;
-        let is_late = Instant::now() >= deadline;
+        let now = Instant::now();
+        let is_late = now >= deadline;
+        asking.waits_for_bucket = now < bucket_deadline;
         if let Some(answered) = fetch.look(&view, &asking, min_bytes, is_late)? {
             let session_id = fetch.end(call, fetch_sessions, &view);
             return Ok(answer(call, &view, answered, session_id));
         }
         drop(reserved);
-        let _ = timeout_at(deadline, mailbox.marked()).await;
+        let _ = timeout_at(if is_late { bucket_deadline } else { deadline }, mailbox.marked()).await;
     }
 }
 
@@ -107,7 +112,16 @@ fn asking(call: &Call, request: &FetchRequest) -> Asking {
     let is_sent_on = any_replica && call.node.config().replica_selector == ReplicaSelector::RackAware;
     let rack = is_sent_on.then(|| Arc::from(request.rack_id.as_str()));
     let rights = call.rights.clone();
-    Asking { version: call.head.api_version, reach, max_bytes, memory_bytes, any_replica, rack, rights }
+    Asking {
+        version: call.head.api_version,
+        reach,
+        max_bytes,
+        memory_bytes,
+        any_replica,
+        rack,
+        waits_for_bucket: false,
+        rights,
+    }
 }
 
 fn answer(call: &Call, view: &View, answered: Vec<Answered>, session_id: i32) -> FetchAnswer {

@@ -8,16 +8,23 @@ use super::{
     Call,
     group_text::{code, owned},
 };
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::Coordinators,
+    mirrors::{Mirrors, coordinators::answered},
+};
 
 /// Answers one request.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: messages::HeartbeatRequest,
 ) -> messages::HeartbeatResponse {
     if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
+        return messages::HeartbeatResponse::default().with_error_code(code);
+    }
+    if let Some(code) = answered(mirrors.relay.heartbeat(&request).await.map(|()| 0), |code| code) {
         return messages::HeartbeatResponse::default().with_error_code(code);
     }
     let request = HeartbeatRequest {

@@ -1,5 +1,7 @@
 //! IncrementalAlterConfigs (KIP-339): sets, resets, or edits lists; what is not named stays.
 
+mod serving;
+
 use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
@@ -14,21 +16,27 @@ use milena_control::{ConfigChanges, Refusal};
 use milena_crds::settings::SettingType;
 
 use super::{Call, config_changes, config_changes::Subject};
+use crate::mirrors::Mirrors;
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
+pub async fn handle(
+    call: &Call,
+    mirrors: &Mirrors,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
     let jobs = request.resources.iter().map(|resource| async {
-        let changed = config_changes::apply(
-            call,
-            resource.resource_type,
-            &resource.resource_name,
-            request.validate_only,
-            |subject| changes(subject, &resource.configs),
-        );
+        let changed = match serving::order(resource) {
+            Some((mirror, value)) => serving::set(call, mirror, value, request.validate_only).await,
+            None => {
+                let (kind, name) = (resource.resource_type, &resource.resource_name);
+                let changes = |subject: &Subject<'_>| changes(subject, &resource.configs);
+                config_changes::apply(call, mirrors, kind, name, request.validate_only, changes).await
+            }
+        };
         let answer = AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match changed.await {
+        match changed {
             Ok(()) => answer.with_error_message(None),
             Err(refusal) => answer
                 .with_error_code(refusal.code.code())

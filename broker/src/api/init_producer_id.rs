@@ -8,19 +8,22 @@ use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Init, Producer};
 
 use super::{Call, transactions::code};
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::{Coordinators, new_producer_id},
+    mirrors::{Mirrors, coordinators::answered},
+};
 
 /// Below this version PRODUCER_FENCED is not understood.
 const KNOWS_FENCED: i16 = 4;
 
 /// Answers one request.
 ///
-/// Ids are drawn at random from 2^63: no broker has to ask another, and none is handed out twice by any chance
-/// that matters. An idempotent producer that raises its epoch gets a new id at epoch 0 instead, which fences as well: the
-/// sequences of the old id end with it.
+/// An idempotent producer that raises its epoch gets a new id at epoch 0 instead, which fences as well: the sequences of the
+/// old id end with it.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
     let answer = |producer: Producer, code: i16| {
@@ -33,7 +36,7 @@ pub async fn handle(
     };
     let nobody = Producer { id: -1, epoch: -1 };
     let known = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-    let new_id = new_id();
+    let new_id = new_producer_id();
     let in_two_phases = request.enable_2_pc;
     if let Err(code) =
         check_rights(call, request.transactional_id.as_deref().map(|id| &**id), in_two_phases).await
@@ -56,13 +59,17 @@ pub async fn handle(
     let producer = Some(known).filter(|known| *known != nobody);
     let timeout_ms = if in_two_phases { None } else { Some(request.transaction_timeout_ms) };
     let init = Init { id, timeout_ms, producer, new_id };
+    let passed = mirrors.relay.init(call.head.api_version, &init).await.map(|producer| answer(producer, 0));
+    if let Some(response) = answered(passed, |error| answer(nobody, code(call, error, KNOWS_FENCED))) {
+        return response;
+    }
     let id = init.id.clone();
     let asked = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
         coordinator.init(init, token, now_ms, effects);
     });
     match asked.await.and_then(|response| response) {
         Ok(producer) => answer(producer, 0),
-        Err(error) => answer(nobody, code(call, error, KNOWS_FENCED)),
+        Err(error) => answer(nobody, code(call, error.code(), KNOWS_FENCED)),
     }
 }
 
@@ -88,9 +95,4 @@ async fn check_rights(
         }
         None => Err(ResponseError::ClusterAuthorizationFailed),
     }
-}
-
-/// An unused producer id.
-pub fn new_id() -> i64 {
-    rand::random_range(0..=i64::MAX)
 }

@@ -14,7 +14,10 @@ use super::{
     Call,
     group_text::{client_host, code, nullable, owned, text},
 };
-use crate::coordinators::{Coordinators, show_topics};
+use crate::{
+    coordinators::{Coordinators, show_topics},
+    mirrors::{Mirrors, coordinators::answered},
+};
 
 /// From this version on a member without an id is sent back with one (KIP-394).
 const REQUIRES_MEMBER_ID: i16 = 4;
@@ -27,12 +30,21 @@ const SKIPS_ASSIGNMENT: i16 = 9;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
     let version = call.head.api_version;
     let member_id = request.member_id.clone();
     if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         return failed(version, Error::GroupAuthorizationFailed).with_member_id(member_id);
+    }
+    let passed = mirrors.relay.join(version, &request, || translate(call, request.clone())).await;
+    let passed = passed.map(|(code, response)| answer(version, response).with_error_code(code));
+    let refused = |code| {
+        failed(version, Error::UnknownServerError).with_error_code(code).with_member_id(member_id.clone())
+    };
+    if let Some(response) = answered(passed, refused) {
+        return response;
     }
     let request = translate(call, request);
     let group_id = request.group_id.clone();

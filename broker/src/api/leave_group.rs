@@ -14,7 +14,10 @@ use super::{
     Call,
     group_text::{code, nullable, owned, text},
 };
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::Coordinators,
+    mirrors::{Mirrors, coordinators::group_outcome},
+};
 
 /// From this version on a request names several members (KIP-345).
 const BATCHED: i16 = 3;
@@ -23,6 +26,7 @@ const BATCHED: i16 = 3;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
     let batched = call.head.api_version >= BATCHED;
@@ -33,7 +37,7 @@ pub async fn handle(
         member_id: member_id.to_string(),
         group_instance_id: owned(instance_id),
     };
-    let members = if batched {
+    let members: Vec<LeavingMember> = if batched {
         request
             .members
             .into_iter()
@@ -43,6 +47,9 @@ pub async fn handle(
         vec![member(request.member_id, None)]
     };
     let group_id = request.group_id.to_string();
+    if let Some(left) = group_outcome(mirrors.relay.leave(&group_id, &members).await) {
+        return answer(batched, left);
+    }
     let left = coordinators
         .groups
         .with(&group_id, |coordinator, now_ms, effects| {

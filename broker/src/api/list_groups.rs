@@ -8,20 +8,20 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::GroupListing;
 
 use super::{Call, group_text::text};
-use crate::coordinators::Coordinators;
+use crate::{coordinators::Coordinators, mirrors::Mirrors};
 
 /// Answers one request.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
     let mut groups: Vec<ListedGroup> = Vec::new();
-    let listed = coordinators.groups.each(|coordinator| {
-        let wanted = coordinator.list().filter(|group| {
-            allows(&request.states_filter, group.state) && allows(&request.types_filter, group.kind)
-        });
-        groups.extend(wanted.map(list));
+    let listed = coordinators.groups.each(|coordinator| groups.extend(coordinator.list().map(list)));
+    mirrors.relay.list_with_sources(&mut groups);
+    groups.retain(|group| {
+        allows(&request.states_filter, &group.group_state) && allows(&request.types_filter, &group.group_type)
     });
     if !call.may_on_cluster(AclOperation::Describe).await {
         let (describe, kind) = (AclOperation::Describe, AclResourceType::Group);

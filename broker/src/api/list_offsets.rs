@@ -1,6 +1,8 @@
 //! ListOffsets: offsets by time, and the special ones.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use futures::future::join_all;
 
 use kafka_protocol::{
     ResponseError,
@@ -15,7 +17,9 @@ use milena_control::cluster::Topic;
 use milena_protocol::legacy::max_num_offsets;
 use milena_replicas::{FoundOffset, Partition, PartitionError, Reach, View};
 
-use super::Call;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{Call, request_wait};
 
 /// From this version on answers carry leader epochs (KIP-320).
 const TELLS_EPOCH: i16 = 4;
@@ -31,9 +35,9 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 /// The record of the greatest timestamp (KIP-734).
 const MAX_TIMESTAMP: i64 = -3;
-/// The first offset on local disks (KIP-405): without tiered storage the log start offset.
+/// The first offset on local disks (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
-/// The last offset in tiered storage (KIP-1005), which there is none of.
+/// The last offset in tiered storage (KIP-1005).
 const LATEST_TIERED: i64 = -5;
 /// The first offset that is yet to be put there (KIP-1023).
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
@@ -48,6 +52,14 @@ const SPECIAL: &[(i64, i16)] = &[
     (EARLIEST_PENDING_UPLOAD, 11),
 ];
 
+/// A new leader has so long to read a partition's manifest before its client is told to ask again.
+const MANIFEST_WAIT: Duration = Duration::from_secs(1);
+/// How often it is looked whether it has.
+const LOOKS: Duration = Duration::from_millis(5);
+
+/// So many partitions of a request wait for the bucket at a time.
+const SIDE_BY_SIDE: usize = 16;
+
 /// Who asks.
 #[derive(Clone, Copy)]
 struct Asking {
@@ -56,6 +68,9 @@ struct Asking {
     reach: Reach,
     /// Whether a replica that does not lead answers, too.
     any_replica: bool,
+    /// When the request came, and for how long it waits for the bucket.
+    began: Instant,
+    timeout: Duration,
 }
 
 /// Answers one request.
@@ -69,24 +84,31 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
             _ => Reach::LogEnd,
         },
         any_replica: request.replica_id.0 == DEBUGGER,
+        began: Instant::now(),
+        timeout: match request.timeout_ms {
+            ..=0 => call.node.config().remote_search_timeout,
+            timeout_ms => request_wait(timeout_ms),
+        },
     };
     let named = request.topics.iter().map(|topic| topic.name.as_str());
     call.learn(AclOperation::Describe, AclResourceType::Topic, named).await;
+    let has_bucket = call.node.object_storage.get().is_some();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let found = view.image.topic(&topic.name);
         let may = call.is_allowed(AclOperation::Describe, AclResourceType::Topic, &topic.name);
-        let twice = repeated(&topic.partitions);
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in &topic.partitions {
+        let (twice, view) = (&repeated(&topic.partitions), &*view);
+        let look = |asked| look(asking, view, found, asked, may, twice);
+        let mut outcomes = Vec::with_capacity(topic.partitions.len());
+        for some in topic.partitions.chunks(if has_bucket { SIDE_BY_SIDE } else { 1 }) {
+            match some {
+                [one] => outcomes.push(look(one).await),
+                some => outcomes.extend(join_all(some.iter().map(look).collect::<Vec<_>>()).await),
+            }
+        }
+        let mut partitions = Vec::with_capacity(outcomes.len());
+        for (asked, outcome) in topic.partitions.iter().zip(outcomes) {
             let index = asked.partition_index;
-            let outcome = if !may {
-                Err(PartitionError::unauthorized(index))
-            } else if twice.contains(&index) {
-                Err(asked_twice(index))
-            } else {
-                find(asking, &view, found, asked)
-            };
             match outcome {
                 Ok(all) => partitions.extend(all.iter().map(|found| answer(asking.version, index, found))),
                 Err(error) => partitions.push(refusal(asking.version, &error)),
@@ -95,6 +117,27 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions));
     }
     ListOffsetsResponse::default().with_topics(topics)
+}
+
+/// The answer for one partition of a topic that the client `may` describe, and of which it names some `twice`.
+async fn look(
+    asking: Asking,
+    view: &View,
+    topic: Option<&Arc<Topic>>,
+    asked: &ListOffsetsPartition,
+    may: bool,
+    twice: &HashSet<i32>,
+) -> Result<Vec<FoundOffset>, PartitionError> {
+    let index = asked.partition_index;
+    if !may {
+        return Err(PartitionError::unauthorized(index));
+    }
+    if twice.contains(&index) {
+        return Err(asked_twice(index));
+    }
+    let late =
+        |_| PartitionError::new(index, ResponseError::RequestTimedOut, "the bucket has not answered in time");
+    timeout_at(asking.began + asking.timeout, find(asking, view, topic, asked)).await.map_err(late)?
 }
 
 fn answer(version: i16, index: i32, found: &FoundOffset) -> ListOffsetsPartitionResponse {
@@ -132,7 +175,7 @@ fn before(
     asked: &ListOffsetsPartition,
 ) -> Result<Vec<FoundOffset>, PartitionError> {
     let offsets = match asked.timestamp {
-        EARLIEST => vec![replica.earliest_offset().offset],
+        EARLIEST => vec![replica.earliest_offset()?.offset],
         LATEST => replica.offsets_before(reach, i64::MAX)?,
         time => replica.offsets_before(reach, time)?,
     };
@@ -142,7 +185,7 @@ fn before(
 }
 
 /// One offset; in version 0 there may be several.
-fn find(
+async fn find(
     asking: Asking,
     view: &View,
     topic: Option<&Arc<Topic>>,
@@ -155,7 +198,7 @@ fn find(
             "no such topic here",
         )
     };
-    let Asking { version, reach, any_replica } = asking;
+    let Asking { version, reach, any_replica, began, .. } = asking;
     let time = asked.timestamp;
     if time < 0 && !SPECIAL.iter().any(|(special, from)| *special == time && version >= *from) {
         let message =
@@ -166,6 +209,10 @@ fn find(
     if version > 0 {
         replica.check_epoch(asked.current_leader_epoch)?;
     }
+    let needs_manifest = replica.is_held() || !matches!(time, LATEST | EARLIEST_LOCAL);
+    while needs_manifest && replica.awaits_manifest() && began.elapsed() < MANIFEST_WAIT {
+        sleep(LOOKS).await;
+    }
     if !any_replica {
         replica.check_leads()?;
     }
@@ -174,10 +221,12 @@ fn find(
     }
     let found = match time {
         LATEST => replica.latest_offset(reach),
-        EARLIEST | EARLIEST_LOCAL => Ok(replica.earliest_offset()),
-        MAX_TIMESTAMP => replica.max_timestamp_offset(reach),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(FoundOffset::NONE),
-        time => replica.offset_for_time(reach, time),
+        EARLIEST => replica.earliest_offset(),
+        EARLIEST_LOCAL => Ok(replica.earliest_local_offset()),
+        MAX_TIMESTAMP => Box::pin(replica.search_max_timestamp(reach)).await,
+        LATEST_TIERED => replica.latest_tiered_offset(),
+        EARLIEST_PENDING_UPLOAD => replica.earliest_pending_offset(),
+        time => Box::pin(replica.search_time(reach, time)).await,
     };
     Ok(vec![found?])
 }

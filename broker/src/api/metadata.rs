@@ -19,18 +19,24 @@ use uuid::Uuid;
 
 use super::{Call, endpoint, operations};
 use crate::{
+    mirrors::{Mirrors, TopicPassage},
     peers::{Peers, wait_for_next_leader},
     topics,
 };
 
 /// Answers one request.
-pub async fn handle(call: &Call, peers: &Peers, request: MetadataRequest) -> MetadataResponse {
+pub async fn handle(
+    call: &Call,
+    peers: &Peers,
+    mirrors: &Mirrors,
+    request: MetadataRequest,
+) -> MetadataResponse {
     let names = asked_names(call, &request);
     learn_rights(call, peers, &names).await;
     let wants_missing = request.allow_auto_topic_creation && call.node.config().auto_create_topics;
     let mut refused = Vec::new();
     if let (Asked::Topics(topics), true) = (&names, wants_missing) {
-        refused = create_missing(call, topics).await;
+        refused = create_missing(call, mirrors, topics).await;
     }
     wait_for_next_leader(peers, |image, broker| is_led(image, &names, broker)).await;
     let image = &peers.shown_image();
@@ -121,6 +127,7 @@ fn find<'a>(image: &'a ClusterImage, name: Option<&TopicName>, id: Uuid) -> Opti
 /// Makes the topics that are asked for and missing; answers those that could not be made, and why.
 async fn create_missing(
     call: &Call,
+    mirrors: &Mirrors,
     asked: &[(Option<TopicName>, Uuid)],
 ) -> Vec<(Option<TopicName>, ResponseError)> {
     let view = call.node.view();
@@ -131,7 +138,12 @@ async fn create_missing(
         if !call.may_on_cluster(create).await && !call.may(create, AclResourceType::Topic, name).await {
             return Some((Some(name.clone()), ResponseError::TopicAuthorizationFailed));
         }
-        let refusal = match topics::ensure(&call.node, name).await {
+        let made = match TopicPassage::open(mirrors, name, topics::BY_THE_WAY).await {
+            Ok(Some(passage)) => passage.ensure().await,
+            Ok(None) => topics::ensure(&call.node, name).await,
+            Err(refusal) => Err(refusal),
+        };
+        let refusal = match made {
             Ok(topic) => {
                 call.changed(create, format_args!("topic/{}", topic.name), Some("asked for by a client"));
                 return None;

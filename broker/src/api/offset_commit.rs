@@ -19,7 +19,10 @@ use super::{
     Call,
     group_text::{code, owned},
 };
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::{Codes, Coordinators},
+    mirrors::{Mirrors, coordinators::NotPassed},
+};
 
 /// From this version on GROUP_ID_NOT_FOUND is understood (KIP-848).
 const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;
@@ -30,6 +33,7 @@ const DEFAULT_RETENTION: i64 = -1;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let view = call.node.view();
@@ -53,14 +57,13 @@ pub async fn handle(
         knows_group_id_not_found: call.head.api_version >= KNOWS_GROUP_ID_NOT_FOUND,
         topics,
     };
-    fill(&mut answers, commit_to(coordinators, commit).await);
+    if !commit.topics.is_empty() && !fill_passed(&mut answers, mirrors.relay.commit(&commit, None).await) {
+        fill(&mut answers, commit_to(coordinators, commit).await);
+    }
     OffsetCommitResponse::default().with_topics(answers)
 }
 
 async fn commit_to(coordinators: &Coordinators, commit: CommitRequest) -> Result<Vec<CommittedTopic>, Error> {
-    if commit.topics.is_empty() {
-        return Ok(Vec::new());
-    }
     let group_id = commit.group_id.clone();
     let committed = coordinators
         .groups
@@ -134,6 +137,22 @@ pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<Commi
             }
         }
     }
+}
+
+/// The same for what was passed on to the source of a mirror; false where it was not.
+pub fn fill_passed(answers: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotPassed>) -> bool {
+    let (codes, of_others) = match passed {
+        Ok(codes) => (codes, 0),
+        Err(NotPassed::Failed(code)) => (Codes::new(), code),
+        Err(NotPassed::Here) => return false,
+    };
+    for topic in answers {
+        for one in topic.partitions.iter_mut().filter(|partition| partition.error_code == 0) {
+            one.error_code =
+                *codes.get(&(topic.name.as_str().into(), one.partition_index)).unwrap_or(&of_others);
+        }
+    }
+    true
 }
 
 #[cfg(test)]

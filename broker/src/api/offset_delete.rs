@@ -18,12 +18,16 @@ use super::{
     group_text::code,
     offset_commit::{learn_to_read, may_not_read},
 };
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::Coordinators,
+    mirrors::{Mirrors, coordinators::NotPassed},
+};
 
 /// Answers one request.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     if !call.may(AclOperation::Delete, AclResourceType::Group, &request.group_id).await {
@@ -33,7 +37,7 @@ pub async fn handle(
     learn_to_read(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let view = call.node.view();
     let mut answers: Vec<OffsetDeleteResponseTopic> = Vec::with_capacity(request.topics.len());
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut topics: Vec<(String, Vec<i32>)> = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let refused = may_not_read(call, &topic.name);
         let found = view.image.topic(&topic.name).filter(|_| refused.is_none());
@@ -51,8 +55,23 @@ pub async fn handle(
         ));
         answers.push(OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(partitions));
     }
+    let passed = mirrors.relay.delete_offsets(&request.group_id, &topics).await;
+    match &passed {
+        Err(NotPassed::Failed(code)) => return OffsetDeleteResponse::default().with_error_code(*code),
+        Err(NotPassed::Here) => {}
+        Ok(refused) => {
+            for (answer, (name, indexes)) in answers.iter_mut().zip(&mut topics) {
+                let code = |index| refused.get(&(name.as_str().into(), index)).copied();
+                indexes.retain(|index| code(*index).is_none());
+                for one in &mut answer.partitions {
+                    one.error_code = code(one.partition_index).unwrap_or(one.error_code);
+                }
+            }
+        }
+    }
     match delete(coordinators, DeleteOffsetsRequest { group_id: request.group_id.to_string(), topics }).await
     {
+        Err(Error::GroupIdNotFound) if passed.is_ok() => OffsetDeleteResponse::default().with_topics(answers),
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
         Ok(deleted) => {
             // The outcome names every partition that there is, in the order of the request.

@@ -22,7 +22,10 @@ use super::{
     Call,
     group_text::{code, text},
 };
-use crate::coordinators::Coordinators;
+use crate::{
+    coordinators::Coordinators,
+    mirrors::{Mirrors, coordinators::group_outcome},
+};
 
 /// From this version on an error of the group has a place of its own in the answer.
 const GROUP_ERROR: i16 = 2;
@@ -33,11 +36,12 @@ const BATCHED: i16 = 8;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     let stable = request.require_stable;
     if call.head.api_version < BATCHED {
-        return one_group(call, coordinators, request.group_id, request.topics, stable).await;
+        return one_group(call, coordinators, mirrors, request.group_id, request.topics, stable).await;
     }
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in request.groups {
@@ -47,7 +51,8 @@ pub async fn handle(
         let answer = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
         let member = (group.member_id.as_deref(), group.member_epoch);
         groups.push(
-            match fetch(call, coordinators, &group.group_id, member, topics.as_deref(), stable).await {
+            match fetch(call, coordinators, mirrors, &group.group_id, member, topics.as_deref(), stable).await
+            {
                 Ok(topics) => answer.with_topics(topics.into_iter().map(topic_of_group).collect()),
                 Err(error) => answer.with_error_code(error.code()),
             },
@@ -59,6 +64,7 @@ pub async fn handle(
 async fn one_group(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     group_id: GroupId,
     topics: Option<Vec<OffsetFetchRequestTopic>>,
     stable: bool,
@@ -66,7 +72,7 @@ async fn one_group(
     let topics = topics.map(|topics| {
         topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
     });
-    match fetch(call, coordinators, &group_id, NO_MEMBER, topics.as_deref(), stable).await {
+    match fetch(call, coordinators, mirrors, &group_id, NO_MEMBER, topics.as_deref(), stable).await {
         Ok(topics) => OffsetFetchResponse::default().with_topics(topics.into_iter().map(topic).collect()),
         Err(error) if call.head.api_version < GROUP_ERROR => {
             let failed = failed(topics.unwrap_or_default(), error);
@@ -84,6 +90,7 @@ type Asked = (TopicName, Vec<i32>);
 async fn fetch(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     group_id: &GroupId,
     (member_id, member_epoch): (Option<&str>, i32),
     topics: Option<&[Asked]>,
@@ -103,17 +110,19 @@ async fn fetch(
         let shown = topics.iter().filter(|(name, _)| is_shown(name));
         shown.map(|asked| with_id(&view, asked)).collect::<Vec<_>>()
     });
-    let found: Result<Vec<FetchedTopic>, Error> = coordinators
-        .groups
-        .with(group_id, |coordinator, _, _| {
-            coordinator.validate_fetch(group_id, member_id, member_epoch)?;
-            Ok(match &topics {
-                Some(topics) => coordinator.fetch(group_id, topics, stable),
-                None => coordinator.fetch_all(group_id, stable),
-            })
-        })
-        .await?;
-    let mut found = found?;
+    let passed = mirrors.relay.fetch(group_id, (member_id, member_epoch), topics.as_deref(), stable).await;
+    let mut found = match group_outcome(passed) {
+        Some(found) => found?,
+        None => {
+            let found = coordinators.groups.with(group_id, |coordinator, _, _| {
+                coordinator.validate_fetch(group_id, member_id, member_epoch).map(|()| match &topics {
+                    Some(topics) => coordinator.fetch(group_id, topics, stable),
+                    None => coordinator.fetch_all(group_id, stable),
+                })
+            });
+            found.await??
+        }
+    };
     if topics.is_none() {
         call.learn(describe, topic, found.iter().map(|topic| topic.name.as_str())).await;
         found.retain(|topic| is_shown(&topic.name));

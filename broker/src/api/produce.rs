@@ -1,6 +1,7 @@
 //! Produce: batches into logs. Everything is done on the connection's task, from the frame to the page cache, and without
 //! reserving memory: what a request and its answer take is used again for the next one.
 
+mod diverted;
 mod rights;
 mod transactions;
 
@@ -22,7 +23,9 @@ use super::{Call, CallError, endpoint, throttle};
 use crate::{
     auth::quotas::percent_seconds,
     coordinators::{Codes, Coordinators, join},
+    mirrors::Passed,
 };
+use transactions::Joins;
 
 /// From this version on topics are named by id (KIP-516).
 const BY_TOPIC_ID: i16 = 13;
@@ -44,9 +47,13 @@ pub struct Appended {
     /// Whether Kubernetes has to be asked what the client may do, before all else.
     is_unasked: bool,
     /// What coordinators have to be asked before anything is appended.
-    joins: Option<Box<transactions::Joins>>,
+    joins: Option<Box<Joins>>,
     /// How long the client has to wait for what it has used.
     throttle_time_ms: i32,
+    /// Whether a KafkaMirror has the say on some of its batches.
+    is_diverted: bool,
+    /// Requests that bring those to the mirror's source.
+    passed: Vec<Passed>,
 }
 
 /// The memory for what becomes of a request's partitions, to be used again.
@@ -85,6 +92,8 @@ impl Appended {
             is_unasked,
             joins: None,
             throttle_time_ms: 0,
+            is_diverted: false,
+            passed: Vec::new(),
         };
         if !is_unasked {
             appended.begin();
@@ -105,7 +114,7 @@ impl Appended {
     fn begin(&mut self) {
         self.joins = transactions::joins(&self.call, &self.request);
         if self.joins.is_none() {
-            self.produce_to_partitions(&Codes::default(), &[]);
+            self.produce_to_partitions(&Codes::default(), Some(&[]));
         }
     }
 
@@ -116,14 +125,18 @@ impl Appended {
             rights::learn(&self.call, &self.request).await;
             self.begin();
         }
-        if let Some(joins) = self.joins.take() {
-            let refused = join(coordinators, &joins.asked).await;
-            self.produce_to_partitions(&refused, &joins.guards);
+        match self.joins.take().as_deref() {
+            Some(Joins::Asked { asked, guards }) => {
+                let refused = join(coordinators, asked).await;
+                self.produce_to_partitions(&refused, Some(guards));
+            }
+            Some(Joins::Diverted) => self.produce_to_partitions(&Codes::default(), None),
+            None => {}
         }
     }
 
-    /// `guards`: of each partition, in the request's order, where a coordinator was asked.
-    fn produce_to_partitions(&mut self, refused: &Codes, guards: &[Guard]) {
+    /// `guards`: of each partition, in the request's order, where a coordinator was asked. None: all are diverted.
+    fn produce_to_partitions(&mut self, refused: &Codes, guards: Option<&[Guard]>) {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);
         let view = call.node.view();
@@ -132,11 +145,13 @@ impl Appended {
         while let Some(topic) = topics.topic() {
             let found = may_write.and_then(|()| find(call, &view, &topic));
             while let Some(partition) = topics.partition() {
-                let guard = guards.get(self.outcomes.0.len()).copied().unwrap_or(unasked);
+                let guard =
+                    guards.map(|guards| guards.get(self.outcomes.0.len()).copied().unwrap_or(unasked));
                 let outcome = match transactions::refusal(call, refused, found, partition.index) {
                     Some(error) => Err(error),
                     None => produce_to_partition(call, &view, found, acks, partition, guard),
                 };
+                self.is_diverted |= outcome.as_ref().is_err_and(|error| error.is_diverted);
                 self.outcomes.0.push(outcome);
             }
         }
@@ -146,6 +161,9 @@ impl Appended {
     /// Ends once everything is where `acks` wants it, or never will be, or the client's time is over. Dropped before its end,
     /// it has lost nothing.
     pub async fn acknowledged(&mut self, waiter: &Arc<Waiter>) {
+        if !self.passed.is_empty() {
+            self.come_back().await;
+        }
         let acks = if self.request.acks == 1 { Acks::Leader } else { Acks::All };
         while let Some(outcome) = self.outcomes.0.get_mut(self.settled) {
             if let Ok((replica, produced)) = outcome {
@@ -240,7 +258,7 @@ fn produce_to_partition(
     topic: Result<&Arc<Topic>, ResponseError>,
     acks: i16,
     partition: ProducedPartition,
-    guard: Guard,
+    guard: Option<Guard>,
 ) -> Outcome {
     let index = partition.index;
     let refuse = |code, message: Cow<'static, str>| Err(PartitionError::new(index, code, message));
@@ -260,9 +278,13 @@ fn produce_to_partition(
         return refuse(ResponseError::InvalidTopicException, "only brokers write to this topic".into());
     }
     let replica = view.replica(topic, index)?;
+    append(call, replica, partition.records, acks, guard.ok_or_else(|| PartitionError::diverted(index))?)
+}
+
+fn append(call: &Call, replica: Arc<Partition>, records: Bytes, acks: i16, guard: Guard) -> Outcome {
     let version = ProduceVersion(call.head.api_version);
     let produced = replica
-        .produce(partition.records, acks == -1, version, guard)
+        .produce(records, acks == -1, version, guard)
         .map_err(|error| transactions::as_understood(call, error))?;
     call.node.metrics.bytes_in.inc_by(produced.bytes);
     call.node.metrics.batches_in.inc();

@@ -8,7 +8,10 @@ use super::{
     Call,
     group_text::{code, nullable, owned},
 };
-use crate::coordinators::{Coordinators, show_topics};
+use crate::{
+    coordinators::{Coordinators, show_topics},
+    mirrors::{Mirrors, coordinators::answered},
+};
 
 /// From this version on the protocol is told (KIP-559).
 const TELLS_PROTOCOL: i16 = 5;
@@ -17,12 +20,17 @@ const TELLS_PROTOCOL: i16 = 5;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: SyncGroupRequest,
 ) -> SyncGroupResponse {
     let version = call.head.api_version;
     let failed = |error: Error| SyncGroupResponse::default().with_error_code(error.code());
     if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         return failed(Error::GroupAuthorizationFailed);
+    }
+    let passed = mirrors.relay.sync(&request).await;
+    if let Some(response) = answered(passed, |code| SyncGroupResponse::default().with_error_code(code)) {
+        return response;
     }
     let assignments = request.assignments.into_iter();
     let request = SyncRequest {

@@ -106,57 +106,59 @@ macro_rules! is_unstable {
 apis! {
     Fetch 0..=18 FetchRequest => fetch::handle(fetch_sessions) as records, needs [Read Topic];
     ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(), needs [Describe Topic];
-    Metadata 0..=13 MetadataRequest => metadata::handle(peers),
+    Metadata 0..=13 MetadataRequest => metadata::handle(peers, mirrors),
         needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
-    OffsetCommit 0..=9 OffsetCommitRequest => offset_commit::handle(coordinators), needs [Read Group, Read Topic];
-    OffsetFetch 0..=9 OffsetFetchRequest => offset_fetch::handle(coordinators),
+    OffsetCommit 0..=9 OffsetCommitRequest => offset_commit::handle(coordinators, mirrors),
+        needs [Read Group, Read Topic];
+    OffsetFetch 0..=9 OffsetFetchRequest => offset_fetch::handle(coordinators, mirrors),
         needs [Describe Group, Describe Topic];
     FindCoordinator 0..=6 FindCoordinatorRequest => find_coordinator::handle(peers),
         needs [Describe Group, Describe TransactionalId];
-    JoinGroup 0..=9 JoinGroupRequest => join_group::handle(coordinators), needs [Read Group];
-    Heartbeat 0..=4 HeartbeatRequest => heartbeat::handle(coordinators), needs [Read Group];
-    LeaveGroup 0..=5 LeaveGroupRequest => leave_group::handle(coordinators), needs [Read Group];
-    SyncGroup 0..=5 SyncGroupRequest => sync_group::handle(coordinators), needs [Read Group];
-    DescribeGroups 0..=6 DescribeGroupsRequest => describe_groups::handle(coordinators), needs [Describe Group];
-    ListGroups 0..=5 ListGroupsRequest => list_groups::handle(coordinators),
+    JoinGroup 0..=9 JoinGroupRequest => join_group::handle(coordinators, mirrors), needs [Read Group];
+    Heartbeat 0..=4 HeartbeatRequest => heartbeat::handle(coordinators, mirrors), needs [Read Group];
+    LeaveGroup 0..=5 LeaveGroupRequest => leave_group::handle(coordinators, mirrors), needs [Read Group];
+    SyncGroup 0..=5 SyncGroupRequest => sync_group::handle(coordinators, mirrors), needs [Read Group];
+    DescribeGroups 0..=6 DescribeGroupsRequest => describe_groups::handle(coordinators, mirrors),
+        needs [Describe Group];
+    ListGroups 0..=5 ListGroupsRequest => list_groups::handle(coordinators, mirrors),
         needs [Describe Cluster, Describe Group];
     SaslHandshake 0..=1 SaslHandshakeRequest => sasl_handshake::handle();
     ApiVersions 0..=4 ApiVersionsRequest => api_versions::handle();
-    CreateTopics 0..=7 CreateTopicsRequest => create_topics::handle(),
+    CreateTopics 0..=7 CreateTopicsRequest => create_topics::handle(mirrors),
         needs [Create Cluster, Create Topic, DescribeConfigs Topic, Describe Topic, Read Topic, Delete Cluster,
             Delete Topic];
-    DeleteTopics 0..=6 DeleteTopicsRequest => delete_topics::handle(),
+    DeleteTopics 0..=6 DeleteTopicsRequest => delete_topics::handle(mirrors),
         needs [Delete Cluster, Delete Topic, Describe Topic];
-    DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(), needs [Delete Topic];
-    InitProducerId 0..=5 InitProducerIdRequest => init_producer_id::handle(coordinators),
+    DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(mirrors), needs [Delete Topic];
+    InitProducerId 0..=5 InitProducerIdRequest => init_producer_id::handle(coordinators, mirrors),
         needs [Write TransactionalId, TwoPhaseCommit TransactionalId, IdempotentWrite Cluster, Write Topic],
         next unstable;
     OffsetForLeaderEpoch 0..=4 OffsetForLeaderEpochRequest => offset_for_leader_epoch::handle(),
         needs [ClusterAction Cluster, Describe Topic];
-    AddPartitionsToTxn 0..=5 AddPartitionsToTxnRequest => transactions::add_partitions(coordinators),
+    AddPartitionsToTxn 0..=5 AddPartitionsToTxnRequest => transactions::add_partitions(coordinators, mirrors),
         needs [Write TransactionalId, Write Topic];
-    AddOffsetsToTxn 0..=4 AddOffsetsToTxnRequest => transactions::add_offsets(coordinators),
+    AddOffsetsToTxn 0..=4 AddOffsetsToTxnRequest => transactions::add_offsets(coordinators, mirrors),
         needs [Write TransactionalId, Read Group];
-    EndTxn 0..=5 EndTxnRequest => transactions::end(coordinators), needs [Write TransactionalId];
+    EndTxn 0..=5 EndTxnRequest => transactions::end(coordinators, mirrors), needs [Write TransactionalId];
     WriteTxnMarkers 1..=1 WriteTxnMarkersRequest => write_txn_markers::handle(coordinators),
         needs [Alter Cluster, ClusterAction Cluster];
-    TxnOffsetCommit 0..=5 TxnOffsetCommitRequest => txn_offset_commit::handle(coordinators),
+    TxnOffsetCommit 0..=5 TxnOffsetCommitRequest => txn_offset_commit::handle(coordinators, mirrors),
         needs [Write TransactionalId, Read Group, Read Topic];
     DescribeAcls 0..=3 DescribeAclsRequest => acls::describe(), only for Describe;
     CreateAcls 0..=3 CreateAclsRequest => acls::create(), only for Alter;
     DeleteAcls 0..=3 DeleteAclsRequest => acls::delete(), only for Alter;
     DescribeConfigs 0..=4 DescribeConfigsRequest => describe_configs::handle(coordinators),
         needs [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Topic, Describe Group];
-    AlterConfigs 0..=2 AlterConfigsRequest => alter_configs::handle(),
+    AlterConfigs 0..=2 AlterConfigsRequest => alter_configs::handle(mirrors),
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
     AlterReplicaLogDirs 0..=2 AlterReplicaLogDirsRequest => alter_replica_log_dirs::handle(moves),
         only for Alter;
     DescribeLogDirs 0..=4 DescribeLogDirsRequest => describe_log_dirs::handle(moves), only for Describe;
     SaslAuthenticate 0..=2 SaslAuthenticateRequest => sasl_authenticate::handle();
-    CreatePartitions 0..=3 CreatePartitionsRequest => create_partitions::handle(), needs [Alter Topic];
-    DeleteGroups 0..=2 DeleteGroupsRequest => delete_groups::handle(coordinators), needs [Delete Group];
+    CreatePartitions 0..=3 CreatePartitionsRequest => create_partitions::handle(mirrors), needs [Alter Topic];
+    DeleteGroups 0..=2 DeleteGroupsRequest => delete_groups::handle(coordinators, mirrors), needs [Delete Group];
     ElectLeaders 0..=2 ElectLeadersRequest => elect_leaders::handle(), only for Alter;
-    IncrementalAlterConfigs 0..=1 IncrementalAlterConfigsRequest => incremental_alter_configs::handle(),
+    IncrementalAlterConfigs 0..=1 IncrementalAlterConfigsRequest => incremental_alter_configs::handle(mirrors),
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
     AlterPartitionReassignments 0..=1 AlterPartitionReassignmentsRequest
         => alter_partition_reassignments::handle(), only for Alter;
@@ -170,18 +172,19 @@ apis! {
         => describe_user_scram_credentials::handle(), only for Describe;
     AlterUserScramCredentials 0..=0 AlterUserScramCredentialsRequest
         => alter_user_scram_credentials::handle(), only for Alter;
-    OffsetDelete 0..=0 OffsetDeleteRequest => offset_delete::handle(coordinators), needs [Delete Group, Read Topic];
+    OffsetDelete 0..=0 OffsetDeleteRequest => offset_delete::handle(coordinators, mirrors),
+        needs [Delete Group, Read Topic];
     UpdateFeatures 0..=2 UpdateFeaturesRequest => update_features::handle(), only for Alter;
     DescribeQuorum 0..=2 DescribeQuorumRequest => describe_quorum::handle(), only for Describe;
     DescribeCluster 0..=2 DescribeClusterRequest => describe_cluster::handle(), needs [Describe Cluster];
     DescribeProducers 0..=0 DescribeProducersRequest => describe_producers::handle(), needs [Read Topic];
-    DescribeTransactions 0..=0 DescribeTransactionsRequest => describe_transactions::describe(coordinators),
+    DescribeTransactions 0..=0 DescribeTransactionsRequest => describe_transactions::describe(coordinators, mirrors),
         needs [Describe TransactionalId, Describe Topic];
     ListTransactions 0..=2 ListTransactionsRequest => describe_transactions::list(coordinators),
         needs [Describe TransactionalId];
-    ConsumerGroupHeartbeat 0..=1 ConsumerGroupHeartbeatRequest => consumer_group_heartbeat::handle(coordinators),
+    ConsumerGroupHeartbeat 0..=1 ConsumerGroupHeartbeatRequest => consumer_group_heartbeat::handle(coordinators, mirrors),
         needs [Read Group, Describe Topic];
-    ConsumerGroupDescribe 0..=1 ConsumerGroupDescribeRequest => consumer_group_describe::handle(coordinators),
+    ConsumerGroupDescribe 0..=1 ConsumerGroupDescribeRequest => consumer_group_describe::handle(coordinators, mirrors),
         needs [Describe Group, Describe Topic];
     ListConfigResources 0..=1 ListConfigResourcesRequest => list_config_resources::handle(),
         only for DescribeConfigs;

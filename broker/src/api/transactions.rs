@@ -16,9 +16,10 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, Topics};
 
-use super::{Call, init_producer_id::new_id};
+use super::Call;
 use crate::{
-    coordinators::{Coordinators, OFFSETS_TOPIC},
+    coordinators::{Coordinators, OFFSETS_TOPIC, new_producer_id},
+    mirrors::{Mirrors, coordinators::answered},
     topics,
 };
 
@@ -30,19 +31,16 @@ const EPOCH_PER_TRANSACTION: i16 = 5;
 const KNOWS_FENCED: i16 = 2;
 
 /// Kafka's code, as a client of that version understands it.
-pub fn code(call: &Call, error: Error, knows_fenced: i16) -> i16 {
-    match error {
-        Error::ProducerFenced if call.head.api_version < knows_fenced => {
-            ResponseError::InvalidProducerEpoch.code()
-        }
-        error => error.code(),
-    }
+pub fn code(call: &Call, code: i16, knows_fenced: i16) -> i16 {
+    let is_unknown = code == Error::ProducerFenced.code() && call.head.api_version < knows_fenced;
+    if is_unknown { ResponseError::InvalidProducerEpoch.code() } else { code }
 }
 
 /// Answers AddPartitionsToTxn.
 pub async fn add_partitions(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     if call.head.api_version >= BATCHED {
@@ -53,7 +51,7 @@ pub async fn add_partitions(
         let mut results = Vec::with_capacity(request.transactions.len());
         for transaction in request.transactions {
             let id = transaction.transactional_id.clone();
-            let topics = add_to_one(call, coordinators, transaction).await;
+            let topics = add_to_one(call, coordinators, mirrors, transaction).await;
             results.push(
                 AddPartitionsToTxnResult::default().with_transactional_id(id).with_topic_results(topics),
             );
@@ -67,7 +65,7 @@ pub async fn add_partitions(
         .with_topics(request.v3_and_below_topics);
     let topics = match refused(call, &transaction).await {
         Some(refused) => refused,
-        None => add_to_one(call, coordinators, transaction).await,
+        None => add_to_one(call, coordinators, mirrors, transaction).await,
     };
     AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics)
 }
@@ -104,6 +102,7 @@ async fn may_write(call: &Call, transactional_id: &str) -> bool {
 async fn add_to_one(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     transaction: AddPartitionsToTxnTransaction,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let id = transaction.transactional_id.to_string();
@@ -134,17 +133,27 @@ async fn add_to_one(
     }
     let generation =
         if call.head.api_version >= BATCHED { Generation::EpochPerTransaction } else { Generation::First };
-    let added = add(coordinators, Add { id, producer, partitions, generation }).await;
-    let code = added.map_or_else(|error| code(call, error, KNOWS_FENCED), |()| 0);
+    let code = add(call, coordinators, mirrors, Add { id, producer, partitions, generation }, None).await;
     answer(&transaction.topics, |_, _| code)
 }
 
-async fn add(coordinators: &Coordinators, request: Add) -> Result<(), Error> {
+/// The answer is Kafka's code. `group_id`: of AddOffsetsToTxn.
+async fn add(
+    call: &Call,
+    coordinators: &Coordinators,
+    mirrors: &Mirrors,
+    request: Add,
+    group_id: Option<&str>,
+) -> i16 {
+    let passed = mirrors.relay.add(call.head.api_version, &request, group_id).await.map(|()| 0);
+    if let Some(code) = answered(passed, |error| code(call, error, KNOWS_FENCED)) {
+        return code;
+    }
     let id = request.id.clone();
     let added = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
         coordinator.add_partitions(request, token, now_ms, effects);
     });
-    added.await?.map(|_| ())
+    added.await.and_then(|added| added).map_or_else(|error| code(call, error.code(), KNOWS_FENCED), |_| 0)
 }
 
 fn answer(
@@ -168,6 +177,7 @@ fn answer(
 pub async fn add_offsets(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
     let refused = if !may_write(call, &request.transactional_id).await {
@@ -191,18 +201,19 @@ pub async fn add_offsets(
         partitions: Topics::from([(OFFSETS_TOPIC.into(), BTreeSet::from([index]))]),
         generation: Generation::First,
     };
-    let added = add(coordinators, add_request).await;
-    let code = added.map_or_else(|error| code(call, error, KNOWS_FENCED), |()| 0);
+    let code = add(call, coordinators, mirrors, add_request, Some(&request.group_id)).await;
     AddOffsetsToTxnResponse::default().with_error_code(code)
 }
 
 /// Answers EndTxn.
-pub async fn end(call: &Call, coordinators: &Coordinators, request: EndTxnRequest) -> EndTxnResponse {
+pub async fn end(
+    call: &Call,
+    coordinators: &Coordinators,
+    mirrors: &Mirrors,
+    request: EndTxnRequest,
+) -> EndTxnResponse {
     if !may_write(call, &request.transactional_id).await {
-        return EndTxnResponse::default()
-            .with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code())
-            .with_producer_id(ProducerId(-1))
-            .with_producer_epoch(-1);
+        return end_answer(None, ResponseError::TransactionalIdAuthorizationFailed.code());
     }
     let has_epoch = call.head.api_version >= EPOCH_PER_TRANSACTION;
     let request = End {
@@ -210,8 +221,12 @@ pub async fn end(call: &Call, coordinators: &Coordinators, request: EndTxnReques
         producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
         is_commit: request.committed,
         generation: if has_epoch { Generation::EpochPerTransaction } else { Generation::First },
-        new_id: new_id(),
+        new_id: new_producer_id(),
     };
+    let passed = mirrors.relay.end(call.head.api_version, &request).await.map(|next| end_answer(next, 0));
+    if let Some(response) = answered(passed, |error| end_answer(None, code(call, error, KNOWS_FENCED))) {
+        return response;
+    }
     let ended = coordinators.transactions.ask(&request.id, |coordinator, token, now_ms, effects| {
         coordinator.end(&request, token, now_ms, effects);
     });
@@ -222,8 +237,12 @@ pub async fn end(call: &Call, coordinators: &Coordinators, request: EndTxnReques
         Err(Error::InvalidTxnState) if !request.is_commit && call.head.api_version < KNOWS_FENCED => {
             (None, Error::InvalidProducerIdMapping.code())
         }
-        Err(error) => (None, code(call, error, KNOWS_FENCED)),
+        Err(error) => (None, code(call, error.code(), KNOWS_FENCED)),
     };
+    end_answer(producer, code)
+}
+
+fn end_answer(producer: Option<Producer>, code: i16) -> EndTxnResponse {
     let producer = producer.unwrap_or(Producer { id: -1, epoch: -1 });
     EndTxnResponse::default()
         .with_error_code(code)

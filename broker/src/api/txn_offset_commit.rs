@@ -26,9 +26,15 @@ use milena_coordinators::{
 use super::{
     Call,
     group_text::owned,
-    offset_commit::{fill, learn_to_read, may_not_read, split},
+    offset_commit::{fill, fill_passed, learn_to_read, may_not_read, split},
 };
-use crate::coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join};
+use crate::{
+    coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join},
+    mirrors::{
+        Mirrors,
+        coordinators::{InTransaction, NotPassed},
+    },
+};
 
 /// From this version on the first commit makes the group part of the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 5;
@@ -39,6 +45,7 @@ const KNOWS_ABORTABLE: i16 = 4;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    mirrors: &Mirrors,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     let view = call.node.view();
@@ -74,13 +81,23 @@ pub async fn handle(
         knows_group_id_not_found: false,
         topics,
     };
-    match join_transaction(call, coordinators, &request.transactional_id, producer, &commit.group_id).await {
-        Ok(guard) => fill(&mut answers, commit_for(call, coordinators, commit, producer, guard).await),
-        Err(code) => {
-            let partitions = answers.iter_mut().flat_map(|topic| &mut topic.partitions);
-            let known = partitions.filter(|partition| partition.error_code == 0);
-            known.for_each(|partition| partition.error_code = code);
+    let (id, version) = (request.transactional_id.as_str(), call.head.api_version);
+    let mut joined = join_transaction(call, coordinators, id, producer, &commit.group_id).await;
+    if joined.is_ok()
+        && version >= ADDS_PARTITIONS
+        && let Err(NotPassed::Failed(code)) = mirrors.relay.add_offsets(id, producer, &commit.group_id).await
+    {
+        joined = Err(code);
+    }
+    match joined {
+        Ok(_) if commit.topics.is_empty() => {}
+        Ok(guard) => {
+            let transaction = InTransaction { id, producer, guard, version };
+            if !fill_passed(&mut answers, mirrors.relay.commit(&commit, Some(transaction)).await) {
+                fill(&mut answers, commit_for(call, coordinators, commit, producer, guard).await);
+            }
         }
+        Err(code) => _ = fill_passed(&mut answers, Err(NotPassed::Failed(code))),
     }
     TxnOffsetCommitResponse::default().with_topics(answers.into_iter().map(transactional).collect())
 }
@@ -136,9 +153,6 @@ async fn commit_for(
     producer: Producer,
     guard: Guard,
 ) -> Result<Vec<CommittedTopic>, Error> {
-    if commit.topics.is_empty() {
-        return Ok(Vec::new());
-    }
     let groups = &coordinators.groups;
     let group_id = commit.group_id.clone();
     // The log would refuse it, too, and with it all that the coordinator has done since.

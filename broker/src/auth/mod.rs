@@ -1,5 +1,6 @@
 //! What the user at the other end of a connection may do, and how much of the broker that user may take.
 
+pub(crate) mod bindings;
 pub mod quotas;
 mod requester;
 pub mod rights;

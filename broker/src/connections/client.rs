@@ -2,7 +2,7 @@
 //! of their requests. What the client sends meanwhile waits in the socket. Produce requests that wait for their
 //! acknowledgement do so side by side.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader};
@@ -19,6 +19,7 @@ use crate::{
     broker::Broker,
     memory,
     metrics::{RequestStage, RequestTimer},
+    mirrors::Relay,
     peers, reports,
     write::{idle, write_bytes, write_frame},
 };
@@ -36,6 +37,8 @@ struct Client {
     share: FairShare,
     /// Nothing is read from it before then: it has used more than its quotas allow.
     muted_until: Option<Instant>,
+    /// Its way to the source of a KafkaMirror, once it has written to a mirrored topic.
+    relay: Option<Box<Relay>>,
 }
 
 /// What a connection waits for.
@@ -79,7 +82,8 @@ pub async fn serve(
     let _listed = broker.node.connected.add(connection.peer(), now_ms());
     let (pipeline, share) = Default::default();
     let requester = Requester::new(connection.peer().clone());
-    let mut client = Client { connection, broker, requester, pipeline, share, muted_until: None };
+    let mut client =
+        Client { connection, broker, requester, pipeline, share, muted_until: None, relay: None };
     // Nothing more is read: what waits is answered yet.
     let mut ends = false;
     while !ends || !client.pipeline.is_empty() {
@@ -152,7 +156,10 @@ impl Client {
                 api::begin_produce(&self.broker.node, &self.requester, frame.bytes, self.pipeline.outcomes());
             let mut request = request.map_err(invalid)?;
             request.join_transaction(&self.broker.coordinators).await;
-            metrics.end_stage(&mut timer, RequestStage::Log);
+            if request.is_diverted() {
+                Box::pin(self.divert(&mut request)).await?;
+            }
+            self.broker.node.metrics.requests.end_stage(&mut timer, RequestStage::Log);
             self.pipeline.push(request, timer, frame.memory);
             // Before the next one is read, and before others go on.
             while self.pipeline.ready().now_or_never().is_some() {
@@ -162,10 +169,27 @@ impl Client {
         }
         self.answer_waiting().await?;
         if let Some(question) = peers::question_of_first_release(&self.broker.peers, &frame.bytes) {
-            let answer = reports::answer(&self.broker.node, &question?);
+            let answer = reports::answer(&self.broker, &question?);
             return write_bytes(&self.connection, &self.broker.node, &answer).await;
         }
         self.answer_request(frame, timer).await
+    }
+
+    /// Lets a KafkaMirror have its say on a request. Those before it are answered meanwhile.
+    async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
+        let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
+        {
+            let mut diverted = pin!(request.divert(&mut relay, &broker.mirrors, &broker.coordinators));
+            loop {
+                tokio::select! {
+                    biased;
+                    () = &mut diverted => break,
+                    () = self.pipeline.ready() => self.answer_oldest().await?,
+                }
+            }
+        }
+        self.relay = Some(relay);
+        Ok(())
     }
 
     /// Answers the oldest Produce request.

@@ -145,7 +145,7 @@ async fn answer_broker(connection: &Connection, frame: Bytes, broker: &Arc<Broke
 
 async fn answer_operator(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
     let question = Question::decode(frame).ok_or_else(|| invalid("the operator asks what is no question"))?;
-    let answer = reports::answer(&broker.node, &question.map_err(invalid)?);
+    let answer = reports::answer(broker, &question.map_err(invalid)?);
     connection.write_all(&mut [io::IoSlice::new(&answer)]).await
 }
 

@@ -107,7 +107,10 @@ fn committed_offsets(coordinators: &Coordinators) -> Vec<(String, Named, i64)> {
 }
 
 /// Where the logs of these partitions end for consumers, as far as their leaders tell.
-async fn log_ends(coordinators: &Coordinators, wanted: impl Iterator<Item = &Named>) -> HashMap<Named, i64> {
+pub async fn log_ends(
+    coordinators: &Coordinators,
+    wanted: impl Iterator<Item = &Named>,
+) -> HashMap<Named, i64> {
     let image = coordinators.node.view().image.clone();
     let (mut ends, mut elsewhere) = (HashMap::new(), BTreeMap::<i32, BTreeSet<Named>>::new());
     for named in wanted {

@@ -21,7 +21,9 @@ use milena_coordinators::transactions::{Marker, Topics, Untold};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, shard::Shard};
+use super::{
+    Coordinators, OFFSETS_TOPIC, TransactionCoordinator, mirrored::wait_for_source_marker, shard::Shard,
+};
 use crate::peers::Unanswered;
 
 /// The version in which other brokers are asked.
@@ -296,6 +298,10 @@ async fn write(
             Ok(milena_coordinators::groups::Response::EndTransaction(Ok(()))) => Ok(()),
             _ => Err(ResponseError::NotLeaderOrFollower),
         };
+    }
+    let has_marker = timeout(REPLICATED, wait_for_source_marker(&partition, marker.producer)).await;
+    if has_marker.map_err(|_| ResponseError::RequestTimedOut)? {
+        return Ok(());
     }
     let produced = partition.write_marker(marker).map_err(|error| error.code)?;
     match timeout(REPLICATED, partition.replicated(&produced)).await {

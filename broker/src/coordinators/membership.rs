@@ -1,6 +1,9 @@
 //! Whether partitions led here are part of a transaction, as its coordinator says (KIP-890).
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use kafka_protocol::{
     messages::{
@@ -93,6 +96,12 @@ async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
             Generation::EpochPerTransaction => {
                 let Membership { id, producer, partitions, generation } = asked.clone();
                 let add = Add { id, producer, partitions, generation };
+                let relay = coordinators.relay.get().and_then(Weak::upgrade);
+                if let Some(passed) = relay.as_ref().and_then(|relay| relay.add_partitions(&add))
+                    && let Some(code) = passed.await
+                {
+                    return all(code);
+                }
                 let added =
                     coordinators.transactions.ask(&asked.id, |coordinator, token, now_ms, effects| {
                         coordinator.add_partitions(add, token, now_ms, effects);
@@ -158,6 +167,8 @@ mod tests {
         let state = leads(4).state();
         let state = milena_crds::partition::PartitionState { leader: Some(leader), ..state.as_ref().clone() };
         let topic = Topic {
+            mirror: None,
+            origin: None,
             id: leads(4).topic_id,
             name: TRANSACTIONS_TOPIC.into(),
             config: Default::default(),

@@ -13,6 +13,7 @@ mod lag;
 mod load;
 mod markers;
 mod membership;
+mod mirrored;
 mod settings;
 mod shard;
 mod topics;
@@ -21,12 +22,12 @@ mod writer;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 use milena_coordinators::{Effects, Machine, Unavailable, groups, groups::partition_for};
-use milena_crds::partition::PartitionKey;
+use milena_crds::{mirror::ReadyPartition, partition::PartitionKey};
 use parking_lot::{Mutex, RwLock};
 use tokio::{
     sync::{oneshot, watch},
@@ -37,12 +38,13 @@ use crate::{node::Node, peers::Peers};
 
 pub use follow::follow;
 pub use kind::{HostedMachine, KINDS, unreadable};
-pub use lag::Lags;
+pub use lag::{Lags, log_ends};
 pub use markers::{Codes, write_all as write_markers};
 pub use membership::{Membership, join};
+pub use mirrored::{Orphans, PartitionRelay};
 use shard::Shard;
 pub use topics::show_topics;
-pub use transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator};
+pub use transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator, new_producer_id};
 
 use milena_replicas::Partition;
 
@@ -66,6 +68,7 @@ pub struct Coordinators {
     pub transactions: Shards<TransactionCoordinator>,
     node: Arc<Node>,
     peers: Arc<Peers>,
+    relay: OnceLock<Weak<dyn PartitionRelay>>,
 }
 
 impl Coordinators {
@@ -76,7 +79,18 @@ impl Coordinators {
             transactions: Shards::new(&peers),
             node: peers.node.clone(),
             peers,
+            relay: OnceLock::new(),
         }
+    }
+
+    /// The way to other brokers.
+    pub fn peers(&self) -> &Arc<Peers> {
+        &self.peers
+    }
+
+    /// Says what passes transactions on to the sources of mirrors.
+    pub fn pass_on_through(&self, relay: Weak<dyn PartitionRelay>) {
+        let _ = self.relay.set(relay);
     }
 }
 
@@ -161,6 +175,39 @@ impl<M: HostedMachine> Shards<M> {
             }
         }
         Ok(())
+    }
+
+    /// Lets every coordinator here that is loaded do something.
+    pub fn act_on_each(&self, action: &mut dyn FnMut(&mut M, i64, &mut EffectsOf<M>)) {
+        let shards: Vec<Arc<Shard<M>>> = self.shards.read().values().cloned().collect();
+        for shard in shards {
+            let _ = shard.act(&mut *action);
+        }
+    }
+
+    /// The partitions that this broker leads, each in its leader epoch; none until the coordinators of all are loaded.
+    pub fn loaded(&self) -> Option<Vec<ReadyPartition>> {
+        let view = self.peers.node.view();
+        let topic = view.image.topic(M::TOPIC).and_then(|topic| view.hosted.topic(topic.id));
+        let mut loaded = Vec::new();
+        for (index, partition) in topic.into_iter().flat_map(|topic| &topic.open) {
+            match self.find(*index) {
+                Found::Here(shard) => {
+                    loaded.push(ReadyPartition(partition.key().topic_id, *index, shard.leader_epoch))
+                }
+                Found::Loading => return None,
+                Found::Elsewhere => {}
+            }
+        }
+        Some(loaded)
+    }
+
+    /// Whether this broker coordinates a group, say.
+    ///
+    /// # Errors
+    /// As [`Shards::with`].
+    pub async fn check_here(&self, key: &str) -> Result<(), M::Error> {
+        self.shard(self.index(key)).await.map(drop).map_err(Into::into)
     }
 
     /// The partitions that another in-sync replica is to lead, for this broker's copy cannot be read.

@@ -13,6 +13,15 @@ use super::{Coordinators, HostedMachine, Shards, markers, shard::Shard};
 /// The topic whose partitions hold the transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
+/// Kafka and its likes count producer ids up from 0, and never get this far.
+const FIRST_PRODUCER_ID: i64 = 1 << 48;
+
+/// An unused producer id. It is drawn at random, so no broker has to ask another, not even one of a cluster that this one
+/// mirrors: none is handed out twice by any chance that matters.
+pub fn new_producer_id() -> i64 {
+    rand::random_range(FIRST_PRODUCER_ID..=i64::MAX)
+}
+
 /// All transactional ids of a partition of `__transaction_state`.
 pub type TransactionCoordinator = Coordinator<oneshot::Sender<Response>>;
 

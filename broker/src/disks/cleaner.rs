@@ -124,7 +124,7 @@ impl Cleaner {
 }
 
 /// A thread's share of the pool's memory.
-fn limits(config: &BrokerConfig) -> CleanerLimits {
+pub fn limits(config: &BrokerConfig) -> CleanerLimits {
     let threads = config.cleaner_threads.max(1);
     let percent = usize::try_from(config.cleaner_load_factor.0 / 10_000).unwrap_or(100).min(100);
     CleanerLimits {
@@ -184,7 +184,7 @@ impl Pool {
             let task = replica.with_log(|log| log.clean_task(now_ms, high_watermark));
             let Some(task) = task.transpose()?.flatten() else { return Ok(()) };
             let before = replica.size_in_bytes();
-            let cleaned = task.run(limits, self)?;
+            let cleaned = task.keeping_tombstones(replica.keeps_tombstones()).run(limits, self)?;
             let stats = cleaned.stats();
             let delay = replica.config().log.file_delete_delay;
             for part in cleaned.parts() {

@@ -151,10 +151,13 @@ fn name(replica: &Partition) -> TopicPartition {
 }
 
 /// Lets old segments go.
-pub(super) fn retain(replica: &Arc<Partition>) {
-    let (now_ms, high_watermark) = (clock::now_ms(), replica.high_watermark());
+pub fn retain(replica: &Arc<Partition>) {
+    // What the bucket may lack stays, however old: only what lies below the log's start goes (rule 18).
+    let by_retention = !replica.copies_to_bucket();
+    let (now_ms, high_watermark) = (clock::now_ms(), if by_retention { replica.high_watermark() } else { 0 });
     let config = replica.config();
-    if config.log.cleanup_delete
+    if by_retention
+        && config.log.cleanup_delete
         && let Err(error) = replica.reader().prepare_retention(now_ms, config.log.retention_ms)
     {
         debug!(partition = %replica.name(), %error, "not all times are known");

@@ -137,6 +137,8 @@ mod tests {
             let partitions = vec![Some(state.parse().unwrap())];
             image.known.insert(id);
             image.put_topic(Arc::new(Topic {
+                mirror: None,
+                origin: None,
                 id,
                 name: name.into(),
                 config: Config::new(),

@@ -30,7 +30,9 @@ use super::{
     removals,
     spelling::refuse_twins,
 };
-use crate::{coordinators, coordinators::Coordinators, node::Node, peers::Peers};
+use crate::{
+    archive::tiering::give_bucket, coordinators, coordinators::Coordinators, node::Node, peers::Peers,
+};
 
 /// Leaders begin to lead by so many threads at a time.
 const THREADS: usize = 8;
@@ -302,7 +304,9 @@ impl Manager {
         refuse_twins(&self.dirs, &mut openings, is_in_use);
         let led_before = |key: &PartitionKey| self.node.control.led_before(key);
         let may_lie = |id: Uuid| self.lying.as_ref().is_none_or(|lying| lying.contains(&id));
-        let opener = Opener { me: self.me, led_before: &led_before, dirs: &self.dirs, may_lie: &may_lie };
+        let give_bucket = &|topic: &Topic, replica, is_new| give_bucket(&self.node, topic, replica, is_new);
+        let opener =
+            Opener { me: self.me, led_before: &led_before, dirs: &self.dirs, may_lie: &may_lie, give_bucket };
         let returned = opener.open(&mut hosted, openings);
         lead(&hosted, &changed, image.from_memory);
         self.returned.extend(returned);

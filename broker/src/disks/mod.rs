@@ -14,6 +14,8 @@ mod removals;
 mod spelling;
 
 pub use away::sizes as sizes_of_deleted;
+pub use cleaner::limits as cleaner_limits;
+pub use housekeeping::retain;
 pub use leftovers::unserved;
 pub use manager::{Manager, generation};
 pub use moves::{Move, Moves};

@@ -37,6 +37,8 @@ pub struct Opener<'a> {
     pub dirs: &'a LogDirs,
     /// Whether a topic may have logs there that are not open, under whatever name.
     pub may_lie: &'a (dyn Fn(Uuid) -> bool + Sync),
+    /// Gives a replica of that topic its part in the bucket; with whether its log is new.
+    pub give_bucket: &'a (dyn Fn(&Topic, Partition, bool) -> Partition + Sync),
 }
 
 /// What became of an opening.
@@ -87,7 +89,7 @@ impl Opener<'_> {
                 dir.create_log(&tp, id, Arc::new(opening.config.log.clone()), clock::now_ms()).map(Some)
             };
             let opened = match &opening.dir {
-                Some(dir) if is_new => self.open_with(&opening, dir, create(dir)),
+                Some(dir) if is_new => self.open_with(&opening, dir, create(dir), true),
                 _ => self.open_one(&opening),
             };
             (opening, opened)
@@ -117,8 +119,9 @@ impl Opener<'_> {
     fn open_one(&self, opening: &Opening) -> Opened {
         let Opening { topic, config, dir, .. } = opening;
         let Some(dir) = dir else { return Opened::Failed };
-        let log = open_log(dir, &opening.partition(), topic.id, config, !(self.may_lie)(topic.id));
-        self.open_with(opening, dir, log)
+        let tp = opening.partition();
+        let is_new = config.tier.enabled && !dir.partition_path(&tp).exists();
+        self.open_with(opening, dir, open_log(dir, &tp, topic.id, config, !(self.may_lie)(topic.id)), is_new)
     }
 
     fn open_with(
@@ -126,6 +129,7 @@ impl Opener<'_> {
         opening: &Opening,
         dir: &Arc<LogDir>,
         log: Result<Option<Log>, StorageError>,
+        is_new: bool,
     ) -> Opened {
         let Opening { topic, index, config, .. } = opening;
         let (tp, Some(state)) = (opening.partition(), topic.partition(*index).cloned()) else {
@@ -137,7 +141,7 @@ impl Opener<'_> {
                 let led_before = (self.led_before)(&PartitionKey { topic_id: topic.id, partition: *index });
                 let partition = Partition::new(name, topic.id, *index, self.me, config, state, log);
                 let partition = partition.led_before(led_before).committed_to(dir.high_watermark(&tp));
-                Opened::Open(Box::new(partition))
+                Opened::Open(Box::new((self.give_bucket)(topic, partition, is_new)))
             }
             Ok(None) => Opened::Elsewhere,
             Err(error) => {

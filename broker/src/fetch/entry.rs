@@ -47,6 +47,8 @@ pub struct Asking {
     pub any_replica: bool,
     /// The consumer's rack, which may be empty, where leaders send consumers to a replica in theirs.
     pub rack: Option<Arc<str>>,
+    /// Whether an answer without records still waits for those that are on their way from the bucket.
+    pub waits_for_bucket: bool,
     /// What the client may do.
     pub rights: Rights,
 }

@@ -49,6 +49,8 @@ pub struct Round {
     pub bytes: usize,
     /// Whether there is an error or what else is answered at once.
     pub is_urgent: bool,
+    /// Whether some partition is read from the bucket.
+    pub reads_bucket: bool,
 }
 
 /// What a client is told of one partition.
@@ -213,6 +215,7 @@ impl Session {
             // To wait would bring no more into this answer.
             round.is_urgent |= in_memory >= asking.memory_bytes;
             round.is_urgent |= outcome.as_ref().map_or(true, Fetched::is_urgent);
+            round.reads_bucket |= outcome.as_ref().is_ok_and(|found| found.is_from_bucket);
             round.outcomes.push(outcome);
         }
         round

@@ -214,8 +214,15 @@ mod tests {
         let mut hosted = Hosted::default();
         hosted.put(id, Arc::new(HostedTopic { open: [(0, replica)].into(), ..HostedTopic::default() }));
         let view = |replicas| {
-            let topic =
-                Topic { id, name: "a".into(), config: Default::default(), replicas, partitions: Vec::new() };
+            let topic = Topic {
+                id,
+                name: "a".into(),
+                config: Default::default(),
+                replicas,
+                partitions: Vec::new(),
+                mirror: None,
+                origin: None,
+            };
             let mut image = ClusterImage::default();
             image.put_topic(Arc::new(topic));
             View { image: Arc::new(image), hosted: hosted.clone() }

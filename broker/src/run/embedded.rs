@@ -4,9 +4,11 @@ mod certificates;
 mod fleet;
 mod kafka_listeners;
 mod listeners;
+mod mirrors;
 
 use std::{
     collections::BTreeSet,
+    io::{self, Write as _},
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
@@ -16,7 +18,7 @@ use milena_config::{BrokerConfig, Values};
 use milena_control::{
     ControlPlane as _,
     cluster::{BrokerInfo, Features, Settings},
-    embedded::{Embedded, files::ObjectFiles, kafka::Adoption, manifest, manifest::Manifest},
+    embedded::{Embedded, files::ObjectFiles, kafka::Adoption, manifest::Manifest},
 };
 use milena_crds::{cluster::ZooKeeper, partition::Member, settings::Config};
 use milena_internal::{Endpoint, KeyPair};
@@ -30,18 +32,20 @@ use super::{
     serve_http, settings::Started,
 };
 use crate::{
-    advertised::Advertised, api, broker::Broker, cli::Cli, disks::generation, peers::Identity, zookeeper,
+    advertised::Advertised, api, archive, broker::Broker, cli::Cli, disks::generation, peers::Identity,
+    zookeeper,
 };
 use fleet::Fleet;
 use kafka_listeners::KafkaListeners;
 use listeners::Listeners;
+use mirrors::AppliedFile;
 
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(cli: Cli) -> Result<(), String> {
     let mut cli = cli.with_racks();
     let from_kafka = KafkaListeners::take_from(&mut cli)?;
     let mut signals = StopSignals::install()?;
-    let manifests = read_manifests(&cli)?;
+    let (files, manifests) = read_manifests(&cli)?;
     let given: Config =
         cli.config.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
     let given = Values::new(given).map_err(|error| format!("--config: {error}"))?;
@@ -68,6 +72,12 @@ pub async fn run(cli: Cli) -> Result<(), String> {
     let adopted = prepare_objects(&embedded, &first, manifests)?;
     let brokers = number_of_brokers(&cli, &embedded)?;
     check_racks(&cli, brokers)?;
+    // A file that is meant for Kubernetes must not make a laptop write to that cluster's bucket.
+    if embedded.cluster().spec.object_storage.is_some() && cli.archive.object_storage.is_none() {
+        warn!(
+            "spec.objectStorage, restoreFrom and copyOf are for Kubernetes: here --object-storage names the bucket"
+        );
+    }
     if let (None, Some(asked)) = (cli.zookeeper_listen, &embedded.cluster().spec.zookeeper) {
         cli.zookeeper_listen = Some((cli.listen.ip(), asked.port).into());
     }
@@ -116,6 +126,7 @@ pub async fn run(cli: Cli) -> Result<(), String> {
         let serving = fleet.serving();
         tokio::spawn(zookeeper::serve(listener, embedded.clone(), Advertised::AsRegistered, serving));
     }
+    let mut mirrors = mirrors::start(&embedded, fleet.probed(), files);
     let outcome = loop {
         tokio::select! {
             signal = signals.wait() => {
@@ -132,6 +143,7 @@ pub async fn run(cli: Cli) -> Result<(), String> {
             () = embedded.until_due() => fleet.decide(),
         }
     };
+    mirrors.shutdown().await;
     fleet.stop_all().await;
     outcome
 }
@@ -164,17 +176,24 @@ fn prepare_objects(embedded: &Embedded, dirs: &LogDirs, manifests: Vec<Manifest>
 
 fn apply(embedded: &Embedded, manifests: &[Manifest]) -> Result<(), String> {
     for change in embedded.apply(manifests)? {
-        println!("{change}");
+        tell(&change);
     }
     Ok(())
 }
 
-fn read_manifests(cli: &Cli) -> Result<Vec<Manifest>, String> {
-    let mut all = Vec::new();
-    for file in &cli.apply {
-        all.extend(manifest::read(file).map_err(|error| error.to_string())?);
+/// Says what has changed. Whatever read the first lines may be gone by now.
+fn tell(change: &str) {
+    let _ = writeln!(io::stdout(), "{change}");
+}
+
+fn read_manifests(cli: &Cli) -> Result<(Vec<AppliedFile>, Vec<Manifest>), String> {
+    let (mut files, mut all) = (Vec::new(), Vec::new());
+    for path in &cli.apply {
+        let (file, manifests) = AppliedFile::read(path)?;
+        files.push(file);
+        all.extend(manifests);
     }
-    Ok(all)
+    Ok((files, all))
 }
 
 /// The directory that has the objects: the first one, unless they are in another. Directories may be named in any order.
@@ -275,6 +294,7 @@ async fn start_all(
         let epoch = embedded.register(id, info, generation(&dirs), same_life);
         let (broker, started) = broker(id, values, embedded, dirs, identity);
         broker.node.set_epoch(epoch);
+        archive::open(&broker.node, &cli.archive, None).await?;
         starting.push((broker, started, listener, internal));
     }
     let decided = match (adopted, starting.first()) {

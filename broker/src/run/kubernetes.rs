@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::OptionFuture;
 use milena_config::{BrokerConfig, Values};
 use milena_control::ControlPlane as _;
 use milena_control_kubernetes::{Kubernetes, Place, StartError};
@@ -30,8 +31,8 @@ use super::{
     settings::Started,
 };
 use crate::{
-    advertised::Advertised, api, auth::rights, broker::Broker, cli::Cli, disks::generation, node::Node,
-    peers::Identity, process::BrokerProcess, zookeeper,
+    advertised::Advertised, api, archive, auth::rights, broker::Broker, cli::Cli, disks::generation,
+    node::Node, peers::Identity, process::BrokerProcess, zookeeper,
 };
 use readiness::CatchUp;
 
@@ -54,7 +55,9 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     serve_http(listen_http(&cli).await?, probes.clone());
     let api_server =
         Access::find().map_err(|error| format!("cannot find the Kubernetes API server: {error}"))?;
-    let id = place.broker;
+    let (id, cluster) = (place.broker, place.cluster.clone());
+    // A copy that is restored into another namespace has the same name and id, and must not pass for the bucket's owner.
+    let claimant = format!("{}/{cluster}", place.namespace);
     let began = tokio::select! {
         began = join_cluster(&cli, place, api_server.clone()) => began?,
         signal = signals.wait() => {
@@ -90,6 +93,16 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     ));
     // Set once, here.
     let _ = probes.broker.set(broker.clone());
+    tokio::select! {
+        opened = archive::open(&broker.node, &cli.archive, Some(&claimant)) => opened?,
+        signal = signals.wait() => {
+            info!("{signal}: stopping, before the cluster has begun from its origin");
+            kubernetes.release().await;
+            return Ok(());
+        }
+    }
+    let copy = broker.node.object_storage.get().filter(|storage| storage.is_copy());
+    let copy_watch = OptionFuture::from(copy.map(|_| kubernetes.watch_copy(&cluster))).await;
     let running = Running::start(broker.clone(), started, vec![listener], Some(internal)).await;
     if let Some(listener) = for_zookeeper {
         let serving = broker.node.clone();
@@ -113,7 +126,13 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     if let Some(left) = left {
         left.await;
     }
+    archive::write_last_moment(&broker).await;
     running.stop().await;
+    if let Some((copy, watch)) = copy.zip(copy_watch)
+        && watch.is_deleted().await
+    {
+        copy.delete_copy().await;
+    }
     kubernetes.release().await;
     outcome
 }
@@ -233,6 +252,11 @@ impl BrokerProcess for Probes {
         match self.broker.get() {
             None => Some("waiting for the Kubernetes API server".to_owned()),
             Some(broker) if !broker.node.is_ready() => Some("opening its logs".to_owned()),
+            Some(broker)
+                if broker.node.object_storage.get().is_some_and(|storage| storage.is_restoring()) =>
+            {
+                Some("restoring topics, rights and offsets".to_owned())
+            }
             Some(broker) => {
                 let behind = self.catch_up.behind(&broker.node)?;
                 Some(format!("not in sync with {behind} partitions yet"))

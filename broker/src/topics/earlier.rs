@@ -86,6 +86,7 @@ impl Wanted {
             replicas: topic.spec.replicas,
             assignment: Default::default(),
             config: topic.spec.config.clone(),
+            mirrored: None,
             earlier: Some(Earlier {
                 id: self.id,
                 replaces: self.replaces,

@@ -50,6 +50,32 @@ pub struct LogConfig {
     pub producer_id_expiration_ms: i64,
 }
 
+/// Kafka's topic settings of tiered storage (KIP-405, KIP-950, KIP-1241), with what stands for another setting resolved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TierConfig {
+    /// `remote.storage.enable`.
+    pub enabled: bool,
+    /// `remote.log.copy.disable`.
+    pub copy_disabled: bool,
+    /// `remote.log.delete.on.disable`.
+    pub delete_on_disable: bool,
+    /// `local.retention.ms`; negative: no limit.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`; negative: no limit.
+    pub local_retention_bytes: i64,
+    /// `remote.copy.lag.ms`: a sealed segment is copied once it is so old; negative: not by its age.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`: or once so many bytes follow it; negative: not by them.
+    pub copy_lag_bytes: i64,
+}
+
+impl TierConfig {
+    /// Whether sealed segments are copied.
+    pub fn copies(&self) -> bool {
+        self.enabled && !self.copy_disabled
+    }
+}
+
 impl LogConfig {
     /// After a power cut the log itself tells its leader epochs, unless compaction has taken some of them.
     pub(crate) fn epoch_durability(&self) -> Durability {

@@ -29,8 +29,8 @@ mod simulation;
 mod transactions;
 mod writeback;
 
-pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Pace, Throttle};
-pub use config::LogConfig;
+pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Compaction, Pace, Throttle};
+pub use config::{LogConfig, TierConfig};
 pub use dir::{
     Bounds, Generation, LastLife, LogDir, LogDirs, Owner, PartitionDir, PutBack, Space, TopicPartition,
     Whereabouts, node_id,
@@ -38,7 +38,7 @@ pub use dir::{
 pub use epochs::{EpochEnd, EpochEntry};
 pub use error::StorageError;
 pub use garbage::Garbage;
-pub use log::{AppendInfo, FlushTask, Log, LogStart, OpenMode, RecoveryReport};
+pub use log::{ActiveSegment, AppendInfo, FlushTask, Log, LogStart, OpenMode, RecoveryReport, SealedSegment};
 pub use producer::{Check, Origin, ProducerError, ProducerState};
 pub use reader::{FileSlice, LogReader, ReadSlice, RemoteSegment, TimestampOffset};
 pub use segment::SegmentSource;

@@ -3,9 +3,11 @@
 
 #[path = "../../../crds/tests/api/control_plane.rs"]
 mod control_plane;
+mod copies;
 mod cut;
 mod deleted;
 mod logins;
+mod mirrors;
 mod networks;
 mod plugins;
 mod process;
@@ -88,9 +90,21 @@ async fn a_process_tells_the_operator_of_its_disks_and_its_traffic() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_gets_the_plans_of_mirrors_and_remembers_them() {
+    let Some(assets) = control_plane::assets() else { return };
+    Scene::new(&assets).await.mirrors_are_planned_and_remembered().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_right_to_write_leases_makes_no_broker() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.a_lease_makes_no_broker().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_begins_from_a_bucket_and_ends_with_its_cluster() {
+    let Some(assets) = control_plane::assets() else { return };
+    Scene::new(&assets).await.a_copy_deletes_what_it_wrote_at_its_end_alone().await;
 }
 
 /// How the attempts have ended, in their order.

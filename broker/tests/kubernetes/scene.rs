@@ -172,6 +172,7 @@ pub fn topic(name: &str, partitions: i32) -> NewTopic {
         assignment: Default::default(),
         config: BTreeMap::new(),
         earlier: None,
+        mirrored: None,
     }
 }
 

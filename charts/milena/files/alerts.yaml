@@ -59,6 +59,20 @@ groups:
         annotations:
           summary: "A disk has nothing left but its reserve"
           description: "The broker has handed its leadership over. Make room: a larger volume, or shorter retention."
+      - alert: MilenaBucketFails
+        expr: milena_bucket_failing > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A broker's bucket fails or is far behind: disks keep what it lacks"
+          description: "The condition ObjectStorage says why, how far it is behind and when disks are full: kubectl describe kafkacluster."
+      - alert: MilenaBucketFillsDisk
+        expr: milena_bucket_disk_full_seconds < 12 * 3600
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk is full in {{ $value | humanizeDuration }} unless the bucket takes records again"
+          description: "The condition ObjectStorage says why it does not. A larger volume buys time."
       - alert: MilenaDiskFailed
         expr: milena_offline_log_directories > 0 or milena_failed_replicas > 0 or milena_damaged_replicas > 0
         labels: {severity: critical}
@@ -85,3 +99,17 @@ groups:
         annotations:
           summary: "A broker does not serve a listener as its KafkaCluster asks"
           description: "What was there before stays. The broker's log and the conditions of the KafkaCluster say why."
+      - alert: MilenaMirrorStopped
+        expr: sum by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_stopped_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of the mirror {{ $labels.mirror }} cannot follow their source"
+          description: "Its conditions say what happened, and what to do: milena mirror describe."
+      - alert: MilenaMirrorBehind
+        expr: max by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is {{ $value }} s behind its source"
+          description: "It is new, its source is away, or it does not keep up. milena mirror describe shows the topics, and why."

@@ -124,8 +124,8 @@ own
 
 {{/* What the operator may do with Secrets of a namespace that has KafkaClusters. */}}
 {{- define "milena.secretRules" -}}
-# What clients are served and log in with: certificates and keys, the Secrets that spec.listeners names, and those of KafkaUsers. The
-# operator asks for each by its name, and watches those that it has made.
+# What clients are served and log in with: certificates and keys, the Secrets that spec.listeners and KafkaMirrors name, and those of
+# KafkaUsers. The operator asks for each by its name, and watches those that it has made.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, list, watch, create, update, patch, delete]
@@ -142,10 +142,10 @@ own
 {{- define "milena.rules" -}}
 # What users write. The operator's are the status, and the end of requests in annotations.
 - apiGroups: [milena.dev]
-  resources: [kafkaclusters, kafkatopics, kafkausers]
+  resources: [kafkaclusters, kafkatopics, kafkausers, kafkamirrors]
   verbs: [get, list, watch]
 - apiGroups: [milena.dev]
-  resources: [kafkaclusters/status, kafkatopics/status, kafkausers/status]
+  resources: [kafkaclusters/status, kafkatopics/status, kafkausers/status, kafkamirrors/status]
   verbs: [patch]
 # Annotations that declare a restored backup of etcd, or ask for new disks, go once that is dealt with. Brokers, whose role
 # the operator writes, keep there what Kafka's clients set for them.
@@ -198,6 +198,9 @@ own
 - apiGroups: [milena.dev]
   resources: [kafkatopics, kafkausers]
   verbs: [create, patch, delete]
+- apiGroups: [milena.dev]
+  resources: [kafkamirrors]
+  verbs: [patch]
 - apiGroups: [authorization.k8s.io]
   resources: [localsubjectaccessreviews]
   verbs: [create]

@@ -17,7 +17,7 @@ spec:
     - apiGroups: [milena.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
-      resources: [kafkatopics, kafkausers, kafkapartitions]
+      resources: [kafkatopics, kafkausers, kafkamirrors, kafkapartitions]
   matchConditions:
   - name: may-be-a-broker
     expression: request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith('-broker')
@@ -31,6 +31,12 @@ spec:
   validations:
   - expression: "!variables.isBroker || variables.clusters.all(cluster, cluster == params.metadata.name)"
     messageExpression: "'brokers of ' + params.metadata.name + ' may change what belongs to their own cluster alone'"
+  # With spec.source a broker could have the operator hand it any Secret of the namespace.
+  - expression: >-
+      !variables.isBroker || request.resource.resource != 'kafkamirrors' || object != null && oldObject != null
+      && object.spec.all(field, field == 'serving' || field in oldObject.spec && object.spec[field] == oldObject.spec[field])
+      && oldObject.spec.all(field, field == 'serving' || field in object.spec)
+    message: brokers may change spec.serving of a KafkaMirror, and nothing else
 ---
 # In every namespace, for each KafkaCluster there.
 apiVersion: admissionregistration.k8s.io/v1

@@ -81,7 +81,8 @@ metadata:
 rules:
 - apiGroups: [apiextensions.k8s.io]
   resources: [customresourcedefinitions]
-  resourceNames: [kafkaclusters.milena.dev, kafkapartitions.milena.dev, kafkatopics.milena.dev, kafkausers.milena.dev]
+  resourceNames:
+    [kafkaclusters.milena.dev, kafkamirrors.milena.dev, kafkapartitions.milena.dev, kafkatopics.milena.dev, kafkausers.milena.dev]
   {{- if $adopts }}
   # Until the next upgrade: it takes over those that another release left behind.
   verbs: [get, patch]

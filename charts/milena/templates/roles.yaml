@@ -14,7 +14,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [milena.dev]
-  resources: [kafkaclusters, kafkaclusters/scale, kafkatopics, kafkausers, kafkapartitions]
+  resources: [kafkaclusters, kafkaclusters/scale, kafkatopics, kafkausers, kafkamirrors, kafkapartitions]
   verbs: [get, list, watch]
 # That there is a topic, and its settings; records are not for everybody who may look.
 - apiGroups: [kafka.milena.dev]
@@ -34,7 +34,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [milena.dev]
-  resources: [kafkaclusters, kafkaclusters/scale, kafkatopics, kafkausers]
+  resources: [kafkaclusters, kafkaclusters/scale, kafkatopics, kafkausers, kafkamirrors]
   verbs: [create, update, patch, delete, deletecollection]
 - apiGroups: [kafka.milena.dev]
   resources: [topics]

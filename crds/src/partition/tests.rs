@@ -224,6 +224,7 @@ fn any_state() -> impl Strategy<Value = PartitionState> {
                 elr: of(1).collect(),
                 adding: moving(0),
                 removing: moving(1),
+                mirror: None,
                 isr,
             }
         },

@@ -150,6 +150,9 @@ impl fmt::Display for PartitionState {
         if self.is_reassigning() {
             text.add(" adding=").ids(&self.adding).add(" removing=").ids(&self.removing);
         }
+        if let Some(mirror) = &self.mirror {
+            text.add(" mirror=").add(mirror);
+        }
         f.write_str(&text.0)
     }
 }
@@ -191,6 +194,9 @@ impl FromStr for PartitionState {
             return Err(wrong("a partition state that is too long", text));
         }
         let read = || {
+            let last =
+                text.rsplit_once(' ').and_then(|(rest, last)| Some((rest, last.strip_prefix("mirror=")?)));
+            let (text, mirror) = last.map_or((text, None), |(rest, name)| (rest, Some(name.into())));
             let [replicas, leader, leader_epoch, partition_epoch, isr, elr, adding, removing] = fields(text)?;
             Some(Self {
                 replicas: items(replicas, number)?,
@@ -201,6 +207,7 @@ impl FromStr for PartitionState {
                 elr: items(elr, |member| member.parse().ok())?,
                 adding: items(adding, number)?,
                 removing: items(removing, number)?,
+                mirror,
             })
         };
         let state: Self = read().ok_or_else(|| wrong("not a partition state", text))?;

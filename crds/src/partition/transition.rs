@@ -52,8 +52,17 @@ impl PartitionState {
         let leader = isr.first().map(|member| member.broker);
         let elr = Vec::new();
         let (adding, removing) = (Vec::new(), Vec::new());
-        let state =
-            Self { replicas, leader, leader_epoch: 0, partition_epoch: 0, isr, elr, adding, removing };
+        let state = Self {
+            replicas,
+            leader,
+            leader_epoch: 0,
+            partition_epoch: 0,
+            isr,
+            elr,
+            adding,
+            removing,
+            mirror: None,
+        };
         if leader.is_none() {
             return Err(NotPossible::Invalid("no replica is in sync"));
         }
@@ -194,6 +203,10 @@ fn judge(old: &PartitionState, new: &PartitionState, min_insync_replicas: usize)
     new.validate()?;
     if old.partition_epoch.checked_add(1) != Some(new.partition_epoch) {
         return Err("a change adds one to the partition epoch");
+    }
+    if old.mirror != new.mirror {
+        let alone = old.with_mirror(new.mirror.clone()).is_ok_and(|alone| alone == *new);
+        return if alone { Ok(()) } else { Err("nothing else changes where the mirror does") };
     }
     let placed = |state: &PartitionState| [&state.replicas, &state.adding, &state.removing].map(Clone::clone);
     if placed(old) != placed(new) {

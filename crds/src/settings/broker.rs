@@ -307,6 +307,9 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     default_of!("log.message.timestamp.before.max.ms", "message.timestamp.before.max.ms"),
     default_of!("log.message.timestamp.type", "message.timestamp.type"),
     default_of!("log.preallocate", "preallocate"),
+    default_of!("log.remote.copy.lag.bytes", "remote.copy.lag.bytes"),
+    default_of!("log.remote.copy.lag.ms", "remote.copy.lag.ms"),
+    default_of!("log.remote.storage.enable", "remote.storage.enable"),
     default_of!("log.retention.bytes", "retention.bytes").high(),
     setting("log.retention.check.interval.ms", long(1), "300000", "How often old segments are looked for.")
         .restart(),
@@ -378,6 +381,18 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     .restart()
     .without_effect("an answer has room for every partition of the topics that it is about"),
     default_of!("message.max.bytes", "max.message.bytes").high(),
+    setting(
+        "milena.backup.interval.ms",
+        long(100),
+        "60000",
+        "How often topics, settings, rights and groups' offsets are written to the bucket, as a moment to restore.",
+    ),
+    setting(
+        "milena.backup.retention.ms",
+        long(0),
+        "604800000",
+        "How long one moment of each hour is kept. Those of the last hour are all kept.",
+    ),
     setting(
         "milena.deleted.topics.retention.ms",
         long(0),
@@ -452,6 +467,18 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "What one broker sends at most to replicas that copy a whole log, because partitions move or a broker began on \
          an empty disk. What producers write meanwhile is sent on top, so that each catches up. \
          Moves by hand may have a limit of their own (kafka-reassign-partitions.sh --throttle).",
+    ),
+    setting(
+        "milena.remote.delete.delay.ms",
+        long(0),
+        "3600000",
+        "How long an object stays in the bucket after its manifest has ceased to name it.",
+    ),
+    setting(
+        "milena.remote.segment.ms",
+        long(1),
+        "600000",
+        "A segment of a tiered topic is closed so long after its first record, so that the bucket is never far behind.",
     ),
     setting(
         "milena.replica.silence.max.ms",
@@ -587,6 +614,33 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         .high()
         .restart()
         .without_effect(NO_POOLS),
+    setting("remote.fetch.max.wait.ms", int(1), "500", "How long a fetch waits for records from the bucket."),
+    setting("remote.list.offsets.request.timeout.ms", long(1), "30000", "How long a search by time waits for the bucket."),
+    setting(
+        "remote.log.index.file.cache.total.size.bytes",
+        long(1),
+        "1073741824",
+        "Most bytes of indexes and records from the bucket that a broker keeps on its disk.",
+    ),
+    setting("remote.log.manager.copier.thread.pool.size", int(1), "10", "Most segments that a broker copies at a time."),
+    setting(
+        "remote.log.manager.copy.max.bytes.per.second",
+        long(1),
+        "9223372036854775807",
+        "Most bytes a second that a broker copies to the bucket.",
+    ),
+    setting(
+        "remote.log.manager.fetch.max.bytes.per.second",
+        long(1),
+        "9223372036854775807",
+        "Most bytes a second that a broker reads from the bucket for consumers.",
+    ),
+    setting("remote.log.manager.task.interval.ms", long(1), "30000", "How often segments to copy or delete are looked for.")
+        .restart(),
+    setting("remote.log.reader.threads", int(1), "10", "Most reads from the bucket that a broker has under way.").restart(),
+    setting("remote.log.storage.system.enable", SettingType::Bool, "false", "Whether there is tiered storage.")
+        .restart()
+        .without_effect("spec.objectStorage, or --object-storage, switches it on"),
     setting(
         "replica.alter.log.dirs.io.max.bytes.per.second",
         long(0),

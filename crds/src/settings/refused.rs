@@ -55,7 +55,10 @@ pub const REFUSED: &[Refusal] = &[
     refused("node.id", IDENTITY),
     refused("principal.builder.class", PLUGIN),
     refused("process.roles", QUORUM),
-    refused("remote.", "there is no tiered storage; leave it out"),
+    refused(
+        "remote.",
+        "tiered storage needs no plug-ins or thread pools here, only spec.objectStorage or --object-storage; leave it out",
+    ),
     refused("sasl.", LISTENERS),
     refused("security.", LISTENERS),
     refused("ssl.", LISTENERS),

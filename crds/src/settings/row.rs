@@ -26,8 +26,6 @@ pub(super) const LZ4: SettingType = SettingType::Int(Range::new(1, 17));
 /// Levels of zstd.
 pub(super) const ZSTD: SettingType = SettingType::Int(Range::new(-131_072, 22));
 
-/// Why settings of tiered storage change nothing.
-pub(super) const NO_TIERS: &str = "there is no tiered storage";
 /// Why settings of followers' fetches change nothing.
 pub(super) const ONE_EXCHANGE: &str =
     "each pair of brokers has one connection, on which records are sent as they come";

@@ -12,7 +12,7 @@ fn tables_are_sorted_and_explain_themselves() {
             assert!(setting.doc.ends_with('.'), "{}", setting.name);
         }
     }
-    assert_eq!(TOPIC_SETTINGS.len(), 33, "Kafka 4.3 has 33 settings of topics");
+    assert_eq!(TOPIC_SETTINGS.len(), 35, "Kafka 4.3 has 33 settings of topics, and 4.4 two more for tiers");
 }
 
 #[test]
@@ -119,11 +119,6 @@ const WRONG: &[(&str, &str, &str)] = &[
         "min.cleanable.dirty.ratio",
         "NaN",
         "Invalid value NaN for configuration min.cleanable.dirty.ratio: Not a number of type DOUBLE; allowed: 0 to 1",
-    ),
-    (
-        "remote.storage.enable",
-        "true",
-        "Invalid value true for configuration remote.storage.enable: there is no tiered storage; leave it out or set it to false",
     ),
     ("retention.m", "1", "Unknown topic config name: retention.m; did you mean retention.ms?"),
     (

@@ -1,8 +1,6 @@
-//! Every setting of topics in Kafka 4.3, sorted by name.
+//! Every setting of topics in Kafka 4.3, and those of tiered storage in 4.4, sorted by name.
 
-use super::row::{
-    CLEANUP, COMPRESSION, GZIP, HOUR, LZ4, MINUTE, NO_TIERS, TIMESTAMP, ZSTD, int, long, same, setting,
-};
+use super::row::{CLEANUP, COMPRESSION, GZIP, HOUR, LZ4, MINUTE, TIMESTAMP, ZSTD, int, long, same, setting};
 use super::{Setting, SettingType, Synonym};
 
 /// Every setting of topics, sorted by name.
@@ -73,16 +71,14 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "-2",
         "Size that a tiered topic keeps on the broker; -2 stands for retention.bytes.",
     )
-    .from(&[same("log.local.retention.bytes")])
-    .without_effect(NO_TIERS),
+    .from(&[same("log.local.retention.bytes")]),
     setting(
         "local.retention.ms",
         long(-2),
         "-2",
         "Time that a tiered topic keeps on the broker; -2 stands for retention.ms.",
     )
-    .from(&[same("log.local.retention.ms")])
-    .without_effect(NO_TIERS),
+    .from(&[same("log.local.retention.ms")]),
     setting(
         "max.compaction.lag.ms",
         long(1),
@@ -143,12 +139,31 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
          is given back when the segment is complete.",
     )
     .from(&[same("log.preallocate")]),
-    setting("remote.log.copy.disable", SettingType::Bool, "false", "Make a tiered topic's tiers read-only.")
-        .without_effect(NO_TIERS),
-    setting("remote.log.delete.on.disable", SettingType::Bool, "false", "Drop a topic's tiers when they are disabled.")
-        .without_effect(NO_TIERS),
-    setting("remote.storage.enable", SettingType::Bool, "false", "Keep old segments in an object store.")
-        .default_only("there is no tiered storage; leave it out or set it to false"),
+    setting(
+        "remote.copy.lag.bytes",
+        long(-1),
+        "-1",
+        "A closed segment goes to the bucket once so many bytes follow it, or by remote.copy.lag.ms; -1 stands for \
+         local.retention.bytes.",
+    )
+    .from(&[same("log.remote.copy.lag.bytes")]),
+    setting(
+        "remote.copy.lag.ms",
+        long(-1),
+        "0",
+        "A closed segment goes to the bucket once its last record is so old, or by remote.copy.lag.bytes; -1 stands for \
+         local.retention.ms.",
+    )
+    .from(&[same("log.remote.copy.lag.ms")]),
+    setting("remote.log.copy.disable", SettingType::Bool, "false", "Copy nothing more to the bucket; what is there is still read."),
+    setting(
+        "remote.log.delete.on.disable",
+        SettingType::Bool,
+        "false",
+        "Delete what the bucket has of the topic when remote.storage.enable is switched off, which is refused otherwise.",
+    ),
+    setting("remote.storage.enable", SettingType::Bool, "false", "Keep closed segments in the cluster's bucket.")
+        .from(&[same("log.remote.storage.enable")]),
     setting(
         "retention.bytes",
         long(i64::MIN),

@@ -80,7 +80,7 @@ pub const CASES: &[Case] = &[
     topic("c", "{cluster: demo, config: {compression.gzip.level: 0}}").refused("allowed: -1 to 9, not 0"),
     topic("c", "{cluster: demo, config: {preallocate: 'yes'}}").refused("supported values"),
     topic("c", "{cluster: demo, config: {preallocate: 1}}").refused("supported values"),
-    topic("c", "{cluster: demo, config: {remote.storage.enable: true}}").refused("supported values"),
+    topic("c", "{cluster: demo, config: {remote.storage.enable: true}}"),
     topic("c", "{cluster: demo, config: {min.cleanable.dirty.ratio: 1.5}}")
         .refused("less than or equal to 1"),
     topic("c", "{cluster: demo, config: {min.cleanable.dirty.ratio: half}}").refused("should match"),
@@ -102,6 +102,13 @@ pub const CASES: &[Case] = &[
         "k",
         "{brokers: 3, storage: {size: 20Gi, storageClassName: fast}, config: {auto.create.topics.enable: false}}",
     ),
+    cluster("r", "{storage: {size: 1Gi}, objectStorage: {url: 's3://b/new'}, restoreFrom: {url: 's3://b/old', moment: '2026-03-01T12:00:00Z'}}"),
+    cluster("r", "{storage: {size: 1Gi}, objectStorage: {url: 'https://b/new'}}").refused("should match"),
+    cluster("r", "{storage: {size: 1Gi}, restoreFrom: {url: 's3://b/old'}}").refused("a prefix of its own"),
+    cluster("r", "{storage: {size: 1Gi, deleteWithCluster: true}, objectStorage: {url: 'gs://b'}, copyOf: {url: 'gs://b'}}")
+        .refused("a prefix of its own"),
+    cluster("r", "{storage: {size: 1Gi}, objectStorage: {url: 'az://b/pr'}, copyOf: {url: 'az://b/old', topics: ['a*']}}")
+        .refused("deleteWithCluster"),
     cluster("l", "{brokers: -1, storage: {size: 1Gi}}").refused("greater than or equal to 0"),
     cluster("l", "{brokers: 1001, storage: {size: 1Gi}}").refused("less than or equal to 1000"),
     cluster("l", "{brokers: 1}").refused("spec.storage: Required value"),

@@ -3,6 +3,7 @@
 
 mod cases;
 mod control_plane;
+mod converted;
 
 use control_plane::ControlPlane;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
@@ -29,6 +30,7 @@ async fn the_api_server_takes_what_is_valid_and_refuses_what_is_not() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     long_values(&plane.client).await;
     subresources(&plane.client).await;
+    converted::check_all(&plane.client).await;
 }
 
 /// `kafka-reassign-partitions.sh --throttle` names each replica, up to the longest value that Kafka takes.

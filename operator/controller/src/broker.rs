@@ -41,6 +41,8 @@ pub struct Broker {
     pub keeps_deleted: bool,
     /// It can say how full its disks are and how much traffic it has.
     pub tells_usage: bool,
+    /// It reads `mirror=` in the state of a partition, and reports on mirrors.
+    pub follows_mirrors: bool,
     /// Deleted topics that are not to be kept, as it says.
     pub deleted_for_good: ForGood,
 }

@@ -45,6 +45,8 @@ pub struct Cluster {
     pub paused: bool,
     /// When partitions move for load.
     pub balance: Balance,
+    /// Whether it has object storage.
+    pub has_bucket: bool,
 }
 
 impl Cluster {
@@ -100,6 +102,7 @@ impl From<&KafkaCluster> for Cluster {
             settled: settled.map(|ids| ids.iter().copied().collect()),
             restored: Declared::of(object.metadata.annotations.as_ref()),
             paused: paused::is_set(object.metadata.annotations.as_ref()),
+            has_bucket: object.spec.object_storage.is_some(),
             balance: object.spec.balance.clone().unwrap_or_default(),
             first_broker: 0,
             names_ids: true,

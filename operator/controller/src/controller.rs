@@ -21,6 +21,7 @@ use crate::cluster::Cluster;
 use crate::disks::Disks;
 use crate::gathering::Gathering;
 use crate::min_in_sync::MinInSync;
+use crate::mirrors::Mirrored;
 use crate::older::Reported;
 use crate::rebalance::Rebalance;
 use crate::recovery::Recoveries;
@@ -71,6 +72,8 @@ pub struct Controller {
     pub(crate) reported: Reported,
     /// What lies on brokers' disks beside what is served.
     pub(crate) disks: Disks,
+    /// Which mirrors there are, and which partitions are to change sides.
+    pub(crate) mirrored: Mirrored,
     /// When leadership goes back to the first replicas.
     pub(crate) rebalance: Rebalance,
     /// What keeps partitions on brokers that are to have none.
@@ -137,6 +140,7 @@ impl Controller {
             restores: Restores::new(),
             reported: Reported::new(),
             disks: Disks::default(),
+            mirrored: Mirrored::default(),
             rebalance: Rebalance::default(),
             obstacles: Obstacles::default(),
             by_load: ByLoad::default(),
@@ -378,6 +382,7 @@ impl Controller {
             || !self.dirty_chunks.is_empty()
             || !self.absent.is_empty()
             || !self.doomed.is_empty()
+            || self.mirrored.has_switches()
     }
 
     /// The state of every partition of a topic that is known, in order: for the embedded mode.

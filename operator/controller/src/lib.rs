@@ -18,6 +18,7 @@ mod gathering;
 mod joining;
 pub mod lease;
 mod min_in_sync;
+pub mod mirrors;
 mod moves;
 mod older;
 mod paused;

@@ -180,6 +180,7 @@ impl Controller {
             plan.elections = tally.elections();
             plan.restored = self.restore_is_over(&chunks);
             plan.notes.extend(tally.notes(self));
+            self.switch_partitions(&chunks, &mut writes);
         }
         self.keep_missing(&mut writes, &mut plan.notes, now);
         self.gather(&chunks, now);

@@ -21,6 +21,10 @@ use crate::tally::Tally;
 use crate::wishes::Asked;
 use crate::writes::Writes;
 
+/// More elections than a partition has between a backup and its restore. A manifest in the bucket has seen them, and would fence
+/// a leader of a lower epoch (rule 16).
+const EPOCHS_SINCE_BACKUP: i32 = 10_000;
+
 /// Why a partition is held whose topic named an earlier topic's id when it was made.
 pub(crate) const ADOPTED: &str = "adopted";
 
@@ -37,6 +41,8 @@ pub(crate) struct Restore {
     missing: BTreeSet<i32>,
     /// The object was made from a copy, which need not be of the same time as the volumes.
     is_copy: bool,
+    /// Leader epochs above the stored one that may have been used, although no broker remembers them.
+    skipped_epochs: i32,
 }
 
 /// Partitions of one object on which no election decides.
@@ -49,7 +55,13 @@ pub(crate) struct Held {
 
 impl Restore {
     fn new(state: &PartitionState) -> Self {
-        Self { stored: state.epochs(), heard: BTreeMap::new(), missing: BTreeSet::new(), is_copy: false }
+        Self {
+            stored: state.epochs(),
+            heard: BTreeMap::new(),
+            missing: BTreeSet::new(),
+            is_copy: false,
+            skipped_epochs: 0,
+        }
     }
 
     fn is_remembered(&self) -> bool {
@@ -78,7 +90,8 @@ impl Restore {
             let state = heard.state.as_ref().map(PartitionState::epochs);
             state.into_iter().chain([(heard.refuses, 0)])
         });
-        let back = self.newest(ballot.state).put_back(named.chain([ballot.state.epochs()])).ok()?;
+        let skipped = (ballot.state.leader_epoch.saturating_add(self.skipped_epochs), 0);
+        let back = self.newest(ballot.state).put_back(named.chain([ballot.state.epochs(), skipped])).ok()?;
         let elected = Ballot { state: &back, ..*ballot }.decide();
         let why = if self.missing.is_empty() { Why::Restored } else { Why::RestoredWithout };
         Some(match elected {
@@ -121,6 +134,8 @@ impl Controller {
                 let known = before.remove(&key).filter(|restore| restore.stored == state.epochs());
                 let mut restore = known.unwrap_or_else(|| Restore::new(&state));
                 restore.is_copy = object.held.get(name).is_some_and(|why| why == COPIED);
+                let has_bucket = self.cluster.as_ref().is_some_and(|cluster| cluster.has_bucket);
+                restore.skipped_epochs = if restore.is_copy && has_bucket { EPOCHS_SINCE_BACKUP } else { 0 };
                 let is_adopted = object.held.get(name).is_some_and(|why| why == ADOPTED);
                 let next = self.judge_restore(key, &state, &mut restore, is_adopted, asked);
                 after.insert(key, restore);
@@ -230,6 +245,7 @@ impl Controller {
             elr: Vec::new(),
             adding: Vec::new(),
             removing: Vec::new(),
+            mirror: stored.mirror.clone(),
         })
     }
 

@@ -11,6 +11,7 @@ mod events;
 mod identity;
 mod joining;
 mod lease;
+mod mirrors;
 mod moves;
 mod paused;
 mod placement;

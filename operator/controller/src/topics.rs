@@ -1,5 +1,7 @@
 //! What one KafkaTopic needs: partitions, or a message why it has none.
 
+use std::sync::Arc;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::KafkaTopic;
@@ -31,7 +33,7 @@ impl Controller {
         now: Timestamp,
     ) {
         let Some(entry) = self.topics.get(name) else { return };
-        let object = std::sync::Arc::clone(&entry.object);
+        let object = Arc::clone(&entry.object);
         let id = object.topic_id();
         let found = id.map(|id| chunks.partitions(id)).unwrap_or_default();
         let refused = self.refuse(name, &object, id, &found, chunks, writes);
@@ -57,6 +59,7 @@ impl Controller {
                         }
                         None => self
                             .held_back(id, &found, chunks)
+                            .or_else(|| self.without_its_mirror(&found))
                             .unwrap_or_else(|| status::of_partitions(id, &found, &self.brokers)),
                     }
                 }
@@ -206,13 +209,15 @@ impl Controller {
         });
         let runs = writes.room().assign(new, last);
         // A topic that adopts data may adopt more than the objects know of: what brokers remember counts (rule 13).
-        let adopts = object.own_id() != Some(id);
+        // That a mirror's topic has the id of the source's is no sign of that.
+        let adopts = object.own_id() != Some(id) && (object.mirror().is_none() || self.disks.know(id));
+        let mirror = self.mirror_of_new_partitions(object, found);
         let mut placed = placed.into_iter();
         for (chunk, run) in runs {
             for partition in run {
                 let Some(replicas) = placed.next() else { break };
                 let key = PartitionKey { topic_id: id, partition };
-                self.begin(key, replicas, chunk, writes);
+                self.begin(key, replicas, mirror.clone(), chunk, writes);
                 if adopts {
                     writes.object(chunk).held.insert(key.to_string(), ADOPTED.to_owned());
                 }
@@ -222,7 +227,14 @@ impl Controller {
     }
 
     /// A new partition, in sync on every broker that was found alive for it.
-    fn begin(&self, key: PartitionKey, replicas: Vec<i32>, chunk: u32, writes: &mut Writes<'_>) {
+    fn begin(
+        &self,
+        key: PartitionKey,
+        replicas: Vec<i32>,
+        mirror: Option<Arc<str>>,
+        chunk: u32,
+        writes: &mut Writes<'_>,
+    ) {
         let alive = |id: &i32| self.brokers.get(id).filter(|broker| broker.liveness == Liveness::Alive);
         let member = |id: &i32| Some(Member { broker: *id, generation: alive(id)?.generation });
         let isr = replicas.iter().filter_map(member).collect();
@@ -230,7 +242,7 @@ impl Controller {
         if let Some((leader, broker)) = state.leader.and_then(|id| Some((id, alive(&id)?))) {
             writes.object(chunk).broker_epochs.insert(leader.to_string(), broker.epoch);
         }
-        writes.put(chunk, key, &state);
+        writes.put(chunk, key, &PartitionState { mirror, ..state });
     }
 }
 
@@ -322,7 +334,8 @@ fn write_status(
     // What stands under an id that it does not keep is another topic's.
     let found = if standing.new_id.is_some() { &[] } else { found };
     let there = entry.sent.as_ref().or(object.status.as_ref());
-    let has_earlier_records = names_ids && !found.is_empty() && object.topic_id() != object.own_id();
+    let has_earlier_records =
+        names_ids && !found.is_empty() && object.topic_id() != object.own_id() && object.mirror().is_none();
     let standing = if has_earlier_records { standing.with_earlier_records(object) } else { standing };
     let standing = standing.with_earlier_topic(earlier.as_deref());
     let status = status::of_topic(object, found, &standing, there, now);

@@ -22,7 +22,7 @@ use super::sets::Sets;
 use super::upgrade::UPGRADED;
 use super::validate::{Invalid, Resolved};
 use super::volumes::{SPEC_APPLIED, VOLUMES_RESIZED};
-use super::{balanced, build, emptying, is_paused};
+use super::{balanced, build, emptying, is_paused, object_storage};
 use crate::api::{MANAGER, status_patch, within};
 use crate::context::Context;
 use crate::error::Error;
@@ -91,6 +91,8 @@ pub struct Summary {
     pub version: Option<String>,
     /// Brokers and the operator know each other by what nobody else may write.
     pub has_all_members: bool,
+    /// What brokers say of their bucket.
+    pub object_storage: BTreeMap<i32, String>,
 }
 
 /// A condition that is there only while it is false.
@@ -318,6 +320,7 @@ fn status(
             .chain(findings.listeners.as_ref().and_then(|listeners| listeners::condition(cluster, listeners)))
             .chain(known_members(cluster, &summary))
             .chain(balanced::condition(cluster, &summary))
+            .chain(object_storage::condition(cluster, &summary.object_storage))
             .chain(more)
             .collect(),
         observed_generation: cluster.metadata.generation,

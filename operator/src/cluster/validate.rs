@@ -60,6 +60,8 @@ pub struct Resolved {
     pub record: Record,
     /// The platform gives each pod its user and groups, and refuses others.
     pub assigns_users: bool,
+    /// It has a KafkaMirror, or had one lately.
+    pub has_mirrors: bool,
     /// What the operator was installed with.
     pub defaults: Defaults,
     /// Why `spec.zookeeper` is left out, where it is.
@@ -142,6 +144,7 @@ pub fn validate(
     };
     check_name(name)?;
     let spec = &cluster.spec;
+    super::object_storage::check(spec).map_err(Invalid::spec)?;
     let pools = pools::resolve(name, spec, live, in_use)?;
     let upgrade = spec.upgrade.clone().unwrap_or_else(Upgrade::at_once);
     let windows = Windows::of(&upgrade).map_err(|error| Invalid::spec(format!("spec.upgrade.{error}")))?;
@@ -195,6 +198,7 @@ pub fn validate(
         upgrade,
         windows,
         assigns_users: false,
+        has_mirrors: false,
         defaults: defaults.clone(),
     })
 }

@@ -369,6 +369,11 @@ impl Brokers {
         self.said().fold(0, |sum, (_, said)| sum.saturating_add(said.to_send))
     }
 
+    /// What brokers say of their bucket.
+    pub fn object_storage(&self) -> BTreeMap<i32, String> {
+        self.said().filter_map(|(id, said)| Some((id, said.facts.object_storage.clone()?))).collect()
+    }
+
     /// Brokers that cannot serve some of their partitions.
     pub fn troubled(&self) -> BTreeMap<i32, Offline> {
         let offline = self.said().map(|(id, said)| (id, said.facts.broker.offline.clone()));

@@ -17,6 +17,8 @@ const LISTS_TOPICS: u32 = 2;
 const KEEPS_DELETED: u32 = 3;
 /// From this version on they can say how full their disks are and how much traffic they have.
 const TELLS_USAGE: u32 = 4;
+/// From this version on they follow KafkaMirrors.
+const FOLLOWS_MIRRORS: u32 = 5;
 
 /// A Lease as it was read.
 #[derive(Clone, Debug)]
@@ -46,6 +48,8 @@ pub struct Facts {
     pub operator: Option<PublicKey>,
     /// The version of Milena.
     pub version: Option<String>,
+    /// How it fares with its bucket.
+    pub object_storage: Option<String>,
     /// When this process took the Lease, by the clock of its node.
     pub acquired: Option<Timestamp>,
     /// It was not given back.
@@ -82,6 +86,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         node: None,
         keeps_deleted: understands >= KEEPS_DELETED,
         tells_usage: understands >= TELLS_USAGE,
+        follows_mirrors: understands >= FOLLOWS_MIRRORS,
         deleted_for_good: note(names::DELETED_FOR_GOOD)
             .and_then(|text| text.parse().ok())
             .unwrap_or_default(),
@@ -95,6 +100,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         internal,
         operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, life)),
         version: note(names::BROKER_VERSION).cloned(),
+        object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),
         acquired: spec.acquire_time.as_ref().map(|time| time.0),
         is_held,
         is_marked: note(names::BELIEVED_DEAD).is_some_and(|text| *text == epoch.to_string()),

@@ -1,6 +1,6 @@
 //! What the operator asks brokers: how far their logs go, for recovery elections (rule 8); which topics lie on their disks,
 //! before topics are made (rule 12); which states they remember, after etcd was restored (rule 13); how full their disks are
-//! and how much traffic they have, for the balance by load; and, when a broker has died,
+//! and how much traffic they have, for the balance by load; how far their mirrors are (rule 15); and, when a broker has died,
 //! whether the others run with the logs that their Leases name (rule 7).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,10 +9,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use milena_controller::mirrors::Reports;
 use milena_controller::{Brokers, Liveness};
+use milena_crds::mirror::MirrorReport;
 use milena_crds::partition::{Generation, PartitionKey};
 use milena_internal::known_states::{self, Asked};
-use milena_internal::{Endpoint, MAX_FRAME, Unreadable, disk_topics, log_ends, read_frame, usage};
+use milena_internal::{Endpoint, MAX_FRAME, Unreadable, disk_topics, log_ends, mirrors, read_frame, usage};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 
@@ -25,6 +27,9 @@ const QUESTION_RETRY_DELAY: Duration = Duration::from_millis(300);
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// No election waits longer for a broker to say that it runs. Without that, a leader takes the dead out itself, a moment later.
 const SHORT_PATIENCE: Duration = Duration::from_millis(50);
+
+/// A report on mirrors is waited for so long: clients may wait for a round meanwhile.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Brokers that are being asked, each by one task.
 #[derive(Clone)]
@@ -116,6 +121,17 @@ impl Questions {
         answers.into_iter().flatten().collect()
     }
 
+    /// What each of these brokers says of its mirrors, if it answers.
+    pub async fn mirror_reports(&self, processes: &BTreeMap<i32, Process>) -> Reports {
+        let brokers: Vec<Broker> =
+            processes.iter().filter_map(|(id, process)| self.broker(*id, process)).collect();
+        futures::future::join_all(brokers.iter().map(Broker::report_on_mirrors))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
     fn broker(&self, id: i32, process: &Process) -> Option<Broker> {
         let (identity, endpoint) = (self.identity.clone(), process.internal);
         Some(Broker { id, address: process.address()?, identity, endpoint })
@@ -194,9 +210,17 @@ impl Broker {
     async fn confirm(&self) -> Option<(i32, Generation)> {
         // A question about no partition: the answer names the broker and its logs.
         let question = known_states::Question::default().encode();
-        let frame = timeout(SHORT_PATIENCE, self.exchange(&question)).await.ok()?.ok()?;
+        let frame = timeout(SHORT_PATIENCE, self.exchange(&question, MAX_FRAME)).await.ok()?.ok()?;
         let answer = known_states::Answer::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
         Some((self.id, answer.generation))
+    }
+
+    async fn report_on_mirrors(&self) -> Option<(i32, Vec<MirrorReport>)> {
+        let question = mirrors::Question {}.encode();
+        let frame =
+            timeout(REPORT_TIMEOUT, self.exchange(&question, mirrors::MAX_ANSWER)).await.ok()?.ok()?;
+        let answer = mirrors::Answer::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
+        Some((self.id, answer.mirrors))
     }
 
     /// The answer to one question, if this broker gives one.
@@ -207,7 +231,7 @@ impl Broker {
         answers: impl FnOnce(&T) -> i32,
     ) -> Option<T> {
         let broker = self.id;
-        let frame = match timeout(QUESTION_TIMEOUT, self.exchange(question)).await {
+        let frame = match timeout(QUESTION_TIMEOUT, self.exchange(question, MAX_FRAME)).await {
             Ok(Ok(frame)) => frame,
             Ok(Err(error)) => {
                 tracing::debug!(broker, %error, "a broker does not answer what it is asked");
@@ -229,16 +253,16 @@ impl Broker {
         Some(answer)
     }
 
-    /// Sends a question's frame; the frame of the answer.
-    async fn exchange(&self, question: &[u8]) -> io::Result<Vec<u8>> {
+    /// Sends a question's frame; the frame of the answer, of at most `limit` bytes.
+    async fn exchange(&self, question: &[u8], limit: usize) -> io::Result<Vec<u8>> {
         let ProbeOutcome::Listens(mut stream) = probe(self.address).await else {
             return Err(io::ErrorKind::NotConnected.into());
         };
         match self.endpoint {
             Some(endpoint) => {
-                ask_over(&mut self.identity.present(stream, self.id, endpoint).await?, question).await
+                ask_over(&mut self.identity.present(stream, self.id, endpoint).await?, question, limit).await
             }
-            None => ask_over(&mut stream, question).await,
+            None => ask_over(&mut stream, question, limit).await,
         }
     }
 }
@@ -246,8 +270,9 @@ impl Broker {
 async fn ask_over(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     question: &[u8],
+    limit: usize,
 ) -> io::Result<Vec<u8>> {
     stream.write_all(question).await?;
     stream.flush().await?;
-    read_frame(stream, MAX_FRAME).await
+    read_frame(stream, limit).await
 }

@@ -91,5 +91,6 @@ pub fn summarize(state: &State) -> Summary {
         balance: summary.balance,
         version: state.brokers.version(&brokers),
         has_all_members: state.brokers.has_all_members(),
+        object_storage: state.brokers.object_storage(),
     }
 }

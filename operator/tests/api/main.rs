@@ -8,6 +8,7 @@ mod definitions;
 mod hanging;
 mod installed;
 mod installing;
+mod mirrors;
 mod namespaces;
 mod operator;
 mod paused;

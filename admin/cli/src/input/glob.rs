@@ -1,20 +1,6 @@
 //! Names with `*`, as shells have them.
 
-/// Whether a name is meant by a pattern, in which `*` stands for anything.
-pub fn matches(pattern: &str, name: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let Some(rest) = name.strip_prefix(parts.next().unwrap_or_default()) else { return false };
-    let mut parts: Vec<&str> = parts.collect();
-    let Some(last) = parts.pop() else { return rest.is_empty() };
-    let mut rest = rest;
-    for part in parts {
-        match rest.split_once(part) {
-            Some((_, after)) => rest = after,
-            None => return false,
-        }
-    }
-    rest.ends_with(last)
-}
+pub use milena_archive::catalog::matches;
 
 /// The names that patterns mean. One without `*` is taken as it is, whether it exists or not.
 pub fn select(patterns: &[String], names: &[String]) -> Vec<String> {

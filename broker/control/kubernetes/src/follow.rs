@@ -25,6 +25,7 @@ use super::{
     memory::Memory,
     picture::Picture,
     place::Place,
+    plans::KnownPlans,
     watches,
 };
 use members::Members;
@@ -47,6 +48,8 @@ pub struct Follower {
     pub memory: Memory,
     /// Who was seen.
     pub known_users: Option<KnownUsers>,
+    /// The plans of mirrors that are acted on.
+    pub plans: KnownPlans,
     /// Where pictures are shown.
     pub images: watch::Sender<Arc<ClusterImage>>,
     /// Told of what was shown and is older than what is remembered.
@@ -94,7 +97,7 @@ impl Follower {
                     }
                 }
                 () = sleep(judgement) => {}
-                _ = retry.tick(), if behind.load(Ordering::Acquire) || self.unchecked.is_some() => again = true,
+                _ = retry.tick(), if behind.load(Ordering::Acquire) || self.plans.is_behind() || self.unchecked.is_some() => again = true,
                 () = sleep_until((begun + FIRST_PICTURE_TIMEOUT).into()), if patient => {
                     patient = false;
                     self.go_by_memory();
@@ -158,6 +161,7 @@ impl Follower {
     }
 
     fn show(&mut self, image: Arc<ClusterImage>) {
+        let image = block_in_place(|| self.plans.admit(image));
         if let Some(first) = self.first.take() {
             info!(topics = image.topics.len(), brokers = image.brokers.len(), "the cluster is known");
             self.images.send_replace(image);
@@ -179,5 +183,6 @@ fn differ(one: &ClusterImage, other: &ClusterImage) -> bool {
         && one.held.ptr_eq(&other.held)
         && Arc::ptr_eq(&one.settings, &other.settings)
         && Arc::ptr_eq(&one.users, &other.users)
+        && Arc::ptr_eq(&one.mirrors, &other.mirrors)
         && one.cluster_id == other.cluster_id)
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use kube::ResourceExt as _;
+use milena_control::mirrored::{Origin, read_annotations};
 use milena_crds::KafkaTopic;
 use uuid::Uuid;
 
@@ -28,6 +29,8 @@ pub struct Entry {
     pub topic: Arc<str>,
     /// Counts the changes of the object's spec.
     generation: Option<i64>,
+    /// Annotations change without the generation.
+    mirrored: (Option<Arc<str>>, Option<Origin>),
 }
 
 /// What an object's change means.
@@ -48,7 +51,13 @@ impl Index {
         };
         let topic = Arc::from(object.topic_name());
         let uid = object.uid().unwrap_or_default();
-        let entry = Entry { id, uid, topic, generation: object.metadata.generation };
+        let entry = Entry {
+            id,
+            uid,
+            topic,
+            generation: object.metadata.generation,
+            mirrored: read_annotations(object),
+        };
         if self.objects.get(&name) == Some(&entry) {
             return Difference { changed: false, former: None };
         }

@@ -152,6 +152,11 @@ impl Registration {
         self.to_send.store(bytes, Ordering::Relaxed);
     }
 
+    /// Tells the operator how this broker fares with its bucket.
+    pub fn report_object_storage(&self, state: String) {
+        self.report.send_if_modified(|report| report.object_storage.replace(state.clone()) != Some(state));
+    }
+
     /// Tells the operator that this broker is willing to lead again.
     pub fn serve(&self) {
         self.report.send_if_modified(|report| {

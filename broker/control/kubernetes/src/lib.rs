@@ -4,6 +4,7 @@
 //! picture that it serves by, and keeps that in its [`memory`]. What Kafka clients want changed it changes in the
 //! [`topics`]' objects. It goes on serving while the API server is away.
 
+mod copy;
 mod elections;
 mod follow;
 mod index;
@@ -13,12 +14,14 @@ mod known_users;
 mod lease;
 mod listeners;
 pub mod memory;
+mod mirrors;
 #[cfg(test)]
 #[path = "../../../storage/tests/support/mutate.rs"]
 mod mutate;
 mod outage;
 mod picture;
 mod place;
+mod plans;
 mod refusal;
 mod settings;
 mod topics;
@@ -40,14 +43,16 @@ use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use kube::Client;
 use milena_control::{
-    Answered, ConfigChanges, ControlPlane, IsrChange, NewTopic, Refusal,
+    Answered, ConfigChanges, ControlPlane, IsrChange, Mirrored, NewTopic, Refusal,
     cluster::{ClusterImage, Entity, Topic},
     listeners::WantedListeners,
     quotas::{QuotaChanges, QuotaEntity},
     users::{AclChanges, CredentialEdit, UserEdit},
 };
 use milena_crds::{
+    KafkaMirror, KafkaUserSpec,
     elections::Wish,
+    mirror::Serving,
     moves::Moves,
     partition::{Generation, Offline, PartitionKey, PartitionState},
 };
@@ -67,11 +72,14 @@ use known_users::KnownUsers;
 use lease::{Registration, record::Life, snapshots::Found};
 use listeners::Listeners;
 use memory::{Home, Memory, Remembered};
+use mirrors::Mirrors;
 use picture::Picture;
+use plans::KnownPlans;
 use settings::Settings;
 use topics::Topics;
 use users::Users;
 
+pub use copy::CopyWatch;
 pub use lease::{Registered, snapshots::Snapshot};
 pub use place::{KubernetesArgs, Place};
 
@@ -119,7 +127,9 @@ pub struct Kubernetes {
     topics: Topics,
     settings: Settings,
     users: Users,
+    mirrors: Mirrors,
     isr: Isr,
+    owner: copy::Owner,
     registration: Registration,
     /// The key by which the others know this broker.
     key: KeyPair,
@@ -179,11 +189,13 @@ impl Kubernetes {
         let (forgetful, remembered, led) = (memory.behind(), memory.shared(), memory.led());
         let registration =
             Registration::start(api_server, life, memory.broker_epoch(), (dirs.opened().to_vec(), found))?;
+        let owner = copy::Owner::default();
         let topics =
-            Topics::new(client.clone(), &place.namespace, &place.cluster, &place.pod, Arc::clone(&index));
+            Topics::new(client.clone(), &place.namespace, &place.cluster, &place.pod, Arc::clone(&index))
+                .owned_by(owner.clone());
         let settings = Settings::new(client.clone(), &place);
         let (images, shown) = watch::channel(Arc::default());
-        let users = Users::new(client.clone(), &place, shown.clone());
+        let users = Users::new(client.clone(), &place, shown.clone(), owner.clone());
         let known_users = dirs.opened().first().map(|dir| KnownUsers::of(dir.path()));
         let (first, seen) = oneshot::channel();
         let objects = Arc::new(RwLock::default());
@@ -194,11 +206,12 @@ impl Kubernetes {
         if let Some(known_users) = known_users.clone() {
             tasks.spawn(known_users.follow(shown.clone()));
         }
+        let main = dirs.opened().first().ok_or(StartError::Ended)?;
+        let plans = KnownPlans::remembered(main.path());
         let follower =
-            Follower { picture, memory, known_users, images, reporter, unchecked, first: Some(first) };
+            Follower { picture, memory, known_users, plans, images, reporter, unchecked, first: Some(first) };
         tasks.spawn(follower.run(client.clone(), patient, place.clone(), registration.state()));
         seen.await.map_err(|_| StartError::Ended)?;
-        let main = dirs.opened().first().ok_or(StartError::Ended)?;
         let listeners = Listeners::remembered(main.path());
         let wanted = listeners.wanted();
         tasks.spawn(listeners.start(&client, &place, &registration.state()).await);
@@ -210,7 +223,9 @@ impl Kubernetes {
             topics,
             settings,
             users,
+            mirrors: Mirrors::new(client, &place),
             isr,
+            owner,
             registration,
             key,
             forgetful,
@@ -295,6 +310,29 @@ impl ControlPlane for Kubernetes {
         async move { self.topics.alter(id?, &changes).await }.boxed()
     }
 
+    fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>> {
+        async move { self.topics.give_to_mirror(topic, &mirrored).await }.boxed()
+    }
+
+    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
+        let object = object.to_owned();
+        async move { self.users.put(&object, spec).await }.boxed()
+    }
+
+    fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>> {
+        self.mirrors.list().boxed()
+    }
+
+    fn set_serving(
+        &self,
+        mirror: &str,
+        serving: Serving,
+        without_source: bool,
+    ) -> BoxFuture<'_, Result<(), Refusal>> {
+        let mirror = mirror.to_owned();
+        async move { self.mirrors.set_serving(&mirror, serving, without_source).await }.boxed()
+    }
+
     fn alter_brokers(
         &self,
         broker: Option<i32>,
@@ -342,6 +380,10 @@ impl ControlPlane for Kubernetes {
 
     fn delete_for_good(&self, topic: Uuid, uid: Uuid) {
         self.registration.delete_for_good(topic, uid);
+    }
+
+    fn report_object_storage(&self, state: String) {
+        self.registration.report_object_storage(state);
     }
 
     fn lacks(&self, _broker: i32, bytes: u64) {

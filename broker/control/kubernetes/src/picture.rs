@@ -17,8 +17,8 @@ use milena_controller::{
     lease::{Instant, Leases, Sight, Verdict},
 };
 use milena_crds::{
-    KafkaCluster, KafkaTopic, KafkaUser, credentials::UserCredentials, names, restore::Declared,
-    topic::requests::Remembers as _,
+    KafkaCluster, KafkaTopic, KafkaUser, credentials::UserCredentials, mirror::MIRRORS_KEY, names,
+    restore::Declared, topic::requests::Remembers as _,
 };
 use milena_internal::{Endpoint, read_operator};
 use parking_lot::RwLock;
@@ -30,6 +30,7 @@ use super::{
     isr::Objects,
     lease::record,
     place::Place,
+    plans,
     watches::{Change, ObjectChange, operator_judges},
 };
 
@@ -163,7 +164,9 @@ impl Picture {
             Change::User(ObjectChange::Listed | ObjectChange::Refused) => self.listed.users = true,
             Change::Credentials(ObjectChange::Applied(secret)) => {
                 self.assembler.change_users(|users| users.set_credentials(credentials(&secret)));
+                plans::read(&secret).into_iter().for_each(|plans| self.assembler.set_mirrors(plans));
             }
+            // Plans stay until the operator has made another.
             Change::Credentials(ObjectChange::Gone(_)) => {
                 self.assembler.change_users(|users| users.set_credentials(std::iter::empty()));
             }
@@ -348,7 +351,7 @@ impl Picture {
 
 /// The entries of a Secret; one that cannot be read takes no other with it.
 fn credentials(secret: &Secret) -> impl Iterator<Item = UserCredentials> {
-    let entries = secret.data.iter().flatten();
+    let entries = secret.data.iter().flatten().filter(|(key, _)| *key != MIRRORS_KEY);
     entries.filter_map(|(key, entry)| match serde_json::from_slice(&entry.0) {
         Ok(credentials) => Some(credentials),
         Err(error) => {

@@ -97,7 +97,7 @@ impl Place {
         &self,
         generation: Generation,
         report: &LeaseReport,
-    ) -> [(&'static str, Option<String>); 13] {
+    ) -> [(&'static str, Option<String>); 14] {
         let named = |partitions: &Offline| (!partitions.is_empty()).then(|| partitions.to_string());
         let for_good = &report.deleted_for_good;
         [
@@ -113,6 +113,7 @@ impl Place {
             (names::OLDER_STATES, named(&report.older)),
             (names::DELETED_FOR_GOOD, (!for_good.0.is_empty()).then(|| for_good.to_string())),
             (names::BYTES_TO_SEND, (report.to_send > 0).then(|| report.to_send.to_string())),
+            (names::OBJECT_STORAGE, report.object_storage.clone()),
             (names::BELIEVED_DEAD, None),
         ]
     }

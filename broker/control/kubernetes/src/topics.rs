@@ -7,7 +7,7 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions},
 };
-use milena_control::{ConfigChanges, Earlier, NewTopic, Refusal, wanted};
+use milena_control::{ConfigChanges, Earlier, Mirrored, NewTopic, Refusal, wanted};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, moves::Moves, names};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::{
     MANAGER,
+    copy::Owner,
     index::{Entry, Index},
     refusal::Failure,
 };
@@ -34,6 +35,7 @@ pub struct Topics {
     /// Annotation of the objects made here: this broker's pod.
     maker: String,
     index: Arc<RwLock<Index>>,
+    owner: Owner,
 }
 
 impl Topics {
@@ -46,7 +48,12 @@ impl Topics {
         index: Arc<RwLock<Index>>,
     ) -> Topics {
         let api = Api::namespaced(client, namespace);
-        Topics { api, cluster: cluster.to_owned(), maker: maker.to_owned(), index }
+        Topics { api, cluster: cluster.to_owned(), maker: maker.to_owned(), index, owner: Owner::default() }
+    }
+
+    /// The same, whose new objects have that owner once there is one.
+    pub fn owned_by(self, owner: Owner) -> Topics {
+        Topics { owner, ..self }
     }
 
     /// Makes a KafkaTopic; answers the topic's id.
@@ -130,6 +137,14 @@ impl Topics {
             }
         })
         .await
+    }
+
+    /// Makes a topic a mirror's.
+    ///
+    /// # Errors
+    /// As [`Topics::create`].
+    pub async fn give_to_mirror(&self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
+        self.change(id, |_| Ok(Some(Merge::Annotations(json!(mirrored.annotations()))))).await
     }
 
     /// Asks the operator, by an annotation, to move partitions. What was asked before and has not begun is kept.
@@ -220,6 +235,7 @@ impl Topics {
             name: Some(name.to_owned()),
             labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
             annotations: Some(annotations),
+            owner_references: self.owner.get().map(|owner| vec![owner.clone()]),
             ..ObjectMeta::default()
         };
         KafkaTopic { metadata, spec, status: None }

@@ -17,12 +17,13 @@ use kube::{
 use milena_control::{
     Refusal,
     cluster::ClusterImage,
+    mirrored::is_user_of_mirror,
     quotas,
     quotas::{QuotaChanges, QuotaEntity, Whose},
     users::{CredentialEdit, UserEdit, edited_credentials, is_empty, new_spec, object_names},
 };
 use milena_crds::{
-    KafkaCluster, KafkaUser,
+    KafkaCluster, KafkaUser, KafkaUserSpec,
     credentials::{UserCredentials, entry_key},
     names,
 };
@@ -32,6 +33,7 @@ use tokio::{sync::watch, time::sleep};
 
 use super::{
     MANAGER, Place,
+    copy::Owner,
     refusal::Failure,
     topics::{CREATED_BY, Repeat, within},
 };
@@ -50,11 +52,17 @@ pub struct Users {
     /// Annotation of the objects made here: this broker's pod.
     maker: String,
     images: watch::Receiver<Arc<ClusterImage>>,
+    owner: Owner,
 }
 
 impl Users {
     /// Those of the cluster that the broker is in, as `images` show them.
-    pub fn new(client: Client, place: &Place, images: watch::Receiver<Arc<ClusterImage>>) -> Users {
+    pub fn new(
+        client: Client,
+        place: &Place,
+        images: watch::Receiver<Arc<ClusterImage>>,
+        owner: Owner,
+    ) -> Users {
         Users {
             users: Api::namespaced(client.clone(), &place.namespace),
             clusters: Api::namespaced(client.clone(), &place.namespace),
@@ -62,6 +70,7 @@ impl Users {
             cluster: place.cluster.clone(),
             maker: place.pod.clone(),
             images,
+            owner,
         }
     }
 
@@ -72,11 +81,13 @@ impl Users {
     pub async fn alter(&self, user: &str, edit: &UserEdit) -> Result<(), Refusal> {
         let users = self.images.borrow().users.clone();
         let objects: Vec<String> = users.of_user(user).map(|(name, _)| name.to_string()).collect();
-        let Some((first, others)) = objects.split_first() else {
-            return if edit.only_removes() { Ok(()) } else { self.create(user, edit).await };
-        };
-        self.edit(first, edit).await?;
-        for other in others {
+        let first = objects.iter().find(|object| !is_user_of_mirror(object, user));
+        match first {
+            Some(first) => self.edit(first, edit).await?,
+            None if edit.only_removes() => {}
+            None => self.create(user, edit).await?,
+        }
+        for other in objects.iter().filter(|other| Some(*other) != first) {
             self.edit(other, &edit.removals()).await?;
         }
         Ok(())
@@ -86,16 +97,8 @@ impl Users {
         for name in object_names(&self.cluster, user) {
             let mut spec = new_spec(&self.cluster, &name, user);
             edit.apply(&mut spec);
-            let metadata = ObjectMeta {
-                name: Some(name.clone()),
-                labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
-                annotations: Some([(CREATED_BY.to_owned(), self.maker.clone())].into()),
-                ..ObjectMeta::default()
-            };
-            let object = KafkaUser { metadata, spec, status: None };
-            let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-            match within(Repeat::Undone, || self.users.create(&parameters, &object)).await {
-                Ok(_) => return Ok(()),
+            match self.create_object(&name, spec).await {
+                Ok(()) => return Ok(()),
                 Err(Failure::Refused(status)) if status.code == 409 => {}
                 Err(Failure::Refused(status)) if status.code == 404 => return Err(undefined()),
                 Err(failure) => return Err(failure.into()),
@@ -112,6 +115,37 @@ impl Users {
              name, with spec.userName."
         );
         Err(Refusal::new(ResponseError::PolicyViolation, message))
+    }
+
+    async fn create_object(&self, name: &str, spec: KafkaUserSpec) -> Result<(), Failure> {
+        let metadata = ObjectMeta {
+            name: Some(name.to_owned()),
+            labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
+            annotations: Some([(CREATED_BY.to_owned(), self.maker.clone())].into()),
+            owner_references: self.owner.get().map(|owner| vec![owner.clone()]),
+            ..ObjectMeta::default()
+        };
+        let object = KafkaUser { metadata, spec, status: None };
+        let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+        within(Repeat::Undone, || self.users.create(&parameters, &object)).await.map(|_| ())
+    }
+
+    /// Writes a whole KafkaUser, or deletes it.
+    ///
+    /// # Errors
+    /// As [`Users::alter`].
+    pub async fn put(&self, name: &str, spec: Option<KafkaUserSpec>) -> Result<(), Refusal> {
+        let Some(spec) = spec.map(|spec| KafkaUserSpec { cluster: self.cluster.clone(), ..spec }) else {
+            let parameters = DeleteParams::default();
+            return match within(Repeat::Always, || self.users.delete(name, &parameters)).await {
+                Err(Failure::Refused(status)) if status.code == 404 => Ok(()),
+                deleted => Ok(deleted.map(|_| ())?),
+            };
+        };
+        match change_spec(&self.users, name, |user| user.spec = spec.clone()).await? {
+            Some(_) => Ok(()),
+            None => Ok(self.create_object(name, spec).await?),
+        }
     }
 
     /// Changes an object, and deletes it where it was made for a client and says nothing any more.

@@ -131,7 +131,7 @@ where
 }
 
 /// A list, and what changes after it.
-fn events<K>(api: &Api<K>, config: Config) -> BoxStream<'static, watcher::Result<Event<K>>>
+pub fn events<K>(api: &Api<K>, config: Config) -> BoxStream<'static, watcher::Result<Event<K>>>
 where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
 {

@@ -1,8 +1,16 @@
-use std::{fmt, str::FromStr};
+use std::{
+    fmt,
+    str::FromStr,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 /// What this version has of that which every broker of a cluster has to have before a client may use it, under Kafka's
 /// names and with the highest level of each.
 const OWN: &[(&str, i16)] = &[("group.version", 1), ("transaction.version", 2)];
+
+/// The feature of a broker that reads its cluster's bucket. Records leave the disks only once every broker has it.
+pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
+static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 
 /// Features of a broker, or of a cluster, with the highest level of each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,7 +19,13 @@ pub struct Features(Vec<(String, i16)>);
 impl Features {
     /// What this broker has.
     pub fn own() -> Features {
-        Features(OWN.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect())
+        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 1));
+        Features(OWN.iter().chain(bucket).map(|(name, level)| ((*name).to_owned(), *level)).collect())
+    }
+
+    /// The brokers of this process have a bucket. To be called before they say what they have.
+    pub fn announce_object_storage() {
+        HAS_OBJECT_STORAGE.store(true, Ordering::Relaxed);
     }
 
     /// The level of a feature, 0 for none.

@@ -7,6 +7,7 @@ use imbl::{HashMap, HashSet, OrdMap, ordmap::DiffItem};
 use milena_crds::{
     KafkaClusterSpec,
     deleted::DeletedTopic,
+    mirror::MirrorPlans,
     names,
     partition::{Offline, PartitionKey, PartitionState},
     settings::{Config, usual},
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Features, Users};
-use crate::ConfigChanges;
+use crate::{ConfigChanges, Origin};
 
 /// Brokers, topics and settings at one moment.
 #[derive(Clone, Debug, Default)]
@@ -50,6 +51,8 @@ pub struct ClusterImage {
     pub settings: Arc<Settings>,
     /// Users, their rights, quotas and passwords.
     pub users: Arc<Users>,
+    /// KafkaMirrors of this cluster.
+    pub mirrors: Arc<MirrorPlans>,
 }
 
 /// What settings are of, as `kafka-configs.sh` names it.
@@ -156,6 +159,10 @@ pub struct Topic {
     pub replicas: Option<i32>,
     /// By partition number; none where the state is not known (yet).
     pub partitions: Vec<Option<PartitionState>>,
+    /// The KafkaMirror that it belongs to, before the cut and after it.
+    pub mirror: Option<Arc<str>>,
+    /// The topic that it follows at that mirror's source.
+    pub origin: Option<Origin>,
 }
 
 impl Topic {
@@ -163,6 +170,11 @@ impl Topic {
     #[inline]
     pub fn is_internal(&self) -> bool {
         names::is_internal(&self.name)
+    }
+
+    /// The id by which a mirror's source knows the topic. Mostly it is ours.
+    pub fn source_id(&self) -> Uuid {
+        self.origin.as_ref().and_then(|origin| origin.id).unwrap_or(self.id)
     }
 
     /// Whether a broker leads any of its partitions.
@@ -265,7 +277,15 @@ mod tests {
         for (id, name, replicas) in topics {
             let (id, name) = (Uuid::from_u128(*id), Arc::from(*name));
             let (config, partitions) = (Config::default(), Vec::new());
-            image.put_topic(Arc::new(Topic { id, name, config, replicas: Some(*replicas), partitions }));
+            image.put_topic(Arc::new(Topic {
+                id,
+                name,
+                config,
+                replicas: Some(*replicas),
+                partitions,
+                mirror: None,
+                origin: None,
+            }));
         }
         image
     }

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 
 use milena_auth::scram::{Decoys, is_password, user_credentials};
+use milena_controller::mirrors::{SecretData, client_properties};
 use milena_crds::{
-    KafkaCluster, KafkaTopic, KafkaUser, namespaces,
+    KafkaCluster, KafkaMirror, KafkaTopic, KafkaUser,
+    mirror::ClientProperties,
+    namespaces,
     settings::Config,
     user::{SecretKey, UserAuthenticationType},
 };
@@ -18,6 +21,7 @@ pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, S
         match manifest {
             Manifest::Topic(topic) => check_topic(store, manifests, topic)?,
             Manifest::User(user) => check_user(store, manifests, user)?,
+            Manifest::Mirror(mirror) => drop(check_mirror(store, manifests, mirror)?),
             Manifest::Cluster(_) | Manifest::Secret(_) => {}
         }
     }
@@ -27,6 +31,7 @@ pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, S
             Manifest::Cluster(cluster) => changes.extend(apply_cluster(store, cluster)?),
             Manifest::Topic(topic) => changes.extend(apply_topic(store, topic)?),
             Manifest::User(user) => changes.extend(apply_user(store, manifests, user)?),
+            Manifest::Mirror(mirror) => changes.extend(apply_mirror(store, manifests, mirror)?),
             Manifest::Secret(_) => {}
         }
     }
@@ -41,7 +46,7 @@ fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Res
     let Some(old) = store.topic(name) else {
         let topics = manifests.iter().filter_map(|manifest| match manifest {
             Manifest::Topic(topic) => Some(topic.topic_name()),
-            Manifest::Cluster(_) | Manifest::User(_) | Manifest::Secret(_) => None,
+            _ => None,
         });
         let checked = store.check_spelling(topic.topic_name(), &topics.collect::<Vec<_>>());
         return checked.map_err(|refusal| format!("KafkaTopic {name}: {}", refusal.message));
@@ -66,7 +71,7 @@ fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Res
 fn check_cluster_name(store: &Store, manifests: &[Manifest], given: &str) -> Result<(), String> {
     let applied = manifests.iter().find_map(|manifest| match manifest {
         Manifest::Cluster(cluster) => cluster.metadata.name.clone(),
-        Manifest::Topic(_) | Manifest::User(_) | Manifest::Secret(_) => None,
+        _ => None,
     });
     let own = store.is_applied().then(|| store.cluster().metadata.name.clone()).flatten();
     // There are no namespaces here.
@@ -130,6 +135,34 @@ fn apply_topic(store: &mut Store, topic: &KafkaTopic) -> Result<Option<String>, 
     });
     changed.map_err(|refusal| refusal.message)?;
     Ok(Some(format!("kafkatopic/{name} configured")))
+}
+
+/// How a mirror's source is reached, by the Secrets beside it.
+fn check_mirror(
+    store: &Store,
+    manifests: &[Manifest],
+    mirror: &KafkaMirror,
+) -> Result<ClientProperties, String> {
+    let secret = |manifest: &Manifest| {
+        let Manifest::Secret(secret) = manifest else { return None };
+        let data: SecretData =
+            secret.data.iter().flatten().map(|(key, bytes)| (key.clone(), bytes.0.clone())).collect();
+        Some((secret.metadata.name.clone()?, data))
+    };
+    let name = mirror.metadata.name.as_deref().unwrap_or_default();
+    check_cluster_name(store, manifests, &mirror.spec.cluster)
+        .and_then(|()| client_properties(&mirror.spec.source, &manifests.iter().filter_map(secret).collect()))
+        .map_err(|error| format!("KafkaMirror {name}: {error}"))
+}
+
+fn apply_mirror(
+    store: &mut Store,
+    manifests: &[Manifest],
+    mirror: &KafkaMirror,
+) -> Result<Option<String>, String> {
+    let client = check_mirror(store, manifests, mirror)?;
+    let done = store.apply_mirror(mirror, client).map_err(|error| error.to_string())?;
+    Ok(done.map(|done| format!("kafkamirror/{} {done}", mirror.metadata.name.as_deref().unwrap_or_default())))
 }
 
 fn check_user(store: &Store, manifests: &[Manifest], user: &KafkaUser) -> Result<(), String> {

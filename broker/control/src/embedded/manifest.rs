@@ -11,7 +11,7 @@ use std::{
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use milena_crds::{
-    GROUP, KafkaCluster, KafkaTopic, KafkaUser, VERSION, names,
+    GROUP, KafkaCluster, KafkaMirror, KafkaTopic, KafkaUser, VERSION, names,
     partition::MAX_REPLICAS,
     settings::{self, Config, Scope, SettingError},
     topic::MAX_PARTITIONS,
@@ -40,6 +40,8 @@ pub enum Manifest {
     Topic(Box<KafkaTopic>),
     /// A user.
     User(Box<KafkaUser>),
+    /// Another cluster to follow.
+    Mirror(Box<KafkaMirror>),
     /// What others refer to; it is not kept. All of it is in `data`.
     Secret(Box<Secret>),
 }
@@ -119,8 +121,12 @@ impl Document<'_> {
         }
         let manifest = match text("kind") {
             "KafkaCluster" => {
-                let cluster: KafkaCluster = self.object(file, value)?;
+                let mut cluster: KafkaCluster = self.object(file, value)?;
                 self.no_unknown_fields(file, value, &cluster)?;
+                // Pools differ in machines and volumes, which one process has none of.
+                for pool in std::mem::take(&mut cluster.spec.pools) {
+                    cluster.spec.brokers = cluster.spec.brokers.saturating_add(pool.brokers);
+                }
                 self.check_cluster(file, &cluster)?;
                 Manifest::Cluster(Box::new(cluster))
             }
@@ -136,9 +142,15 @@ impl Document<'_> {
                 self.check_user(file, &user)?;
                 Manifest::User(Box::new(user))
             }
+            "KafkaMirror" => {
+                let mirror: KafkaMirror = self.object(file, value)?;
+                self.no_unknown_fields(file, value, &mirror)?;
+                self.check_mirror(file, &mirror)?;
+                Manifest::Mirror(Box::new(mirror))
+            }
             other => {
                 let message = format!(
-                    "'{other}' is not taken here; allowed: KafkaCluster, KafkaTopic, KafkaUser, Secret"
+                    "'{other}' is not taken here; allowed: KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, Secret"
                 );
                 return Err(self.wrong(file, &["kind"], &message));
             }
@@ -158,7 +170,7 @@ impl Document<'_> {
             };
             let message = match value.get("kind").and_then(Value::as_str) {
                 // What stands there may be a password.
-                Some("Secret" | "KafkaUser") => yaml::without_value(&message),
+                Some("Secret" | "KafkaUser" | "KafkaMirror") => yaml::without_value(&message),
                 _ => message,
             };
             self.wrong(file, &field, &(message + hint))
@@ -200,10 +212,6 @@ impl Document<'_> {
             let message =
                 format!("{} is out of range; allowed in one process: 1 to 100", cluster.spec.brokers);
             return Err(self.wrong(file, &["spec", "brokers"], &message));
-        }
-        if !cluster.spec.pools.is_empty() {
-            let message = "pools are for Kubernetes; in one process spec.brokers says how many brokers run";
-            return Err(self.wrong(file, &["spec", "pools"], message));
         }
         self.check_config(file, &["spec", "config"], &cluster.spec.config, settings::check_broker)?;
         let of_one = |name: &str, value: &str| settings::check_dynamic(Scope::OneBroker, name, value);
@@ -262,6 +270,15 @@ impl Document<'_> {
         }
         for rule in crate::cluster::acls(&user.spec) {
             check_rule(rule).map_err(|error| self.wrong(file, &["spec", "authorization", "acls"], &error))?;
+        }
+        Ok(())
+    }
+
+    fn check_mirror(&self, file: &Path, mirror: &KafkaMirror) -> Result<(), ManifestError> {
+        self.check_name(file, mirror.metadata.name.as_deref())?;
+        if let Some(rate) = mirror.spec.bytes_per_second.filter(|rate| *rate < 1) {
+            let message = format!("{rate} is out of range; allowed: 1 and more, or leave it out");
+            return Err(self.wrong(file, &["spec", "bytesPerSecond"], &message));
         }
         Ok(())
     }
@@ -367,6 +384,16 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
         "KafkaUser" => {
             &["cluster", "userName", "authentication", "authorization", "quotas", "quotasByClient"]
         }
+        "KafkaMirror" => &[
+            "cluster",
+            "source",
+            "topics",
+            "groups",
+            "transactionalIds",
+            "serving",
+            "bytesPerSecond",
+            "keepSourceInStep",
+        ],
         _ => &[
             "brokers",
             "storage",
@@ -383,6 +410,9 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
             "upgrade",
             "namespaces",
             "balance",
+            "objectStorage",
+            "restoreFrom",
+            "copyOf",
         ],
     }
 }

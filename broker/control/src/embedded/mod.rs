@@ -17,10 +17,11 @@ use std::{
 use futures::future::BoxFuture;
 use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
-use milena_controller::{Broker, Liveness};
+use milena_controller::{Broker, Liveness, mirrors::Reports};
 use milena_crds::{
-    KafkaCluster,
+    KafkaCluster, KafkaMirror, KafkaUserSpec,
     elections::Wish,
+    mirror::Serving,
     moves::Moves,
     partition::{Generation, Member, PartitionKey, Report},
     settings::Config,
@@ -28,17 +29,18 @@ use milena_crds::{
 use milena_storage::LogDirs;
 use parking_lot::Mutex;
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     task::block_in_place,
     time::{Instant, sleep_until},
 };
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{Answered, ConfigChanges, ControlPlane, IsrChange, NewTopic, Refusal};
+use super::{Answered, ConfigChanges, ControlPlane, IsrChange, Mirrored, NewTopic, Refusal};
 use crate::{
     cluster::{BrokerInfo, ClusterImage, Entity},
     listeners::WantedListeners,
+    mirrors::without_secrets,
     quotas::{QuotaChanges, QuotaEntity},
     users::{AclChanges, CredentialEdit, UserEdit},
     wanted,
@@ -59,6 +61,8 @@ pub struct Embedded {
     images: watch::Sender<Arc<ClusterImage>>,
     /// By broker.
     listeners: Mutex<BTreeMap<i32, watch::Sender<WantedListeners>>>,
+    /// Told where a KafkaMirror may have changed.
+    mirrors_changed: Notify,
 }
 
 impl Embedded {
@@ -69,7 +73,12 @@ impl Embedded {
     pub fn open(files: ObjectFiles, id: Uuid) -> Result<Embedded, FileError> {
         let store = Store::load(files, id)?;
         let images = watch::Sender::new(store.image());
-        Ok(Embedded { store: Mutex::new(store), images, listeners: Mutex::default() })
+        Ok(Embedded {
+            store: Mutex::new(store),
+            images,
+            listeners: Mutex::default(),
+            mirrors_changed: Notify::new(),
+        })
     }
 
     /// Has a broker serve these listeners from now on.
@@ -128,6 +137,7 @@ impl Embedded {
             node: None,
             keeps_deleted: false,
             tells_usage: false,
+            follows_mirrors: true,
             deleted_for_good: Default::default(),
         };
         store.set_broker(id, info, broker);
@@ -248,7 +258,44 @@ impl Embedded {
         let mut store = self.store.lock();
         let changes = apply::apply(&mut store, manifests);
         self.images.send_replace(store.image());
+        self.mirrors_changed.notify_one();
         changes
+    }
+
+    /// Deletes a KafkaMirror. Its topics stay.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub fn delete_mirror(&self, name: &str) -> Result<(), FileError> {
+        block_in_place(|| self.store.lock().delete_mirror(name))?;
+        self.mirrors_changed.notify_one();
+        Ok(())
+    }
+
+    /// Takes each mirror one step further by what brokers report. Answers when the next step is due, unless there is no mirror.
+    ///
+    /// # Errors
+    /// An object cannot be written.
+    pub fn step_mirrors(&self, reports: &Reports) -> Result<Option<Duration>, FileError> {
+        if !self.store.lock().has_mirrors() {
+            return Ok(None);
+        }
+        block_in_place(|| {
+            let mut store = self.store.lock();
+            let plans = store.image().mirrors.clone();
+            let next = store.step_mirrors(reports)?;
+            let is_dirty = store.controller().is_dirty();
+            let decided = if is_dirty { store.decide() } else { Ok(()) };
+            if is_dirty || !Arc::ptr_eq(&plans, &store.image().mirrors) {
+                self.images.send_replace(store.image());
+            }
+            decided.map(|()| Some(next))
+        })
+    }
+
+    /// Waits until a KafkaMirror may have changed.
+    pub async fn until_mirrors_change(&self) {
+        self.mirrors_changed.notified().await;
     }
 
     /// Runs a change under the lock, then the decisions that follow from it.
@@ -276,6 +323,17 @@ impl ControlPlane for Embedded {
 
     fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<Uuid, Refusal>> {
         Box::pin(async move { self.change(|store| store.create(topic)) })
+    }
+
+    /// With one round of decisions for all: each writes the states of hundreds of partitions.
+    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
+        Box::pin(async move {
+            let count = topics.len();
+            let made = self.change(|store| {
+                Ok(topics.into_iter().map(|topic| store.add(topic).map(|(id, _)| id)).collect())
+            });
+            made.unwrap_or_else(|refusal| vec![Err(refusal); count])
+        })
     }
 
     fn grow_topic(&self, name: &str, count: i32, assignment: Moves) -> BoxFuture<'_, Result<(), Refusal>> {
@@ -307,6 +365,41 @@ impl ControlPlane for Embedded {
                     Ok(())
                 })
             })
+        })
+    }
+
+    fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move { self.change(|store| store.give_to_mirror(topic, &mirrored)) })
+    }
+
+    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
+        let object = object.to_owned();
+        Box::pin(async move {
+            self.change(|store| {
+                let cluster = store.cluster().metadata.name.clone().unwrap_or_default();
+                Ok(match spec {
+                    Some(spec) => store.put_user(&object, KafkaUserSpec { cluster, ..spec }),
+                    None => store.remove_user(&object),
+                }?)
+            })
+        })
+    }
+
+    fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>> {
+        Box::pin(async move { Ok(self.store.lock().mirrors().cloned().map(without_secrets).collect()) })
+    }
+
+    fn set_serving(
+        &self,
+        mirror: &str,
+        serving: Serving,
+        without_source: bool,
+    ) -> BoxFuture<'_, Result<(), Refusal>> {
+        let mirror = mirror.to_owned();
+        Box::pin(async move {
+            block_in_place(|| self.store.lock().set_serving(&mirror, serving, without_source))?;
+            self.mirrors_changed.notify_one();
+            Ok(())
         })
     }
 

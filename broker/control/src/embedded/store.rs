@@ -1,6 +1,7 @@
 //! The objects, the decisions on them, and the picture that follows.
 
 mod adopt;
+mod mirrors;
 mod topics;
 mod users;
 
@@ -88,6 +89,7 @@ pub struct Store {
     users: BTreeMap<String, KafkaUser>,
     /// What passwords are checked against, by Kafka's name of the user.
     credentials: BTreeMap<String, UserCredentials>,
+    mirrors: mirrors::StoredMirrors,
     controller: Controller,
     assembler: Assembler,
 }
@@ -115,12 +117,14 @@ impl Store {
             quotas: SharedQuotas::default(),
             users: BTreeMap::new(),
             credentials: BTreeMap::new(),
+            mirrors: Default::default(),
             files,
             cluster,
         };
         let uid = store.cluster.metadata.uid.as_deref().and_then(|uid| Uuid::parse_str(uid).ok());
         store.assembler.set_cluster_id(Arc::from(names::kafka_uuid(uid.unwrap_or_default())));
         store.load_users()?;
+        store.load_mirrors()?;
         store.show_cluster();
         for topic in store.files.load::<KafkaTopic>(TOPICS)? {
             store.show_topic(Arc::new(topic));

@@ -45,6 +45,7 @@ fn new_topic(name: &str, partitions: i32) -> NewTopic {
         assignment: Default::default(),
         config: Config::new(),
         earlier: None,
+        mirrored: None,
     }
 }
 

@@ -29,6 +29,8 @@ pub enum Response {
     DeleteGroup(Result<(), Error>),
     /// To the marker that ends a transaction.
     EndTransaction(Result<(), Error>),
+    /// To what is copied from the source of a mirror.
+    Copied(Result<(), Error>),
 }
 
 impl Response {
@@ -42,6 +44,7 @@ impl Response {
             Self::DeleteOffsets(_) => Self::DeleteOffsets(Err(error)),
             Self::DeleteGroup(_) => Self::DeleteGroup(Err(error)),
             Self::EndTransaction(_) => Self::EndTransaction(Err(error)),
+            Self::Copied(_) => Self::Copied(Err(error)),
         }
     }
 }

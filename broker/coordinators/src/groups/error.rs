@@ -72,6 +72,28 @@ impl Error {
     pub fn code(self) -> i16 {
         self as i16
     }
+
+    /// What another cluster's error is here, where it can be of offsets or of a member that leaves; none for 0.
+    #[must_use]
+    pub fn from_code(code: i16) -> Option<Self> {
+        let known = [
+            Self::UnknownTopicOrPartition,
+            Self::CoordinatorLoadInProgress,
+            Self::CoordinatorNotAvailable,
+            Self::NotCoordinator,
+            Self::UnknownMemberId,
+            Self::TopicAuthorizationFailed,
+            Self::GroupAuthorizationFailed,
+            Self::NonEmptyGroup,
+            Self::GroupIdNotFound,
+            Self::FencedInstanceId,
+            Self::UnsupportedVersion,
+            Self::UnstableOffsetCommit,
+            Self::StaleMemberEpoch,
+        ];
+        let error = known.into_iter().find(|error| error.code() == code);
+        error.or((code != 0).then_some(Self::UnknownServerError))
+    }
 }
 
 impl From<Unavailable> for Error {

@@ -12,7 +12,7 @@
 //! | `consumer` | the protocol of ConsumerGroupHeartbeat: the coordinator assigns, members follow |
 //! | `offsets` | committed offsets of a group and when they expire |
 //! | `log` | the records of `__consumer_offsets`, in Kafka's own formats |
-//! | `coordinator` | all groups of a partition: timers, writes under way, loading, clean-up |
+//! | `coordinator` | all groups of a partition: timers, writes under way, loading, clean-up, copies of a mirror's groups |
 //!
 //! Time is given in milliseconds since the Unix epoch and must not go back: the runner of a coordinator adds
 //! elapsed monotonic time to the wall clock that it read once.
@@ -28,7 +28,7 @@ pub mod offsets;
 mod partition;
 
 pub use config::{Config, Timeouts};
-pub use coordinator::{Coordinator, GroupListing, Migration, Replay};
+pub use coordinator::{Coordinator, CopiedMember, GroupListing, Migration, OffsetChange, Replay, Told};
 pub use effects::{Effects, Event, Response};
 pub use error::Error;
 pub use partition::partition_for;

@@ -62,7 +62,7 @@ pub(super) struct Slot {
     /// Whether a change is on its way to the log.
     pub(super) is_changing: bool,
     /// When its transaction is aborted.
-    times_out_ms: Option<i64>,
+    pub(super) times_out_ms: Option<i64>,
     /// Partitions that are still to be told how it has ended.
     pub(super) untold: Topics,
 }
@@ -84,7 +84,7 @@ pub struct Coordinator<R> {
     /// Ids whose transaction has ended, and that have partitions to tell.
     pub(super) ending: BTreeSet<Arc<str>>,
     /// When ongoing transactions time out.
-    timers: BTreeSet<(i64, Arc<str>)>,
+    pub(super) timers: BTreeSet<(i64, Arc<str>)>,
     changes: HashMap<WriteId, Change<R>>,
     /// Requests that wait until the last change of their id is through.
     held: HashMap<Arc<str>, Vec<Held<R>>>,

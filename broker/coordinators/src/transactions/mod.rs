@@ -10,10 +10,12 @@
 //! | `transaction` | one transactional id and what may become of it: pure values |
 //! | `requests` | InitProducerId, AddPartitionsToTxn, EndTxn: which producer may do what, with Kafka's error codes |
 //! | `markers` | partitions that have not heard yet how a transaction has ended |
+//! | `copies` | ids whose coordinator is at the source of a mirror |
 //! | `record` | the records of `__transaction_state`, in Kafka's format |
 //! | `coordinator` | all ids of a partition: writes under way, timeouts, expiry, loading |
 
 mod coordinator;
+mod copies;
 mod error;
 mod load;
 mod markers;
@@ -22,6 +24,7 @@ mod requests;
 mod transaction;
 
 pub use coordinator::{Config, Coordinator, Effects, Event, Response};
+pub use copies::Adopt;
 pub use error::Error;
 pub use load::Replay;
 pub use markers::{Marker, Untold};

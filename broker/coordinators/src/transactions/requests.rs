@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::Error;
 use super::coordinator::{Coordinator, Effects, Response, Slot};
 use super::transaction::{Generation, NO_TIMEOUT, Producer, State, Topics, Transaction};
+use super::{Adopt, Error};
 
 /// The format of `__transaction_state` counts the bytes of an id in 16 bits.
 const MAX_ID_BYTES: usize = 32_767;
 /// How long a request is held back at most.
-const HOLD_MS: i64 = 500;
+pub(super) const HOLD_MS: i64 = 500;
 
 /// InitProducerId with a transactional id.
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ pub struct End {
 
 impl Slot {
     /// Whether the last change is not through: partitions are still to be told, or the log has it not yet.
-    fn is_busy(&self) -> bool {
+    pub(super) fn is_busy(&self) -> bool {
         self.is_changing || self.now.state.is_ending()
     }
 
@@ -71,6 +71,9 @@ impl Slot {
 pub(super) enum Request {
     Init(Init),
     Add(Add),
+    Adopt(Adopt),
+    /// Only waits for the last change of this id.
+    Rest(String),
 }
 
 impl Request {
@@ -78,6 +81,8 @@ impl Request {
         match self {
             Self::Init(request) => &request.id,
             Self::Add(request) => &request.id,
+            Self::Adopt(request) => &request.id,
+            Self::Rest(id) => id,
         }
     }
 }
@@ -92,7 +97,7 @@ pub(super) struct Held<R> {
 }
 
 /// What comes of a request.
-enum Outcome {
+pub(super) enum Outcome {
     /// An open transaction is aborted first.
     Fence(Transaction),
     /// Nothing changes.
@@ -156,6 +161,8 @@ impl<R> Coordinator<R> {
         let outcome = match &request {
             Request::Init(request) => self.initialized(request, now_ms),
             Request::Add(request) => self.added(request, now_ms),
+            Request::Adopt(request) => self.adopted(request, now_ms),
+            Request::Rest(id) => self.rested(id),
         };
         let id: Arc<str> = request.id().into();
         match outcome {

@@ -11,6 +11,7 @@
 mod both_protocols;
 mod consumer_scripts;
 mod consumers;
+mod copies;
 mod interleavings;
 mod large_group;
 #[path = "../../../storage/tests/support/mutate.rs"]

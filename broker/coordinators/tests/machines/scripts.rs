@@ -477,6 +477,7 @@ fn show(response: &Response) -> String {
         }
         Response::DeleteGroup(result) => format!("deleted {}", outcome(result.err())),
         Response::ConsumerHeartbeat(_) => panic!("nobody here speaks the consumer protocol"),
+        Response::Copied(result) => format!("copied {}", outcome(result.err())),
         Response::EndTransaction(result) => format!("ended {}", outcome(result.err())),
     }
 }

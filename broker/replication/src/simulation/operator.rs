@@ -107,6 +107,7 @@ impl Operator {
                     node: None,
                     keeps_deleted: false,
                     tells_usage: false,
+                    follows_mirrors: false,
                     deleted_for_good: Default::default(),
                 },
             )

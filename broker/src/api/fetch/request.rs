@@ -183,7 +183,8 @@ fn look(
     }
     loop {
         let round = session.read(view, asking, all);
-        if round.bytes >= min_bytes || round.is_urgent || is_late {
+        let awaits_bucket = asking.waits_for_bucket && round.reads_bucket && round.bytes == 0;
+        if round.is_urgent || ((round.bytes >= min_bytes || is_late) && !awaits_bucket) {
             return Some(session.commit(round, all));
         }
         *found = Some(round.bytes);

@@ -25,7 +25,7 @@ pub async fn learn(call: &Call, request: &ProduceRequest) {
     call.learn(WRITE, AclResourceType::TransactionalId, transactional_id(request)).await;
 }
 
-fn transactional_id(request: &ProduceRequest) -> Option<&str> {
+pub(super) fn transactional_id(request: &ProduceRequest) -> Option<&str> {
     std::str::from_utf8(&request.transactional_id).ok().filter(|id| !id.is_empty())
 }
 

@@ -11,9 +11,9 @@ use milena_coordinators::{
 };
 use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
-use milena_replicas::PartitionError;
+use milena_replicas::{Partition, PartitionError};
 
-use super::{super::Call, find};
+use super::{super::Call, find, rights::transactional_id};
 use crate::coordinators::{Codes, Membership};
 
 /// From this version on the first write makes a partition part of the transaction (KIP-890).
@@ -21,12 +21,67 @@ const ADDS_PARTITIONS: i16 = 12;
 /// From this version on TRANSACTION_ABORTABLE is understood.
 const KNOWS_ABORTABLE: i16 = 11;
 
-/// What a coordinator is to be asked before anything is appended.
-pub struct Joins {
-    /// The partitions that the transaction has not written to yet.
-    pub asked: Membership,
-    /// What the records of each partition of the request rest on; where it ends, [`guard`] holds.
-    pub guards: Vec<Guard>,
+/// What has to happen before anything is appended.
+pub enum Joins {
+    /// A coordinator is asked.
+    Asked {
+        /// The partitions that the transaction has not written to yet.
+        asked: Membership,
+        /// What the records of each partition of the request rest on; where it ends, [`guard`] holds.
+        guards: Vec<Guard>,
+    },
+    /// A mirror decides when that is, and for which partitions.
+    Diverted,
+}
+
+/// Gathers the partitions that a coordinator is asked about.
+#[derive(Default)]
+pub struct Asking {
+    partitions: Topics,
+    producer: Option<Producer>,
+}
+
+impl Asking {
+    /// Notes a batch that is to be appended here; answers what it rests on.
+    pub fn note(
+        &mut self,
+        call: &Call,
+        request: &ProduceRequest,
+        replica: &Partition,
+        batch: &BatchHeader,
+    ) -> Guard {
+        let (adds, unasked) = (call.head.api_version >= ADDS_PARTITIONS, guard(call, request));
+        let asks = batch.is_transactional()
+            && transactional_id(request).is_some()
+            && (adds || unasked != Guard::Epoch);
+        let Some(now) = asks.then(|| replica.guard(writer(batch))).flatten() else { return unasked };
+        self.add(replica, batch);
+        if adds { unasked } else { now }
+    }
+
+    /// Notes a batch that goes to a mirror's source. That verifies for itself, but adds nothing; and the log here, which is
+    /// behind, does not tell which transaction is open.
+    pub fn note_passed_on(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
+        if batch.is_transactional() && call.head.api_version >= ADDS_PARTITIONS {
+            self.add(replica, batch);
+        }
+    }
+
+    fn add(&mut self, replica: &Partition, batch: &BatchHeader) {
+        self.partitions.entry(replica.topic.clone()).or_default().insert(replica.index);
+        self.producer = Some(writer(batch));
+    }
+
+    /// The question, if there is one.
+    pub fn membership(self, call: &Call, request: &ProduceRequest) -> Option<Membership> {
+        let adds = call.head.api_version >= ADDS_PARTITIONS;
+        Some(Membership {
+            producer: self.producer?,
+            id: transactional_id(request)?.to_owned(),
+            partitions: self.partitions,
+            generation: if adds { Generation::EpochPerTransaction } else { Generation::First },
+        })
+    }
 }
 
 /// What records rest on where no coordinator is asked. Where each transaction has an epoch, that tells what comes too late.
@@ -46,32 +101,27 @@ pub fn joins(call: &Call, request: &ProduceRequest) -> Option<Box<Joins>> {
         return None;
     }
     let view = call.node.view();
-    let (mut partitions, mut producer) = (Topics::new(), None);
-    let (mut guards, mut place) = (Vec::new(), 0);
+    let (mut asking, mut guards, mut place) = (Asking::default(), Vec::new(), 0);
     let mut topics = request.topics();
     while let Some(topic) = topics.topic() {
         let found = find(call, &view, &topic);
         while let Some(partition) = topics.partition() {
             if let (Ok(topic), Ok(header)) = (found, BatchHeader::parse(&partition.records))
-                && header.is_transactional()
                 && let Ok(replica) = view.replica(topic, partition.index)
-                && let Some(now) = replica.guard(writer(&header))
             {
-                partitions.entry(topic.name.clone()).or_default().insert(partition.index);
-                producer = Some(writer(&header));
-                guards.resize(place, unasked);
-                guards.push(if adds { unasked } else { now });
+                if replica.diverts_writes() {
+                    return Some(Box::new(Joins::Diverted));
+                }
+                let guard = asking.note(call, request, &replica, &header);
+                if guard != unasked {
+                    guards.resize(place, unasked);
+                    guards.push(guard);
+                }
             }
             place += 1;
         }
     }
-    let asked = Membership {
-        id: std::str::from_utf8(&request.transactional_id).ok()?.to_owned(),
-        producer: producer?,
-        partitions,
-        generation: if adds { Generation::EpochPerTransaction } else { Generation::First },
-    };
-    Some(Box::new(Joins { asked, guards }))
+    Some(Box::new(Joins::Asked { asked: asking.membership(call, request)?, guards }))
 }
 
 fn writer(header: &BatchHeader) -> Producer {
@@ -85,10 +135,15 @@ pub fn refusal(
     topic: Result<&Arc<Topic>, ResponseError>,
     index: i32,
 ) -> Option<PartitionError> {
+    refusal_of(call, refused, &topic.ok()?.name, index)
+}
+
+/// The same by the topic's name.
+pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) -> Option<PartitionError> {
     if refused.is_empty() {
         return None;
     }
-    let code = *refused.get(&(topic.ok()?.name.clone(), index)).filter(|code| **code != 0)?;
+    let code = *refused.get(&(topic.clone(), index)).filter(|code| **code != 0)?;
     let is = |errors: &[Error]| errors.iter().any(|error| error.code() == code);
     let told = if is(&[Error::ProducerFenced]) {
         ResponseError::InvalidProducerEpoch

@@ -20,6 +20,8 @@ fn led_by(leader: i32, alive: &[i32]) -> Arc<ClusterImage> {
     );
     let partitions = vec![Some(state.parse().unwrap())];
     let topic = Topic {
+        mirror: None,
+        origin: None,
         id: key(0).topic_id,
         name: "a".into(),
         config: Default::default(),

@@ -56,8 +56,8 @@ impl Fleet {
         fleet
     }
 
-    /// What is asked over HTTP.
-    pub fn probed(&self) -> Arc<dyn BrokerProcess> {
+    /// What is asked over HTTP, and for reports on mirrors.
+    pub fn probed(&self) -> Arc<Probes> {
         self.probed.clone()
     }
 
@@ -166,6 +166,7 @@ impl Fleet {
         if let Err(error) = self.embedded.decide() {
             warn!(%error, "decisions wait for the next change");
         }
+        crate::archive::open(&broker.node, &self.cli.archive, None).await?;
         let running = Running::start(broker, started, vec![listener], internal).await;
         self.running.insert(id, running);
         self.stopped.retain(|stopped| *stopped != id);
@@ -192,13 +193,21 @@ impl Fleet {
 
     /// Stops all of them in order.
     pub async fn stop_all(self) {
+        join_all(self.running.values().map(|one| crate::archive::write_last_moment(one.broker()))).await;
         join_all(self.running.into_values().map(Running::stop)).await;
     }
 }
 
 /// Probes of all brokers in this process.
 #[derive(Default)]
-struct Probes(Mutex<Vec<Arc<Broker>>>);
+pub struct Probes(Mutex<Vec<Arc<Broker>>>);
+
+impl Probes {
+    /// The brokers that run.
+    pub fn running(&self) -> Vec<Arc<Broker>> {
+        self.0.lock().clone()
+    }
+}
 
 impl BrokerProcess for Probes {
     fn not_ready(&self) -> Option<String> {

@@ -92,6 +92,7 @@ impl Log {
             high_watermark,
             first_dirty: sources.first_dirty,
             last_records: self.producers.last_records(),
+            delete_retention_ms: Some(self.config.delete_retention_ms),
             now_ms,
             truncations: self.shared.truncations(),
             under_way: self.shared.cleaning.clone(),

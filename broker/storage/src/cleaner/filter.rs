@@ -56,7 +56,8 @@ pub(super) struct Filter<'a> {
     pub(super) now_ms: i64,
     /// What time it is at least, for the clock may be ahead.
     pub(super) believed_ms: i64,
-    pub(super) delete_retention_ms: i64,
+    /// None: tombstones and markers stay, for what they stand for may be in records that are kept elsewhere.
+    pub(super) delete_retention_ms: Option<i64>,
     /// None until the log has shown a transaction.
     pub(super) aborted: Option<Aborted>,
     /// What each producer wrote last: it stays known.
@@ -91,7 +92,7 @@ impl Filter<'_> {
             if was_emptied || self.horizon_has_passed(header) {
                 return Ok(self.nothing_left(header));
             }
-            if header.delete_horizon().is_none() {
+            if self.lacks_horizon(header) {
                 return self.with_horizon(batch);
             }
         }
@@ -120,8 +121,7 @@ impl Filter<'_> {
             self.stay.push(stays);
         }
         let left = self.stay.iter().filter(|stays| **stays).count();
-        let begins_horizon =
-            tombstones && header.delete_horizon().is_none() && header.last_offset() < self.end;
+        let begins_horizon = tombstones && self.lacks_horizon(header) && header.last_offset() < self.end;
         if left == 0 {
             return Ok(self.nothing_left(header));
         }
@@ -153,11 +153,16 @@ impl Filter<'_> {
     }
 
     fn horizon_has_passed(&self, header: &BatchHeader) -> bool {
-        header.delete_horizon().is_some_and(|horizon| horizon <= self.believed_ms)
+        self.delete_retention_ms.is_some()
+            && header.delete_horizon().is_some_and(|horizon| horizon <= self.believed_ms)
+    }
+
+    fn lacks_horizon(&self, header: &BatchHeader) -> bool {
+        self.delete_retention_ms.is_some() && header.delete_horizon().is_none()
     }
 
     fn new_horizon(&self) -> i64 {
-        self.now_ms.saturating_add(self.delete_retention_ms)
+        self.now_ms.saturating_add(self.delete_retention_ms.unwrap_or(i64::MAX))
     }
 
     /// The same control record in a batch that may go some day.

@@ -10,6 +10,7 @@
 //! after that time.
 
 mod candidate;
+mod elsewhere;
 mod filter;
 mod install;
 mod offset_map;
@@ -33,6 +34,7 @@ use crate::{
 };
 
 pub use candidate::Cleanable;
+pub use elsewhere::Compaction;
 pub use task::CleanTask;
 pub use throttle::Throttle;
 

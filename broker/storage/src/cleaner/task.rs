@@ -37,6 +37,7 @@ pub struct CleanTask {
     /// Records below it have been cleaned before.
     pub(super) first_dirty: i64,
     pub(super) last_records: HashMap<i64, LastRecord>,
+    pub(super) delete_retention_ms: Option<i64>,
     pub(super) now_ms: i64,
     pub(super) truncations: u64,
     pub(super) under_way: Arc<()>,
@@ -53,6 +54,11 @@ struct Learned {
 }
 
 impl CleanTask {
+    /// Where `keeps` says so, no tombstone and no marker goes: older records of the partition are kept elsewhere.
+    pub fn keeping_tombstones(self, keeps: bool) -> CleanTask {
+        CleanTask { delete_retention_ms: self.delete_retention_ms.filter(|_| !keeps), ..self }
+    }
+
     /// Writes the new segments, durably, under names that the log does not read.
     ///
     /// # Errors
@@ -101,7 +107,7 @@ impl CleanTask {
             upper_bound: self.sources_end,
             now_ms: self.now_ms,
             believed_ms: crate::clock::believed(self.now_ms),
-            delete_retention_ms: self.config.delete_retention_ms,
+            delete_retention_ms: self.delete_retention_ms,
             aborted,
             last_records: &self.last_records,
             settled: &settled,

@@ -4,6 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use milena_records::BatchHeader;
 
+use crate::transactions::AbortedTransaction;
+
 /// Transactions that were aborted: by producer, the offsets from the first data batch to the marker, in order.
 #[derive(Debug, Default)]
 pub(super) struct Aborted {
@@ -13,6 +15,15 @@ pub(super) struct Aborted {
 }
 
 impl Aborted {
+    /// As a transaction index lists them, by their markers.
+    pub(super) fn of(entries: &[AbortedTransaction]) -> Aborted {
+        let mut aborted = Aborted::default();
+        for entry in entries {
+            aborted.spans.entry(entry.producer_id).or_default().push((entry.first_offset, entry.last_offset));
+        }
+        aborted
+    }
+
     /// Takes note of the batches of a log in their order. `commit` says what a marker says; none: the batch is no
     /// marker.
     pub(super) fn note(&mut self, header: &BatchHeader, commit: Option<bool>) {

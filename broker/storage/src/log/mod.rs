@@ -12,6 +12,7 @@ mod roll;
 mod set_aside;
 mod shared;
 mod snapshots;
+mod tiers;
 mod truncate;
 mod turn;
 mod wipe;
@@ -23,6 +24,7 @@ pub(crate) use shared::{Offsets, Shared};
 pub use append::AppendInfo;
 pub use flush::FlushTask;
 pub use open::{LogStart, OpenMode, RecoveryReport};
+pub use tiers::{ActiveSegment, SealedSegment};
 
 use std::{path::Path, sync::Arc};
 

@@ -41,6 +41,13 @@ impl Snapshots {
         self.offsets.contains(&offset)
     }
 
+    /// Writes one. Where that fails there is none.
+    pub(super) fn put(&mut self, dir: &Path, offset: i64, content: &[u8]) {
+        if fs::write(&path(dir, offset), content).is_ok() {
+            self.offsets.insert(offset);
+        }
+    }
+
     /// Takes snapshots out of the log by their offset.
     pub(super) fn take_where(
         &mut self,

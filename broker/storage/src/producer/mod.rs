@@ -1,5 +1,6 @@
 //! What each producer wrote last, so that a retried batch is known as one (KIP-98, KIP-360). Pure.
 
+mod earlier;
 mod entry;
 mod snapshot;
 

@@ -40,7 +40,7 @@ impl LogReader {
     ///
     /// # Errors
     /// Those of `work`, and [`StorageError::OffsetOutOfRange`] where the offset that is looked for went away meanwhile.
-    pub(super) fn attempt<T>(
+    pub(crate) fn attempt<T>(
         &self,
         offset: Option<i64>,
         work: impl Fn() -> Result<T, StorageError>,

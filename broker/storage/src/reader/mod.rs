@@ -9,7 +9,6 @@ use lookup::Place;
 pub use read::{FileSlice, ReadSlice};
 pub use remote::RemoteSegment;
 pub use timestamp::TimestampOffset;
-#[cfg(test)]
 pub(crate) use timestamp::first_readable;
 
 use std::{

@@ -159,14 +159,14 @@ spec:
                     pattern: ^([*]|[0-9]+:[0-9]+( *, *[0-9]+:[0-9]+)*)?$
                     type: string
                   local.retention.bytes:
-                    description: 'Size that a tiered topic keeps on the broker; -2 stands for retention.bytes. Without effect: there is no tiered storage. Default: -2.'
+                    description: 'Size that a tiered topic keeps on the broker; -2 stands for retention.bytes. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2'
                       rule: int(string(self)) >= -2
                   local.retention.ms:
-                    description: 'Time that a tiered topic keeps on the broker; -2 stands for retention.ms. Without effect: there is no tiered storage. Default: -2.'
+                    description: 'Time that a tiered topic keeps on the broker; -2 stands for retention.ms. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -245,8 +245,22 @@ spec:
                     maxLength: 64
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
+                  remote.copy.lag.bytes:
+                    description: 'A closed segment goes to the bucket once so many bytes follow it, or by remote.copy.lag.ms; -1 stands for local.retention.bytes. Default: -1.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least -1'
+                      rule: int(string(self)) >= -1
+                  remote.copy.lag.ms:
+                    description: 'A closed segment goes to the bucket once its last record is so old, or by remote.copy.lag.bytes; -1 stands for local.retention.ms. Default: 0.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least -1'
+                      rule: int(string(self)) >= -1
                   remote.log.copy.disable:
-                    description: 'Make a tiered topic''s tiers read-only. Without effect: there is no tiered storage. Default: false.'
+                    description: 'Copy nothing more to the bucket; what is there is still read. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -257,7 +271,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   remote.log.delete.on.disable:
-                    description: 'Drop a topic''s tiers when they are disabled. Without effect: there is no tiered storage. Default: false.'
+                    description: 'Delete what the bucket has of the topic when remote.storage.enable is switched off, which is refused otherwise. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -268,10 +282,12 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   remote.storage.enable:
-                    description: 'Keep old segments in an object store. Restricted: there is no tiered storage; leave it out or set it to false. Default: false.'
+                    description: 'Keep closed segments in the cluster''s bucket. Default: false.'
                     enum:
                     - false
                     - 'false'
+                    - true
+                    - 'true'
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0

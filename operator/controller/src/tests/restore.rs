@@ -250,6 +250,18 @@ fn a_copy_that_is_older_than_the_volumes_waits_for_every_broker() {
 }
 
 #[test]
+fn a_copy_leads_above_the_epochs_that_its_bucket_may_have_seen() {
+    for has_bucket in [true, false] {
+        let (mut world, before, _) = moved();
+        world.cluster.as_mut().unwrap().has_bucket = has_bucket;
+        bring_copy(&mut world, &before);
+        (0..4).for_each(|id| answer(&mut world, id, Some(&before)));
+        let back = world.states("a").remove(0);
+        assert_eq!((back.leader, back.leader_epoch > 10_000), (before.leader, has_bucket));
+    }
+}
+
+#[test]
 fn a_copy_that_is_newer_than_snapshots_gives_way_to_what_they_remember() {
     for from_snapshots in [true, false] {
         let (mut world, before, after) = moved();

@@ -197,6 +197,7 @@ fn state(replicas: &[i32], isr: &[i32]) -> PartitionState {
         elr: Vec::new(),
         adding: Vec::new(),
         removing: Vec::new(),
+        mirror: None,
     }
 }
 
@@ -219,6 +220,7 @@ fn controller(brokers: i32, down: &[i32], states: &[PartitionState], least: usiz
             node: None,
             keeps_deleted: false,
             tells_usage: false,
+            follows_mirrors: false,
             deleted_for_good: Default::default(),
         };
         controller.apply_broker(id, Some(broker));

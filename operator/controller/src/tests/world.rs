@@ -87,6 +87,7 @@ impl World {
             node: None,
             keeps_deleted: true,
             tells_usage: false,
+            follows_mirrors: true,
             deleted_for_good: Default::default(),
         };
         self.set_broker(id, broker);

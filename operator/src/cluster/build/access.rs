@@ -5,20 +5,25 @@ use k8s_openapi::api::rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject
 use milena_crds::{GROUP, names};
 
 use super::metadata;
+use crate::cluster::object_storage;
 use crate::cluster::validate::Resolved;
 
 pub use crate::api::account_name;
 
 pub fn service_account(cluster: &Resolved) -> ServiceAccount {
-    ServiceAccount { metadata: metadata(cluster, account_name(&cluster.name)), ..ServiceAccount::default() }
+    let mut metadata = metadata(cluster, account_name(&cluster.name));
+    metadata.annotations = Some(object_storage::identity(&cluster.spec)).filter(|all| !all.is_empty());
+    ServiceAccount { metadata, ..ServiceAccount::default() }
 }
 
 /// Brokers read what concerns them, write topics and settings for Kafka clients, their partitions' state and their own Lease.
 /// Where clients say who they are, or have rights, brokers also read how to serve them, write users for Kafka's tools, and ask
-/// Kubernetes who may do what.
+/// Kubernetes who may do what. A mirror takes the same, for its plan and the source's rights, and its cut for Kafka's tools.
 pub fn role(cluster: &Resolved) -> Role {
     let mut role = role_without_users(cluster);
-    if cluster.spec.listeners.is_none() && cluster.spec.authorization.is_none() {
+    if cluster.has_mirrors {
+        role.rules.get_or_insert_default().push(rule(GROUP, &["kafkamirrors"], &["list", "patch"]));
+    } else if cluster.spec.listeners.is_none() && cluster.spec.authorization.is_none() {
         return role;
     }
     let (listeners, credentials) =

@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::{access, additions, config, label_selector, labels, pool_label};
 use crate::cluster::editions::{Basis, OVER_NODES, WITH_REQUESTS};
+use crate::cluster::object_storage;
 use crate::cluster::pools::Pool;
 use crate::cluster::validate::Resolved;
 
@@ -71,6 +72,7 @@ pub fn template(cluster: &Resolved, pool: &Pool, basis: &Basis) -> Result<Value,
     if basis.edition >= WITH_REQUESTS {
         annotations.insert(IMAGE.to_owned(), cluster.image().to_owned());
     }
+    object_storage::mark_pods(&cluster.spec, &mut pod_labels, &mut annotations);
     let mut template = serde_json::to_value(PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(pod_labels),
@@ -97,6 +99,15 @@ fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
     }
     let is_user_open =
         additions::leaves_user_open(options) || cluster.assigns_users && edition >= WITH_REQUESTS;
+    let settings = Volume {
+        name: CONFIG.to_owned(),
+        config_map: Some(ConfigMapVolumeSource {
+            name: names::config_map(&cluster.name),
+            ..ConfigMapVolumeSource::default()
+        }),
+        ..Volume::default()
+    };
+    let credentials = object_storage::credentials(&cluster.spec).map(|(volume, _)| volume);
     PodSpec {
         service_account_name: Some(access::account_name(&cluster.name)),
         // Environment variables for every Service of the namespace would only slow down the start.
@@ -104,14 +115,7 @@ fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
         termination_grace_period_seconds: Some(GRACE),
         security_context: Some(pod_security((!is_user_open).then_some(USER))),
         containers: vec![container(cluster, pool, edition)],
-        volumes: Some(vec![Volume {
-            name: CONFIG.to_owned(),
-            config_map: Some(ConfigMapVolumeSource {
-                name: names::config_map(&cluster.name),
-                ..ConfigMapVolumeSource::default()
-            }),
-            ..Volume::default()
-        }]),
+        volumes: Some([settings].into_iter().chain(credentials).collect()),
         affinity: Some(options.affinity.clone().unwrap_or_else(|| apart(&cluster.name))),
         topology_spread_constraints: Some(options.topology_spread_constraints.clone().unwrap_or_else(spread)),
         node_selector: some(options.node_selector.clone()),
@@ -132,6 +136,7 @@ fn container(cluster: &Resolved, pool: &Pool, edition: u8) -> Container {
     let mut volume_mounts: Vec<VolumeMount> =
         volumes(pool).map(|volume| mount(&volume.name, &volume.path, false)).collect();
     volume_mounts.push(mount(CONFIG, CONFIG_DIR, true));
+    volume_mounts.extend(object_storage::credentials(&cluster.spec).map(|(_, mount)| mount));
     Container {
         name: CONTAINER.to_owned(),
         image: Some(cluster.image().to_owned()),
@@ -193,6 +198,7 @@ fn environment(cluster: &Resolved, pool: &Pool) -> Vec<EnvVar> {
     if cluster.spec.zookeeper.is_some() {
         all.push(fixed("MILENA_ZOOKEEPER_LISTEN", format!("0.0.0.0:{}", names::ZOOKEEPER_PORT)));
     }
+    all.extend(object_storage::variables(&cluster.spec).map(|(name, value)| fixed(name, value)));
     all
 }
 

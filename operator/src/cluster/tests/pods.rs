@@ -47,6 +47,30 @@ fn brokers_request_cpu_and_memory_unless_the_cluster_says_how_much() {
 }
 
 #[test]
+fn pods_are_told_their_bucket_and_others_stay_as_they_are() {
+    let identity = json!({ "azure.workload.identity/client-id": "client" });
+    let set = stateful_set(json!({
+        "storage": { "size": "1Gi" },
+        "objectStorage": { "url": "az://b/pr", "credentialsSecret": "keys", "serviceAccountAnnotations": identity },
+        "copyOf": { "url": "az://b/prod", "moment": "2026-03-01 13:00+01:00", "topics": ["a*", "b"] },
+    }));
+    let template = &set.data["spec"]["template"];
+    let broker = &template["spec"]["containers"][0];
+    let variable = |name: &str| {
+        broker["env"].as_array().unwrap().iter().find(|one| one["name"] == name).unwrap()["value"].clone()
+    };
+    let told = ["MILENA_OBJECT_STORAGE", "MILENA_COPY_OF", "MILENA_MOMENT", "MILENA_TOPICS"].map(variable);
+    assert_eq!(told, ["az://b/pr", "az://b/prod", "2026-03-01T12:00:00Z", "a*,b"]);
+    assert_eq!(template["spec"]["volumes"][1]["secret"]["secretName"], "keys");
+    assert_eq!(broker["volumeMounts"][2]["mountPath"], variable("MILENA_OBJECT_STORAGE_CREDENTIALS"));
+    assert_eq!(template["metadata"]["labels"]["azure.workload.identity/use"], "true");
+    let plain = stateful_set(small()).data.to_string().to_lowercase();
+    assert!(
+        !plain.contains("object_storage") && !plain.contains("object-storage") && !plain.contains("identity")
+    );
+}
+
+#[test]
 fn sidecars_volumes_and_variables_are_added() {
     let sidecar = json!({ "name": "agent", "image": "agent:1", "resources": { "requests": { "cpu": 0.5 } } });
     let pod = pod_with(json!({

@@ -58,6 +58,8 @@ pub struct LeaseReport {
     pub deleted_for_good: ForGood,
     /// Bytes that replicas which are being added lack of what it leads.
     pub to_send: u64,
+    /// How it fares with its bucket, where it has one.
+    pub object_storage: Option<String>,
     /// What it is shown was compared with what it remembers, since the API server has gone back in time so often; none
     /// before the first time.
     pub compared: Option<u32>,

@@ -15,7 +15,10 @@ use std::{
     sync::Arc,
 };
 
-use milena_control::cluster::{BrokerInfo, ClusterImage, Settings, Topic};
+use milena_control::{
+    Origin,
+    cluster::{BrokerInfo, ClusterImage, Settings, Topic},
+};
 use milena_crds::{
     partition::{Generation, PartitionState},
     settings::Config,
@@ -118,6 +121,12 @@ pub enum Record {
         replicas: i32,
         /// By partition number.
         partitions: Vec<Option<String>>,
+        /// The KafkaMirror that it belongs to.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        mirror: Option<String>,
+        /// What it follows there.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        origin: Option<String>,
     },
     /// A topic that is no longer there.
     TopicGone {
@@ -337,6 +346,8 @@ impl Record {
             name: topic.name.to_string(),
             config: topic.config.clone(),
             replicas: topic.replicas.unwrap_or_default(),
+            mirror: topic.mirror.as_deref().map(str::to_owned),
+            origin: topic.origin.as_ref().map(Origin::text),
             partitions: topic
                 .partitions
                 .iter()
@@ -364,10 +375,14 @@ impl Record {
 
     /// The topic of a record about one.
     pub fn topic(&self) -> Option<Topic> {
-        let Record::Topic { id, name, config, replicas, partitions, .. } = self else { return None };
+        let Record::Topic { id, name, config, replicas, partitions, mirror, origin } = self else {
+            return None;
+        };
         let most = usize::try_from(MAX_PARTITIONS).unwrap_or(usize::MAX);
         let state = |text: &Option<String>| text.as_deref().and_then(|text| text.parse().ok());
         Some(Topic {
+            mirror: mirror.as_deref().map(Arc::from),
+            origin: origin.as_deref().and_then(Origin::read),
             id: *id,
             name: Arc::from(name.as_str()),
             config: config.clone(),

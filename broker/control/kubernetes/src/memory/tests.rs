@@ -21,6 +21,8 @@ fn state(leader_epoch: i32, partition_epoch: i32) -> PartitionState {
 
 fn topic(number: u128, name: &str, partitions: &[Option<PartitionState>]) -> Arc<Topic> {
     Arc::new(Topic {
+        mirror: None,
+        origin: None,
         id: Uuid::from_u128(number),
         name: Arc::from(name),
         config: [("retention.ms".to_owned(), "5".into())].into(),

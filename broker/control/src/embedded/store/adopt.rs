@@ -163,6 +163,7 @@ fn led_by(me: Member, leader_epoch: i32, before: &PartitionState) -> PartitionSt
         elr: Vec::new(),
         adding: Vec::new(),
         removing: Vec::new(),
+        mirror: None,
     }
 }
 

@@ -9,11 +9,22 @@ use milena_crds::{KafkaTopic, KafkaTopicSpec, names};
 use uuid::Uuid;
 
 use super::{Store, TOPICS};
-use crate::{NewTopic, Refusal, check_spelling, embedded::files::FileError};
+use crate::{Mirrored, NewTopic, Refusal, check_spelling, embedded::files::FileError};
 
 impl Store {
     /// Makes a topic, its partitions included.
     pub fn create(&mut self, topic: NewTopic) -> Result<Uuid, Refusal> {
+        let (id, object_name) = self.add(topic)?;
+        if let Err(error) = self.decide() {
+            // Nothing half done: without its partitions there is no topic.
+            self.forget(&object_name)?;
+            return Err(error.into());
+        }
+        Ok(id)
+    }
+
+    /// Writes the KafkaTopic of a new topic, and answers the topic's id and the object's name. Partitions follow by [`Store::decide`].
+    pub fn add(&mut self, topic: NewTopic) -> Result<(Uuid, String), Refusal> {
         let taken = |object: &KafkaTopic| object.topic_name() == topic.name;
         if self.topics.values().any(|object| taken(object)) {
             let message = format!("Topic '{}' already exists.", topic.name);
@@ -28,16 +39,11 @@ impl Store {
             replicas: topic.replicas,
             config: topic.config.clone(),
         };
-        let id = Uuid::new_v4();
+        let id = topic.mirrored.as_ref().and_then(|mirrored| mirrored.id).unwrap_or_else(Uuid::new_v4);
         let mut object = new_topic(&object_name, spec, id);
         object.metadata.annotations = topic.annotations();
         self.put_topic(object)?;
-        if let Err(error) = self.decide() {
-            // Nothing half done: without its partitions there is no topic.
-            self.forget(&object_name)?;
-            return Err(error.into());
-        }
-        Ok(id)
+        Ok((id, object_name))
     }
 
     /// Refuses a new topic whose logs would lie in the folders of a topic that is there, or of one that `comes` with it.
@@ -83,6 +89,16 @@ impl Store {
         changed.metadata.generation =
             changed.metadata.generation.map(|generation| generation + i64::from(spec_changed));
         Ok(self.put_topic(changed)?)
+    }
+
+    /// Makes the topic of that id a mirror's.
+    pub fn give_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
+        let object = self.topics.values().find(|object| object.topic_id() == Some(id));
+        let missing =
+            || Refusal::new(ResponseError::UnknownTopicId, format!("There is no topic of id {id}."));
+        let mut object = object.ok_or_else(missing)?.as_ref().clone();
+        object.metadata.annotations.get_or_insert_default().extend(mirrored.annotations());
+        Ok(self.put_topic(object)?)
     }
 
     /// Deletes the topic of that id; one that is gone is no error. Its data goes by [`Store::decide`].

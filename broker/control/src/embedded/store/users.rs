@@ -7,6 +7,7 @@ use super::Store;
 use crate::{
     Refusal,
     embedded::files::FileError,
+    mirrored::is_user_of_mirror,
     quotas::{self, QuotaChanges, QuotaEntity, Whose},
     users::{CredentialEdit, UserEdit, edited_credentials, is_empty, new_spec, object_names},
 };
@@ -48,6 +49,16 @@ impl Store {
         Ok(())
     }
 
+    /// Deletes a KafkaUser; one that is gone is no error.
+    pub fn remove_user(&mut self, object: &str) -> Result<(), FileError> {
+        if self.users.contains_key(object) {
+            self.files.remove(USERS, object)?;
+            self.users.remove(object);
+            self.assembler.change_users(|users| users.remove(object));
+        }
+        Ok(())
+    }
+
     fn show_user(&mut self, object: KafkaUser) {
         self.assembler.change_users(|users| users.apply(&object));
         self.users.insert(object.metadata.name.clone().unwrap_or_default(), object);
@@ -57,17 +68,19 @@ impl Store {
     pub fn alter_user(&mut self, user: &str, edit: &UserEdit) -> Result<(), Refusal> {
         let is_of = |(_, object): &(&String, &KafkaUser)| object.user_name() == user;
         let objects: Vec<String> = self.users.iter().filter(is_of).map(|(name, _)| name.clone()).collect();
-        if objects.is_empty() && edit.only_removes() {
-            return Ok(());
-        }
         let cluster = self.cluster.metadata.name.clone().unwrap_or_default();
         let free = || object_names(&cluster, user).into_iter().find(|name| !self.users.contains_key(name));
-        let first = objects.first().cloned().or_else(free).ok_or_else(|| {
-            let message = format!("No KafkaUser can be made for user '{user}': its names are taken.");
-            Refusal::new(kafka_protocol::ResponseError::PolicyViolation, message)
-        })?;
+        let first = objects
+            .iter()
+            .find(|object| !is_user_of_mirror(object, user))
+            .cloned()
+            .or_else(free)
+            .ok_or_else(|| {
+                let message = format!("No KafkaUser can be made for user '{user}': its names are taken.");
+                Refusal::new(kafka_protocol::ResponseError::PolicyViolation, message)
+            })?;
         self.edit_user(&first, new_spec(&cluster, &first, user), edit)?;
-        for other in objects.iter().skip(1) {
+        for other in objects.iter().filter(|other| **other != first) {
             self.edit_user(other, new_spec(&cluster, other, user), &edit.removals())?;
         }
         Ok(())
@@ -78,9 +91,7 @@ impl Store {
         let mut spec = known.clone().unwrap_or(new);
         edit.apply(&mut spec);
         if is_empty(&spec) {
-            self.files.remove(USERS, object)?;
-            self.users.remove(object);
-            self.assembler.change_users(|users| users.remove(object));
+            self.remove_user(object)?;
         } else if known.as_ref() != Some(&spec) {
             self.put_user(object, spec)?;
         }

@@ -10,6 +10,7 @@
 //!
 //! The rules are those of Kafka's group coordinator (KIP-62, KIP-345, KIP-394, KIP-814).
 
+mod copy;
 mod describe;
 mod handover;
 mod join;
@@ -28,6 +29,7 @@ mod sync;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+pub(crate) use copy::CopiedGeneration;
 pub(crate) use handover::{HandedOver, Handover};
 use member::{Member, NEVER};
 use rebalance::JoinTimer;

@@ -17,7 +17,7 @@ use crate::groups::{Config, Error};
 
 impl HeartbeatRequest {
     /// What the member says about itself now; what it leaves out is as it was.
-    fn metadata(self, last: MemberMetadata) -> MemberMetadata {
+    pub(super) fn metadata(self, last: MemberMetadata) -> MemberMetadata {
         let subscription = match (self.topics, self.regex) {
             (None, None) => last.subscription,
             (topics, regex) => Arc::new(Subscription {
@@ -113,7 +113,12 @@ impl<R> Group<R> {
             return Err(Refusal::new(error, format!("member {holder} has this instance id")));
         }
         match self.state.members.get(request.member_id.as_str()) {
-            Some(member) => member.check_epoch(request.member_epoch, request.owned.as_ref()),
+            Some(member) => {
+                // librdkafka gives a heartbeat up that waits for a cut, and repeats it without saying what it has. The first
+                // one has raised its epoch by then, and no epoch rises before all that was to go is given up.
+                let nothing_else = self.was_copy.then(Partitions::new);
+                member.check_epoch(request.member_epoch, request.owned.as_ref().or(nothing_else.as_ref()))
+            }
             None if !joins => Err(unknown_member(&request.member_id)),
             None if self.state.members.len() >= config.consumer_max_size => {
                 let message = format!("the group has {} members already", config.consumer_max_size);

@@ -17,6 +17,7 @@
 pub mod assignor;
 mod classic_member;
 mod convert;
+mod copy;
 mod describe;
 mod embedded;
 mod heartbeat;
@@ -76,6 +77,8 @@ pub struct Group<R> {
     /// No deadline of the group is earlier than this.
     wake_at_ms: i64,
     is_dead: bool,
+    /// Whether it was a copy until a cut, during which its members' requests waited.
+    was_copy: bool,
 }
 
 impl<R> Group<R> {
@@ -93,6 +96,7 @@ impl<R> Group<R> {
             seen_topics: None,
             wake_at_ms: i64::MAX,
             is_dead: false,
+            was_copy: false,
         }
     }
 

@@ -32,6 +32,7 @@ impl<R> Coordinator<R> {
         now_ms: i64,
         effects: &mut Effects<R>,
     ) {
+        self.resume_copy(&request.group_id, now_ms, effects);
         if let Err(refusal) = self.admit_consumer(&request) {
             return effects.replies.push((token, Response::ConsumerHeartbeat(Err(refusal))));
         }

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Coordinator, Group, Slot};
-use crate::groups::classic::{self, Context};
+use super::{Coordinator, Copied, Group, Slot};
+use crate::groups::classic::{self, Context, CopiedGeneration};
 use crate::groups::consumer::{self, State};
 use crate::groups::effects::Outbox;
 use crate::groups::log::{DecodeError, GroupValue, OffsetKey, OffsetValue, Record};
@@ -90,17 +90,28 @@ impl Replay {
     pub fn finish<R>(self, config: Arc<Config>, now_ms: i64, effects: &mut Effects<R>) -> Coordinator<R> {
         let mut coordinator = Coordinator::new(config, now_ms);
         for (group_id, loaded) in self.groups {
-            let mut group = match loaded.value {
+            let generation = loaded.value.as_ref().and_then(CopiedGeneration::from_record);
+            let (group, copied) = match (loaded.value, generation) {
                 _ if !loaded.consumer.is_gone() => {
-                    Group::Consumer(consumer::Group::new(group_id.clone(), loaded.consumer))
+                    let group = consumer::Group::new(group_id.clone(), loaded.consumer);
+                    let copied = group.is_copy().then_some(Copied::Consumer);
+                    (Group::Consumer(group), copied)
                 }
-                Some(value) => Group::Classic(classic::Group::load(group_id.clone(), value)),
-                None => Group::Classic(classic::Group::new(group_id.clone(), now_ms)),
+                (_, Some(generation)) => {
+                    let group = generation.group(group_id.clone(), now_ms);
+                    (Group::Classic(group), Some(Copied::Classic { generation, is_written: true }))
+                }
+                (Some(value), _) => (Group::Classic(classic::Group::load(group_id.clone(), value)), None),
+                (None, _) => (Group::Classic(classic::Group::new(group_id.clone(), now_ms)), None),
             };
+            let mut slot = Slot::new(group, loaded.offsets);
+            slot.copied = copied.map(Box::new);
             let mut out = Outbox::default();
-            let config = &coordinator.config;
-            group.loaded(&mut Context { config, now_ms, ahead_ms: 0, topics: None, out: &mut out });
-            coordinator.groups.insert(group_id.clone(), Slot::new(group, loaded.offsets));
+            if slot.copied.is_none() {
+                let config = &coordinator.config;
+                slot.group.loaded(&mut Context { config, now_ms, ahead_ms: 0, topics: None, out: &mut out });
+            }
+            coordinator.groups.insert(group_id.clone(), slot);
             coordinator.submit(out, now_ms, effects);
             coordinator.reschedule(&group_id);
         }

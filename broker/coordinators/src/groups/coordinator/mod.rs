@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod consumer;
+mod copies;
 mod group;
 mod load;
 mod machine;
@@ -13,6 +14,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 pub use consumer::Migration;
+use copies::Copied;
+pub use copies::{CopiedMember, OffsetChange, Told};
 use group::Group;
 pub use load::Replay;
 use writes::Writes;
@@ -39,12 +42,19 @@ struct Slot<R> {
     writes: usize,
     /// The latest of them.
     last_write: Option<WriteId>,
+    /// While the group's coordinator is in another cluster.
+    copied: Option<Box<Copied>>,
 }
 
 impl<R> Slot<R> {
     /// Apart from the table of groups, half of which may be empty.
     fn new(group: Group<R>, offsets: Offsets) -> Box<Self> {
-        Box::new(Self { group, offsets, scheduled_ms: None, writes: 0, last_write: None })
+        Box::new(Self { group, offsets, scheduled_ms: None, writes: 0, last_write: None, copied: None })
+    }
+
+    /// When the group is next looked after. The source looks after the members of a copy.
+    fn wake_at_ms(&self) -> i64 {
+        if self.copied.is_some() { i64::MAX } else { self.group.wake_at_ms() }
     }
 }
 
@@ -100,6 +110,7 @@ impl<R> Coordinator<R> {
 
     /// JoinGroup. The answer is a [`Response::Join`].
     pub fn join(&mut self, request: JoinRequest, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        self.resume_copy(&request.group_id, now_ms, effects);
         if let Err(error) = self.admit(&request, now_ms) {
             let response = JoinResponse::failed(error, request.member_id);
             return effects.replies.push((token, Response::Join(response)));
@@ -153,6 +164,7 @@ impl<R> Coordinator<R> {
 
     /// SyncGroup. The answer is a [`Response::Sync`].
     pub fn sync(&mut self, request: SyncRequest, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        self.resume_copy(&request.group_id, now_ms, effects);
         let known = check_group_id(&request.group_id).and_then(|()| {
             let known = self.groups.contains_key(request.group_id.as_str());
             if known { Ok(()) } else { Err(Error::UnknownMemberId) }
@@ -173,6 +185,7 @@ impl<R> Coordinator<R> {
     /// What the member is to be told.
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, now_ms: i64) -> Result<(), Error> {
         check_group_id(&request.group_id)?;
+        self.resume_copy(&request.group_id, now_ms, &mut Effects::default());
         let slot = self.groups.get_mut(request.group_id.as_str()).ok_or(Error::UnknownMemberId)?;
         let result = match &mut slot.group {
             Group::Classic(group) => group.heartbeat(request, now_ms),
@@ -202,6 +215,7 @@ impl<R> Coordinator<R> {
         effects: &mut Effects<R>,
     ) -> Result<Vec<LeftMember>, Error> {
         check_group_id(group_id)?;
+        self.resume_copy(group_id, now_ms, effects);
         if self.groups.contains_key(group_id) {
             let left = self.run(group_id, now_ms, effects, |slot, cx| match &mut slot.group {
                 Group::Classic(group) => group.leave(members, cx),
@@ -215,6 +229,7 @@ impl<R> Coordinator<R> {
 
     /// DeleteGroups, one group. The answer is a [`Response::DeleteGroup`].
     pub fn delete_group(&mut self, group_id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        self.resume_copy(group_id, now_ms, effects);
         let Some(slot) = self.groups.get(group_id) else {
             return effects.replies.push((token, Response::DeleteGroup(Err(Error::GroupIdNotFound))));
         };
@@ -314,7 +329,7 @@ impl<R> Coordinator<R> {
         let mut cx = Context { config: &self.config, now_ms, ahead_ms: self.ahead_ms, topics, out: &mut out };
         let result = action(slot, &mut cx);
         // Without an initial delay, a rebalance is due the moment it begins.
-        if slot.group.wake_at_ms() <= now_ms {
+        if slot.wake_at_ms() <= now_ms {
             slot.group.tick(&mut cx);
         }
         slot.become_classic(&mut cx);
@@ -328,7 +343,7 @@ impl<R> Coordinator<R> {
         let Some((group_id, slot)) = self.groups.get_key_value(group_id) else { return };
         let group_id = group_id.clone();
         let unused = slot.group.is_unused() && slot.offsets.is_empty() && slot.writes == 0;
-        let wake_at_ms = slot.group.wake_at_ms();
+        let wake_at_ms = slot.wake_at_ms();
         let wanted_ms = (!unused && wake_at_ms < i64::MAX).then_some(wake_at_ms);
         if wanted_ms != slot.scheduled_ms {
             if let Some(scheduled_ms) = slot.scheduled_ms {

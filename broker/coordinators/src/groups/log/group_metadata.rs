@@ -22,7 +22,7 @@ pub struct GroupValue {
 }
 
 /// A member of a classic group.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberValue {
     /// The member's id.
     pub member_id: String,

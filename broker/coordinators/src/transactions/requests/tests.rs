@@ -143,3 +143,37 @@ fn a_request_that_comes_late_ends_no_transaction() {
     assert_eq!(server.init(Some(producer)), Err(Error::ProducerFenced));
     assert_eq!(server.end(given, true), Ok(next(given)));
 }
+
+impl Server {
+    fn adopt(&mut self, producer: Producer, replaces: Option<Option<Producer>>) -> Response {
+        let (id, timeout_ms) = (ID.to_owned(), Some(TIMEOUT_MS));
+        let adopt = Adopt { id, producer, last_epoch: None, timeout_ms, is_committed: None, replaces };
+        let answer = self.call(|coordinator, now_ms, effects| coordinator.adopt(adopt, (), now_ms, effects));
+        answer.or_else(|| self.tell_partitions()).unwrap()
+    }
+}
+
+#[test]
+fn a_producer_of_the_source_fences_the_last_one_and_its_transaction() {
+    let (mut server, last) = Server::with(3);
+    server.add(last).unwrap().unwrap();
+    let theirs = next(next(last));
+    assert_eq!(server.adopt(theirs, Some(Some(last))), Err(Error::ProducerFenced), "it has gone on");
+    assert_eq!(server.adopt(theirs, None), Ok(theirs));
+    server.coordinator = load(&server.log);
+    assert_eq!(server.add(last), Some(Err(Error::ProducerFenced)));
+    assert_eq!(server.init(Some(last)), Err(Error::ProducerFenced));
+    assert_eq!(server.adopt(last, Some(Some(last))), Err(Error::ProducerFenced), "an answer from before");
+    assert_eq!(server.add(theirs), Some(Ok(theirs)));
+}
+
+#[test]
+fn a_transaction_that_the_source_is_ending_does_not_time_out() {
+    let (mut server, producer) = Server::with(3);
+    server.add(producer).unwrap().unwrap();
+    assert!(server.coordinator.postpone_timeout(ID, 2 * i64::from(TIMEOUT_MS)));
+    server.time_out();
+    assert_eq!(server.coordinator.describe(ID).unwrap().state, State::Ongoing);
+    server.time_out();
+    assert!(!server.coordinator.postpone_timeout(ID, i64::MAX));
+}

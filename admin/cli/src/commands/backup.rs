@@ -1,0 +1,141 @@
+//! `milena backup`: reads the bucket itself, for its cluster may be lost.
+
+use futures::{StreamExt as _, stream};
+use milena_archive::{
+    bucket::{Bucket, BucketError, Location, Options},
+    catalog::{Claim, Summary, delete_copy, list_moments, read_summary},
+};
+
+use crate::{
+    Done, Stop,
+    input::confirm,
+    output::{Out, Table},
+};
+
+pub const EXAMPLES: &str = "\
+Examples:
+  milena backup list s3://records/production
+  milena backup list s3://records/production --endpoint http://localhost:9000
+  milena backup delete file:///tmp/copy
+
+Credentials come from the environment, as for the cloud's own tools: AWS_ACCESS_KEY_ID and so on. In a
+broker's pod, URL and credentials are the cluster's: kubectl exec demo-0 -- milena backup list";
+
+const READS_AT_A_TIME: usize = 16;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    action: Option<Action>,
+    #[command(flatten)]
+    place: Place,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List the moments that a cluster can be restored at
+    List(Place),
+    /// Delete what a copy has written; the prefix of any other cluster is refused
+    Delete {
+        #[command(flatten)]
+        place: Place,
+        /// Do not ask
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Place {
+    /// The cluster's objectStorage.url: s3://bucket/prefix, gs://…, az://… or file:///folder
+    #[arg(env = "MILENA_OBJECT_STORAGE")]
+    url: Option<Location>,
+    /// The server, where it is not the cloud's own
+    #[arg(long, env = "MILENA_OBJECT_STORAGE_ENDPOINT", value_name = "URL")]
+    endpoint: Option<String>,
+    /// The region of an S3 bucket
+    #[arg(long, env = "MILENA_OBJECT_STORAGE_REGION", value_name = "NAME")]
+    region: Option<String>,
+    /// A folder with credentials, a file for each variable
+    #[arg(long, env = "MILENA_OBJECT_STORAGE_CREDENTIALS", value_name = "DIR")]
+    credentials: Option<std::path::PathBuf>,
+}
+
+impl Place {
+    fn open(self) -> Result<Bucket, Stop> {
+        let Place { url, endpoint, region, credentials } = self;
+        let url = url.ok_or_else(|| {
+            Stop::advise(
+                "no bucket is named",
+                "Give the cluster's objectStorage.url, as in: milena backup list s3://bucket/prefix",
+            )
+        })?;
+        Bucket::open(&url, &Options { endpoint, region, credentials }).map_err(Stop::because)
+    }
+}
+
+pub async fn run(args: Args, out: &mut Out) -> Done {
+    match args.action.unwrap_or(Action::List(args.place)) {
+        Action::List(place) => list(&place.open()?.read_only(), out).await,
+        Action::Delete { place, yes } => {
+            let bucket = place.open()?;
+            let url = bucket.location();
+            let claim = Claim::read(&bucket).await.map_err(|error| Stop::because(error).about(url))?;
+            if claim.is_some_and(|(claim, _)| claim.is_copy()) {
+                confirm(
+                    yes,
+                    &format!("Delete all that the copy has written to {url}? It must not run any more."),
+                )?;
+            }
+            let objects = delete_copy(&bucket, None).await.map_err(Stop::because)?;
+            Ok(out.say(&format!("{url} deleted ({objects} objects)"))?)
+        }
+    }
+}
+
+async fn list(bucket: &Bucket, out: &mut Out) -> Done {
+    let url = bucket.location();
+    let times = list_moments(bucket).await.map_err(|error| Stop::because(error).about(url))?;
+    if times.is_empty() {
+        let folders = bucket.folders("").await.unwrap_or_default();
+        let advice = match folders.first() {
+            Some(folder) => format!("Name the cluster's own prefix, such as {url}/{folder}."),
+            None => {
+                "A cluster writes its first one when it starts with spec.objectStorage, or --object-storage."
+                    .to_owned()
+            }
+        };
+        return Err(Stop::advise(format!("there is no moment in {url}"), advice));
+    }
+    let mut reads =
+        stream::iter(times).map(|time_ms| read_summary(bucket, time_ms)).buffered(READS_AT_A_TIME);
+    let mut moments = Vec::new();
+    while let Some(read) = reads.next().await {
+        match read {
+            Ok(summary) => moments.push(summary),
+            // Its cluster has deleted it meanwhile.
+            Err(BucketError::NotFound) => {}
+            Err(error @ BucketError::Denied(_)) => {
+                eprintln!("warning: {}", crate::output::escape::line(&error.to_string()))
+            }
+            Err(error) => return Err(Stop::because(error).about(url)),
+        }
+    }
+    if moments.is_empty() {
+        return Err(Stop::because(format!("no moment in {url} can be read")));
+    }
+    let table = |moments: &[Summary], _| {
+        let mut table =
+            Table::new(&["MOMENT", ">TOPICS", ">WITH RECORDS", ">PARTITIONS", ">GROUPS", ">USERS"]);
+        for one in moments {
+            let counts = [one.topics.to_string(), one.tiered_topics.to_string(), one.partitions.to_string()];
+            let cells = [one.moment.clone()]
+                .into_iter()
+                .chain(counts)
+                .chain([one.groups.to_string(), one.users.to_string()]);
+            table.row(cells.map(Into::into));
+        }
+        table
+    };
+    Ok(out.show(&moments, |one| one.moment.clone(), table)?)
+}

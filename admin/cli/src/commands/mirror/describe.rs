@@ -1,0 +1,112 @@
+//! `milena mirror describe`
+
+use std::time::Duration;
+
+use milena_admin::{Cluster, Mirror};
+use tokio::time::sleep;
+
+use super::{NO_MIRRORS, find, seconds, table};
+use crate::{
+    Done,
+    args::Output,
+    output::{Out, Table, count, escape, terminal_size},
+};
+
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// Lines of a terminal that `--watch` needs for other things than topics.
+const WATCH_HEAD_LINES: usize = 14;
+
+pub async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut Out) -> Done {
+    loop {
+        let mirrors = find(name, cluster).await?;
+        if watch {
+            out.new_page()?;
+        }
+        match out.format() {
+            Output::Table | Output::Wide if mirrors.is_empty() => eprintln!("{NO_MIRRORS}"),
+            Output::Table | Output::Wide => {
+                for (index, mirror) in mirrors.iter().enumerate() {
+                    if index > 0 {
+                        out.say("")?;
+                    }
+                    show(mirror, watch, out)?;
+                }
+            }
+            Output::Json if watch => out.json_line(&mirrors)?,
+            _ => out.show(&mirrors, |mirror| mirror.name.clone(), table)?,
+        }
+        out.flush()?;
+        if !watch {
+            return Ok(());
+        }
+        sleep(WATCH_INTERVAL).await;
+    }
+}
+
+fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> Done {
+    let wanted =
+        if mirror.wanted == mirror.serving { String::new() } else { format!(" (wanted: {})", mirror.wanted) };
+    let way_back = if mirror.keep_source_in_step { " (kept in step after the cut)" } else { "" };
+    for (name, value) in [
+        ("Name:", mirror.name.clone()),
+        ("Source:", format!("{}{way_back}", mirror.source)),
+        ("Serving:", format!("{}{wanted}", mirror.serving)),
+        ("Phase:", mirror.phase.clone()),
+        ("Lag:", count(mirror.records_behind, "record")),
+        ("Behind:", seconds(mirror.seconds_behind)),
+    ] {
+        out.say(&format!("{name:<10}{}", escape::line(&value)))?;
+    }
+    // No table: a terminal would cut the message short, which says what to do.
+    out.say("Conditions:")?;
+    for one in &mirror.conditions {
+        let reason = if one.reason == one.kind { String::new() } else { format!(" ({})", one.reason) };
+        out.say(&escape::line(&format!("  {}={}{reason}: {}", one.kind, one.status, one.message)))?;
+    }
+    if !mirror.topics.is_empty() {
+        let mut topics = Table::new(&["TOPIC", ">LAG", ">BEHIND"]);
+        for topic in &mirror.topics {
+            topics.row([
+                topic.name.as_str().into(),
+                topic.records_behind.into(),
+                seconds(topic.seconds_behind).into(),
+            ]);
+        }
+        let rows = terminal_size()
+            .filter(|_| watch && out.is_terminal())
+            .map(|(_, rows)| rows.saturating_sub(WATCH_HEAD_LINES));
+        out.say("")?;
+        out.tables(&[topics], rows.unwrap_or(usize::MAX))?;
+        if let Some(more) = topics_not_listed(mirror) {
+            out.say(&format!("No further behind: {more}."))?;
+        }
+    }
+    show_missing(mirror, out)
+}
+
+/// `12 more topics`, where the status has not all.
+pub fn topics_not_listed(mirror: &Mirror) -> Option<String> {
+    let more = usize::try_from(mirror.topic_count).ok()?.checked_sub(mirror.topics.len())?;
+    (more > 0).then(|| count(more, "more topic"))
+}
+
+/// What a cut without the source may have left there.
+pub fn show_missing(mirror: &Mirror, out: &mut Out) -> Done {
+    if mirror.may_be_missing.is_empty() {
+        return Ok(());
+    }
+    out.say("\nRecords that only the source may have:")?;
+    for missing in &mirror.may_be_missing {
+        let offsets = match missing.from_offsets.as_str() {
+            "" => String::new(),
+            offsets => format!("; from these offsets on, by partition: {offsets}"),
+        };
+        let since = missing.since.as_deref().unwrap_or("the mirror heard it last");
+        let known = count(missing.records, "record");
+        out.say(&escape::line(&format!(
+            "  {}: {known}, and all that it took after {since}{offsets}",
+            missing.topic
+        )))?;
+    }
+    Ok(())
+}

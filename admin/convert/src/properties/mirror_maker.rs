@@ -1,0 +1,73 @@
+//! An `mm2.properties`: a KafkaMirror for each flow that is enabled.
+
+use super::{NO_CONNECT, SAME_NAMES, list};
+use crate::{
+    Conversion,
+    mirror::{Source, is_client_setting},
+    objects::cluster_name,
+    patterns,
+    tree::Field,
+};
+
+pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
+    let aliases = list(file.get("clusters"));
+    let mut flows: Vec<(&str, &str)> = Vec::new();
+    for (name, enabled) in file.entries() {
+        let Some((from, to)) = name.strip_suffix(".enabled").and_then(|flow| flow.split_once("->")) else {
+            continue;
+        };
+        if !aliases.contains(&from) || !aliases.contains(&to) || enabled.flag() != Some(true) {
+            continue;
+        }
+        if flows.iter().any(|(source, target)| *source == to || *target == from) {
+            enabled.leave("a topic is served by one cluster at a time: keepSourceInStep of a KafkaMirror is the way back");
+        } else if conversion.options.cluster.is_some() && flows.iter().any(|(_, target)| *target != to) {
+            enabled.leave("--cluster names one target, that of the first flow");
+        } else if add_mirror(conversion, file, from, to) {
+            enabled.remark(SAME_NAMES);
+            flows.push((from, to));
+        } else {
+            enabled.leave(format!("{from}.bootstrap.servers is missing"));
+        }
+    }
+    if flows.is_empty() {
+        return file
+            .leave("no flow from a cluster with bootstrap.servers is enabled, as by A->B.enabled = true");
+    }
+    for (name, field) in file.entries().into_iter().filter(|(_, field)| !field.is_taken()) {
+        let is_of_target =
+            flows.iter().any(|(_, to)| name.strip_prefix(to).is_some_and(|rest| rest.starts_with('.')));
+        field.leave(if is_of_target { "the KafkaCluster in spec.cluster is the target" } else { NO_CONNECT });
+    }
+}
+
+/// Whether the flow has a source.
+fn add_mirror<'a>(conversion: &mut Conversion<'a>, file: Field<'a>, from: &str, to: &str) -> bool {
+    // What is said of all clusters, then of this one, then of its consumers.
+    let prefixes = [String::new(), format!("{from}."), format!("{from}.consumer.")];
+    let of_prefix = |prefix: &String| {
+        let own = file
+            .entries()
+            .into_iter()
+            .filter_map(|(name, field)| Some((name.strip_prefix(prefix.as_str())?, field)));
+        own.filter(|(name, _)| is_client_setting(name)).collect::<Vec<_>>()
+    };
+    let mut source = Source::default();
+    source.take_client_settings(
+        &prefixes.iter().flat_map(of_prefix).collect::<Vec<_>>(),
+        conversion.options.read_file,
+    );
+    let address = conversion.source_at(source.address.clone()).address;
+    let source = conversion.told_source(address.clone()).unwrap_or(Source { address, ..source });
+    if source.address.is_empty() {
+        return false;
+    }
+    let setting = |name: &str| file.get(&format!("{from}->{to}.{name}")).or(file.get(name));
+    let lists = ["topics", "groups"].into_iter().filter_map(|kind| {
+        let left_out = setting(&format!("{kind}.exclude")).or(setting(&format!("{kind}.blacklist")));
+        Some((kind, patterns::convert(setting(kind), left_out)?))
+    });
+    let cluster = conversion.target(cluster_name(to), None);
+    conversion.add_mirror(&from.to_ascii_lowercase(), &cluster, source, lists.collect());
+    true
+}

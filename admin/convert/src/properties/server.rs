@@ -1,0 +1,191 @@
+//! The `server.properties` of a cluster's brokers: a KafkaCluster, and a KafkaMirror that fills it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_crds::{cluster::MAX_VOLUMES, names::KAFKA_PORT};
+use serde_json::{Value, json};
+
+use super::{
+    list,
+    listeners::{self, Served},
+};
+use crate::{
+    Conversion, USUAL_CLUSTER, USUAL_MIRROR,
+    mirror::{RIGHTS, Source, USUAL_LOGIN},
+    objects::{SUFFIX, Target, compact, object_name},
+    secrets::Data,
+    settings,
+    strimzi::GUESSED_SIZE,
+    tree::Field,
+};
+
+/// Settings that ask for so many brokers at least.
+const REPLICAS: &[&str] = &[
+    "default.replication.factor",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "min.insync.replicas",
+];
+/// As many as one process runs.
+const MAX_GUESSED_BROKERS: usize = 100;
+
+/// The first file says how the cluster is; the others say how many brokers it has.
+pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
+    let Some((file, others)) = files.split_first().map(|(file, others)| (*file, others)) else { return };
+    let cluster = conversion.target(USUAL_CLUSTER.to_owned(), None);
+    let served = listeners::read(file);
+    let brokers = count_brokers(file, files);
+    let volumes = list(file.get("log.dirs").or(file.get("log.dir")))
+        .len()
+        .min(usize::try_from(MAX_VOLUMES).unwrap_or(1));
+    file.remark(format!("spec.brokers: {brokers} and storage.size: {GUESSED_SIZE} are guesses"));
+    let authorization = authorization(file);
+    let source = source(conversion, file, &served, authorization.is_some());
+    let users = users(conversion, &served, &cluster);
+    let listeners = listeners_of(served, file);
+    let rest = file.entries().into_iter().filter(|(_, field)| !field.is_taken()).collect();
+    let spec = json!({
+        "brokers": brokers,
+        "storage": compact(json!({ "size": GUESSED_SIZE, "volumes": (volumes > 1).then_some(volumes) })),
+        "listeners": listeners,
+        "authorization": authorization,
+        "config": settings::convert(rest, settings::BROKERS),
+    });
+    for (name, field) in others.iter().flat_map(|other| other.entries()) {
+        if field.text() != file.get(name).peek() && !["broker.id", "node.id"].contains(&name) {
+            field.leave("the settings of the first broker's file hold for all brokers");
+        }
+    }
+    conversion.objects.push(cluster.object("KafkaCluster", &cluster.name, spec));
+    conversion.objects.extend(users);
+    conversion.add_mirror(USUAL_MIRROR, &cluster, source, Vec::new());
+}
+
+/// As many as there are files, voters that are brokers, or replicas.
+fn count_brokers(file: Field<'_>, files: &[Field<'_>]) -> usize {
+    let ids: BTreeSet<_> =
+        files.iter().map(|file| file.get("broker.id").text().or(file.get("node.id").text())).collect();
+    let is_voter = list(file.get("process.roles")).contains(&"controller");
+    let voters = file
+        .get("controller.quorum.voters")
+        .peek()
+        .filter(|_| is_voter)
+        .map(|voters| voters.matches('@').count());
+    let replicas = REPLICAS.iter().filter_map(|name| file.get(name).peek()?.parse().ok());
+    for name in ["broker.id", "node.id"] {
+        file.get(name).leave("brokers are numbered from 0 here");
+    }
+    file.get("process.roles").leave("Milena needs no controllers");
+    replicas.chain(voters).chain([ids.len()]).max().unwrap_or(1).min(MAX_GUESSED_BROKERS)
+}
+
+fn authorization(file: Field<'_>) -> Option<Value> {
+    let class = file.get("authorizer.class.name");
+    let name = class.text().filter(|name| !name.is_empty())?;
+    if !["StandardAuthorizer", "AclAuthorizer"].iter().any(|own| name.ends_with(own)) {
+        class.leave("Java classes cannot be loaded here: access control lists and Kubernetes' roles allow, and nothing else");
+    }
+    let names = file
+        .get("super.users")
+        .text()
+        .unwrap_or_default()
+        .split(';')
+        .map(str::trim)
+        .filter(|name| !name.is_empty());
+    let names: Vec<_> = names.map(|name| name.strip_prefix("User:").unwrap_or(name)).collect();
+    Some(compact(json!({ "type": "simple", "superUsers": names })))
+}
+
+/// None for a single one that is open to all, which every cluster has by itself: on a laptop `--listen` gives it a port beside
+/// the old broker's then.
+fn listeners_of(served: Vec<Served<'_>>, file: Field<'_>) -> Vec<Value> {
+    let all: Vec<_> = served.into_iter().map(|served| served.listener).collect();
+    match all.as_slice() {
+        [only] if !only.tls && only.login().is_none() => {
+            if only.port != KAFKA_PORT {
+                only.field.remark(format!(
+                    "clients connect at port {KAFKA_PORT} here, or on a laptop where --listen says"
+                ));
+            }
+            Vec::new()
+        }
+        _ => crate::listeners::convert(&all, file.get("listeners").or(file)),
+    }
+}
+
+/// The users whose passwords stand in the login module of PLAIN, as `user_alice="…"`.
+fn users<'a>(conversion: &mut Conversion<'a>, served: &[Served<'_>], cluster: &Target<'a>) -> Vec<Value> {
+    let options = served.iter().flat_map(|served| &served.jaas);
+    let passwords: BTreeMap<_, _> =
+        options.filter_map(|(option, password)| Some((option.strip_prefix("user_")?, password))).collect();
+    let user = |(user, password): (&str, &String)| {
+        let name = object_name(user);
+        // The operator makes a Secret of the object's name, which an application may have for its own.
+        let (object, secret) = (format!("{name}{SUFFIX}"), format!("{name}{SUFFIX}-password"));
+        conversion.secrets.print(
+            cluster.namespace,
+            &secret,
+            Data::from([("password".to_owned(), password.clone().into_bytes())]),
+        );
+        let password = json!({ "valueFrom": { "secretKeyRef": { "name": secret, "key": "password" } } });
+        let authentication = json!({ "type": "scram-sha-512", "password": password });
+        cluster.object(
+            "KafkaUser",
+            &object,
+            json!({ "cluster": cluster.name, "userName": user, "authentication": authentication }),
+        )
+    };
+    passwords
+        .into_iter()
+        .filter(|(user, password)| !user.is_empty() && !password.is_empty())
+        .map(user)
+        .collect()
+}
+
+/// The mirror logs in as brokers do among each other, where the file says how.
+fn source(
+    conversion: &Conversion<'_>,
+    file: Field<'_>,
+    served: &[Served<'_>],
+    checks_rights: bool,
+) -> Source {
+    let has_login =
+        |served: &Served<'_>| served.jaas.contains_key("username") && served.jaas.contains_key("password");
+    let lack = |served: &&Served<'_>| match served.listener.login() {
+        None if !checks_rights => (0, served.listener.tls),
+        _ if has_login(served) => (1, served.listener.tls),
+        _ => (2, served.listener.login().is_none()),
+    };
+    let best = served.iter().min_by_key(lack);
+    let address = best.map_or_else(|| format!("localhost:{KAFKA_PORT}"), |served| served.address.clone());
+    if let Some(told) = conversion.told_source(address.clone()) {
+        return told;
+    }
+    let (mut source, field) = (conversion.source_at(address), file.get("listeners").or(file));
+    if conversion.options.source.is_none()
+        && ["localhost:", "127.", "[::1]"].iter().any(|own| source.address.starts_with(own))
+    {
+        field.remark(format!(
+            "the mirror looks for the source at {}: --bootstrap-server names another address",
+            source.address
+        ));
+    }
+    let Some(best) = best else { return source };
+    source.set_protocol(best.listener.tls, best.mechanism);
+    if has_login(best) {
+        let login =
+            best.jaas.iter().filter(|(option, _)| ["username", "password"].contains(&option.as_str()));
+        source.own.extend(login.map(|(option, value)| (option.clone(), value.clone().into_bytes())));
+    } else if best.listener.login().is_some() {
+        source.secrets.push(USUAL_LOGIN.to_owned());
+        field.remark(format!(
+            "the mirror logs in by a Secret {USUAL_LOGIN} that you make, or by --command-config; {RIGHTS}"
+        ));
+    } else if checks_rights {
+        field.remark(format!("the mirror connects as ANONYMOUS; {RIGHTS}"));
+    }
+    if best.listener.tls {
+        field.remark("the mirror trusts public authorities: --command-config names others");
+    }
+    source
+}

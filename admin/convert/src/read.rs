@@ -1,0 +1,81 @@
+//! Files as people save them, into trees.
+
+mod scalar;
+mod yaml;
+
+use std::collections::HashMap;
+
+use milena_admin::Properties;
+use serde_json::Value;
+
+use crate::{
+    Input, Unreadable,
+    tree::{Content, Field, Node},
+};
+
+/// An object of a file of YAML, or a whole file of properties.
+pub struct Document<'a> {
+    pub file: &'a str,
+    pub is_properties: bool,
+    pub root: Node,
+}
+
+impl Document<'_> {
+    pub fn field(&self) -> Field<'_> {
+        Field::of(&self.root)
+    }
+}
+
+/// The documents of a file.
+pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
+    let file = input.name.as_str();
+    let unreadable = |(line, why)| Unreadable(format!("{file}:{line}: {why}"));
+    // Files that were joined have byte order marks within, and old programs of Windows leave a mark at the end.
+    let text =
+        Properties::decode(&input.bytes).replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
+    let text = text.trim_end_matches(['\0', '\u{1a}']);
+    if text.contains('\0') {
+        return Err(Unreadable(format!("{file}: this is no text; YAML, JSON and properties are read")));
+    }
+    if is_yaml(file, text) {
+        let objects = yaml::objects(text).map_err(unreadable)?;
+        return Ok(objects.into_iter().map(|root| Document { file, is_properties: false, root }).collect());
+    }
+    let lines = Properties::lines(text).map_err(unreadable)?;
+    let field = |(line, name, value): (usize, String, String)| {
+        // Quotes come from files for shells. Of a password they may be a part.
+        let inner = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        let value =
+            inner.filter(|_| !name.ends_with("password") && !name.ends_with("secret")).unwrap_or(&value);
+        let node = Node::new(line, Content::Scalar(Value::from(value), value.to_owned()));
+        (name, node)
+    };
+    let fields: Vec<_> =
+        lines.into_iter().filter(|(_, name, _)| !name.starts_with("```")).map(field).collect();
+    let Some(first) = fields.first().map(|(_, node)| node.line) else { return Ok(Vec::new()) };
+    Ok(vec![Document { file, is_properties: true, root: map(first, fields) }])
+}
+
+/// By what it says, for standard input has no name, and copies have any.
+fn is_yaml(file: &str, text: &str) -> bool {
+    let begins = |line: &str| {
+        let line = line.trim_start().trim_start_matches(['-', '{', '[', '"', ' ']);
+        ["apiVersion", "kind:", "kind\""].iter().any(|word| line.starts_with(word))
+    };
+    let name = file.to_ascii_lowercase();
+    [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending))
+        || text.trim_start().starts_with(['{', '['])
+        || text.lines().any(begins)
+}
+
+/// Of fields with one name the last counts, for Kafka as for kubectl.
+fn map(line: usize, fields: Vec<(String, Node)>) -> Node {
+    let mut last = HashMap::new();
+    for (name, node) in fields.iter().rev() {
+        let counts: &Node = last.entry(name.as_str()).or_insert(node);
+        if !std::ptr::eq(counts, node) {
+            Field::of(node).leave(format!("it stands again in line {}, which counts", counts.line));
+        }
+    }
+    Node::new(line, Content::Map(fields))
+}

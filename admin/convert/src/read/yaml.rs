@@ -1,0 +1,209 @@
+//! YAML and JSON with the line of each field.
+
+use std::collections::{HashMap, HashSet};
+
+use granit_parser::{Event, Parser, ScalarStyle, StrInput};
+use serde::de::IgnoredAny;
+
+use super::{map, scalar};
+use crate::tree::{Content, Field, Node};
+
+/// No object of Kubernetes is nested deeper; the stack is safe with it.
+const MAX_DEPTH: usize = 64;
+/// Most bytes that aliases may add to a file: a few lines can stand for billions.
+const MAX_ALIAS_BYTES: usize = 64 << 20;
+
+/// A line, and what is wrong there.
+type Wrong = (usize, String);
+
+/// What people do not see, or do not take for a mistake, in a line that is no YAML.
+const UNSEEN: &[(&str, &str)] =
+    &[("\t", "there is a tabulator where YAML has spaces"), ("{{", HELM_TEMPLATE)];
+const HELM_TEMPLATE: &str = "this is a template: convert what `helm template` makes of it";
+
+/// The objects of a file, those in lists among them.
+pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
+    let text: String = text.split_inclusive('\n').map(as_meant).collect();
+    let mut objects = Vec::new();
+    for (lines_before, piece) in pieces(&text) {
+        let parser = Parser::new_from_str(piece);
+        let mut reader = Reader { parser, lines_before, anchors: HashMap::new(), alias_bytes: 0 };
+        reader.documents(&mut objects).map_err(|(line, why)| {
+            // What is wrong with the end of a line is noticed in the next one, and the other way round.
+            let mut near = text.lines().enumerate().take(line + 1).skip(line.saturating_sub(2));
+            let unseen =
+                |line: &str| UNSEEN.iter().find(|(text, _)| line.contains(text)).map(|(_, what)| *what);
+            near.find_map(|(before, line)| Some((before + 1, unseen(line)?.to_owned())))
+                .unwrap_or((line, why))
+        })?;
+    }
+    Ok(objects)
+}
+
+/// A line that was copied from a page: Markdown's fences part documents, and no-break spaces are spaces.
+fn as_meant(line: &str) -> String {
+    if line.starts_with("```") {
+        return "---\n".to_owned();
+    }
+    let rest = line.trim_start_matches([' ', '\u{a0}']);
+    let indentation = line.chars().count() - rest.chars().count();
+    " ".repeat(indentation) + &rest.replace(":\u{a0}", ": ").replace("-\u{a0}", "- ")
+}
+
+/// Objects of JSON that stand one behind the other, as jq prints them, each with the lines before it; else the whole.
+fn pieces(text: &str) -> Vec<(usize, &str)> {
+    let mut objects = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    let (mut pieces, mut start, mut lines) = (Vec::new(), 0, 0);
+    while let Some(object) = objects.next() {
+        let end = objects.byte_offset();
+        let (Ok(_), Some(piece)) = (object, text.get(start..end)) else { return vec![(0, text)] };
+        pieces.push((lines, piece));
+        (start, lines) = (end, lines + piece.matches('\n').count());
+    }
+    pieces
+}
+
+struct Reader<'a> {
+    parser: Parser<'a, StrInput<'a>>,
+    lines_before: usize,
+    anchors: HashMap<usize, Node>,
+    alias_bytes: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn documents(&mut self, objects: &mut Vec<Node>) -> Result<(), Wrong> {
+        loop {
+            match self.next()? {
+                (Event::StreamEnd, _) => return Ok(()),
+                (event, line) => unpack(self.node(event, line, 0)?, objects),
+            }
+        }
+    }
+
+    fn next(&mut self) -> Result<(Event<'a>, usize), Wrong> {
+        loop {
+            match self.parser.next() {
+                Some(Ok((event, _))) if !is_structure(&event) => {}
+                Some(Ok((event, span))) => return Ok((event, self.lines_before + span.start.line())),
+                Some(Err(error)) => {
+                    return Err((
+                        self.lines_before + error.marker().line(),
+                        format!("this is no YAML: {}", error.info()),
+                    ));
+                }
+                None => return Ok((Event::StreamEnd, self.lines_before)),
+            }
+        }
+    }
+
+    fn node(&mut self, event: Event<'a>, line: usize, depth: usize) -> Result<Node, Wrong> {
+        let too_much =
+            || (line, "this is nested deeper, or repeats more, than objects of Kubernetes do".to_owned());
+        if depth > MAX_DEPTH {
+            return Err(too_much());
+        }
+        let (node, anchor) = match event {
+            Event::Scalar(text, style, anchor, tag) => {
+                let is_text = style != ScalarStyle::Plain || tag.is_some_and(|tag| tag.suffix() == "str");
+                let value = if is_text { text.as_ref().into() } else { scalar::resolve(&text) };
+                (Node::new(line, Content::Scalar(value, text.into_owned())), anchor)
+            }
+            Event::SequenceStart(_, anchor, _) => (self.list(line, depth)?, anchor),
+            Event::MappingStart(_, anchor, _) => (self.fields(line, depth)?, anchor),
+            Event::Alias(anchor) => {
+                let node = self.anchors.get(&anchor).ok_or_else(too_much)?;
+                let (bytes, height) = measure(node);
+                self.alias_bytes += bytes;
+                if self.alias_bytes > MAX_ALIAS_BYTES || depth + height > MAX_DEPTH {
+                    return Err(too_much());
+                }
+                (Node { line, ..node.clone() }, 0)
+            }
+            _ => return Err((line, "this is no YAML: a value is missing".to_owned())),
+        };
+        if anchor > 0 {
+            self.anchors.insert(anchor, node.clone());
+        }
+        Ok(node)
+    }
+
+    fn list(&mut self, line: usize, depth: usize) -> Result<Node, Wrong> {
+        let mut items = Vec::new();
+        loop {
+            match self.next()? {
+                (Event::SequenceEnd, _) => return Ok(Node::new(line, Content::List(items))),
+                (event, line) => items.push(self.node(event, line, depth + 1)?),
+            }
+        }
+    }
+
+    fn fields(&mut self, line: usize, depth: usize) -> Result<Node, Wrong> {
+        let (mut fields, mut merged): (Vec<(String, Node)>, Vec<Node>) = (Vec::new(), Vec::new());
+        loop {
+            let (name, at) = match self.next()? {
+                (Event::MappingEnd, _) => break,
+                (event, at) => match self.node(event, at, depth + 1)?.content {
+                    Content::Scalar(_, name) => (name, at),
+                    _ => return Err((at, "the name of a field is a text".to_owned())),
+                },
+            };
+            if depth == 0 && name == "kind" && fields.iter().any(|(known, _)| *known == name) {
+                return Err((
+                    at,
+                    "a second object begins here, and there is no line of --- before it".to_owned(),
+                ));
+            }
+            let (event, _) = self.next()?;
+            match (name.as_str(), self.node(event, at, depth + 1)?) {
+                ("<<", Node { content: Content::List(maps), .. }) => merged.extend(maps),
+                ("<<", node) => merged.push(node),
+                (_, node) => fields.push((name, node)),
+            }
+        }
+        let mut names: HashSet<String> = fields.iter().map(|(name, _)| name.clone()).collect();
+        for node in merged {
+            let Content::Map(more) = node.content else {
+                return Err((node.line, "<< takes the fields of an anchor, as in `<<: *name`".to_owned()));
+            };
+            fields.extend(more.into_iter().rev().filter(|(name, _)| names.insert(name.clone())));
+        }
+        Ok(map(line, fields))
+    }
+}
+
+/// Whether it is a value or an end, and no comment, anchor or border of a document.
+fn is_structure(event: &Event<'_>) -> bool {
+    event.is_node() || matches!(event, Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd)
+}
+
+/// About how many bytes a node takes, and how deep it is.
+fn measure(node: &Node) -> (usize, usize) {
+    let add = |(bytes, height): (usize, usize), (more, below): (usize, usize)| {
+        (bytes + more, height.max(below + 1))
+    };
+    let own = (size_of::<Node>(), 0);
+    match &node.content {
+        Content::Scalar(_, text) => add(own, (2 * text.len(), 0)),
+        Content::List(items) => items.iter().map(measure).fold(own, add),
+        Content::Map(fields) => {
+            fields.iter().map(|(name, node)| add((name.len(), 0), measure(node))).fold(own, add)
+        }
+    }
+}
+
+/// Adds an object, or the items of a list as `kubectl get -o yaml` and the API server write them.
+fn unpack(node: Node, objects: &mut Vec<Node>) {
+    let is_list = matches!(node.content, Content::Map(_))
+        && Field::of(&node).get("kind").peek().is_some_and(|kind| kind.ends_with("List"));
+    match node.content {
+        Content::List(items) => items.into_iter().for_each(|item| unpack(item, objects)),
+        Content::Map(fields) if is_list => {
+            fields
+                .into_iter()
+                .filter(|(name, _)| name == "items")
+                .for_each(|(_, items)| unpack(items, objects));
+        }
+        _ if node.is_null() => {}
+        _ => objects.push(node),
+    }
+}

@@ -1,0 +1,125 @@
+//! Secrets: those that were read, and those that are printed.
+//!
+//! Strimzi deletes its Secrets with its objects, so what has to last is printed as a copy under another name.
+
+use std::collections::BTreeMap;
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use serde_json::{Value, json};
+
+use crate::{
+    objects::{compact, object_name, set},
+    tree::Field,
+};
+
+pub type Data = BTreeMap<String, Vec<u8>>;
+
+/// A Secret that was read.
+pub struct Given<'a> {
+    pub field: Field<'a>,
+    pub namespace: Option<&'a str>,
+    pub data: Data,
+}
+
+#[derive(Default)]
+pub struct Secrets<'a> {
+    given: BTreeMap<&'a str, Vec<Given<'a>>>,
+    printed: BTreeMap<(Option<&'a str>, String), Value>,
+}
+
+impl<'a> Secrets<'a> {
+    pub fn add(&mut self, field: Field<'a>, name: &'a str, namespace: Option<&'a str>) {
+        let mut data = Data::new();
+        for (key, value) in field.get("data").entries() {
+            let letters: String = value.peek().unwrap_or_default().split_ascii_whitespace().collect();
+            match BASE64_STANDARD.decode(letters) {
+                Ok(bytes) => _ = data.insert(key.to_owned(), bytes),
+                Err(_) => {
+                    field.leave(format!("{key} in its data is no base64; plain text stands in stringData"))
+                }
+            }
+        }
+        let texts = field.get("stringData").entries().into_iter();
+        data.extend(texts.filter_map(|(key, value)| Some((key.to_owned(), value.peek()?.into()))));
+        if !field.is_left_out() {
+            self.given.entry(name).or_default().push(Given { field, namespace, data });
+        }
+    }
+
+    /// The Secret of that name, if it has these keys; it counts as used then. Files often leave namespaces out.
+    pub fn take(&self, namespace: Option<&str>, name: &str, keys: &[&str]) -> Option<&Given<'a>> {
+        let is_there =
+            |given: &&Given<'_>| given.namespace.zip(namespace).is_none_or(|(one, other)| one == other);
+        let found = self.given.get(name)?.iter().find(is_there)?;
+        keys.iter()
+            .all(|key| found.data.get(*key).is_some_and(|bytes| !bytes.is_empty()))
+            .then_some(found)
+            .inspect(|found| found.field.take())
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Given<'a>> {
+        self.given.values().flatten()
+    }
+
+    /// Prints a copy of some keys of one of Strimzi's Secrets, if it was read. Answers with the copy's name.
+    pub fn copy(
+        &mut self,
+        from: Option<&str>,
+        name: &str,
+        keys: &[&str],
+        to: Option<&'a str>,
+    ) -> Option<String> {
+        let mut data = self.take(from, name, keys)?.data.clone();
+        data.retain(|key, _| keys.contains(&key.as_str()));
+        let copy = object_name(&format!("{name}-copy"));
+        self.print(to, &copy, data);
+        Some(copy)
+    }
+
+    /// Prints one of the user's own Secrets as it is, if it was read: a broker without Kubernetes has to be given it.
+    pub fn keep(&mut self, from: Option<&str>, name: &str, to: Option<&'a str>) -> bool {
+        let Some(given) = self.take(from, name, &[]) else { return false };
+        let (data, kind) = (given.data.clone(), given.field.get("type").peek());
+        set(Some(self.print(to, name, data)), "type", json!(kind));
+        true
+    }
+
+    /// Prints a Secret, or adds keys to it.
+    pub fn print(&mut self, namespace: Option<&'a str>, name: &str, data: Data) -> &mut Value {
+        let secret = self.printed.entry((namespace, name.to_owned())).or_insert_with(|| {
+            let metadata = compact(json!({ "name": name, "namespace": namespace }));
+            json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {} })
+        });
+        for (key, bytes) in data {
+            set(secret.get_mut("data"), &key, BASE64_STANDARD.encode(bytes).into());
+        }
+        secret
+    }
+
+    /// What is printed. Secrets that nothing took are left out.
+    pub fn finish(self) -> Vec<Value> {
+        for given in self.all().filter(|given| !given.field.is_taken()) {
+            given.field.leave("nothing that is carried over needs it");
+        }
+        self.printed.into_values().collect()
+    }
+}
+
+/// A private key as PKCS #8, which alone an authority is read from. Strimzi has written RSA's own form for years.
+pub fn as_pkcs8(pem: &[u8]) -> Vec<u8> {
+    /// Version 0, and the algorithm rsaEncryption (RFC 5208).
+    const HEAD: &[u8] = b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
+    // Keys of RSA are between 256 and 65,535 bytes long, so that lengths take two bytes.
+    let tagged = |tag: u8, content: &[u8]| {
+        Some([&[tag, 0x82], &u16::try_from(content.len()).ok()?.to_be_bytes(), content].concat())
+    };
+    let wrapped = || {
+        let (_, rest) = str::from_utf8(pem).ok()?.split_once("-----BEGIN RSA PRIVATE KEY-----")?;
+        let letters: String = rest.split_once("-----END")?.0.split_ascii_whitespace().collect();
+        let key = tagged(0x04, &BASE64_STANDARD.decode(letters).ok()?)?;
+        let letters = BASE64_STANDARD.encode(tagged(0x30, &[HEAD, &key].concat())?);
+        let lines = letters.as_bytes().chunks(64).collect::<Vec<_>>().join(&b'\n');
+        Some([b"-----BEGIN PRIVATE KEY-----\n", &*lines, b"\n-----END PRIVATE KEY-----\n"].concat())
+    };
+    wrapped().unwrap_or_else(|| pem.to_vec())
+}

@@ -1,0 +1,116 @@
+//! Settings of brokers and topics, checked against the tables that brokers and the API server check with.
+
+use milena_crds::settings::{
+    self, Effect, Setting, SettingError, SettingType, broker_setting, check_broker, check_topic,
+    topic_setting,
+};
+use serde_json::{Map, Value};
+
+use crate::tree::Field;
+
+/// Whose settings they are.
+#[derive(Clone, Copy)]
+pub struct Table {
+    find: fn(&str) -> Option<&'static Setting>,
+    check: fn(&str, &str) -> Result<(), SettingError>,
+}
+
+pub const BROKERS: Table = Table { find: broker_setting, check: check_broker };
+pub const TOPICS: Table = Table { find: topic_setting, check: check_topic };
+
+/// Settings of older Kafkas, and those that took their place.
+const RENAMED: &[(&str, &[&str])] = &[
+    (
+        "message.timestamp.difference.max.ms",
+        &["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"],
+    ),
+    (
+        "log.message.timestamp.difference.max.ms",
+        &["log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"],
+    ),
+];
+
+/// Settings that are left out although they may be known, or of which the tables know no reason, by how their names begin.
+const LEFT_OUT: &[(&str, &str)] = &[
+    (
+        "inter.broker.protocol.version log.message.format.version message.format.version",
+        "Milena has one version, which serves clients of every age",
+    ),
+    (
+        "leader.replication.throttled. follower.replication.throttled.",
+        "it is for a move between the old brokers",
+    ),
+    (
+        "security.inter.broker.protocol",
+        "brokers know each other by keys of their own, and encrypt where a listener does",
+    ),
+    (
+        "listener.name. advertised. host.name",
+        "encryption, logins and addresses are in spec.listeners of the KafkaCluster",
+    ),
+    ("share. group.share.", "there are no share groups"),
+    ("confluent.", "it is Confluent's own"),
+];
+
+/// Those that are carried over, as `spec.config`.
+pub fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
+    let mut config = Map::new();
+    for (name, field) in &fields {
+        let Some(value) = field.setting() else { continue };
+        let renamed = RENAMED.iter().find(|(old, _)| old == name).map(|(_, new)| *new);
+        for name in renamed.unwrap_or(std::slice::from_ref(name)) {
+            match (checked(name, &value, table), renamed) {
+                (Ok(value), None) => _ = config.insert((*name).to_owned(), value),
+                (Ok(value), Some(new)) => {
+                    field.remark(format!("it is {} today", new.join(" and ")));
+                    config.entry(*name).or_insert(value);
+                }
+                (Err(why), _) => field.leave(why),
+            }
+        }
+    }
+    let lag = |name: &str| config.get(name).and_then(Value::as_i64);
+    if let (Some(least), Some(most)) = (lag("min.compaction.lag.ms"), lag("max.compaction.lag.ms"))
+        && least > most
+    {
+        config.remove("max.compaction.lag.ms");
+        let field = fields.iter().find(|(name, _)| *name == "max.compaction.lag.ms");
+        field.inspect(|(_, field)| field.leave("it is less than min.compaction.lag.ms"));
+    }
+    config.into()
+}
+
+fn checked(name: &str, value: &str, table: Table) -> Result<Value, String> {
+    if let Some((_, why)) =
+        LEFT_OUT.iter().find(|(names, _)| names.split(' ').any(|begin| name.starts_with(begin)))
+    {
+        return Err((*why).to_owned());
+    }
+    let setting = match ((table.check)(name, value), (table.find)(name)) {
+        (Ok(()), Some(setting)) => setting,
+        (Err(SettingError::Unknown { hint, .. }), _) => {
+            let why = hint.strip_prefix(": ").map(|why| why.trim_end_matches("; leave it out").to_owned());
+            return Err(why.unwrap_or_else(|| format!("Milena has no such setting{hint}")));
+        }
+        (Err(SettingError::Value { why, .. }), _) => {
+            return Err(format!(
+                "\"{}\" is not taken: {}",
+                settings::shown(value),
+                why.trim_end_matches("; leave it out")
+            ));
+        }
+        (other, _) => return Err(other.err().map(|error| error.to_string()).unwrap_or_default()),
+    };
+    if let Effect::None(why) = setting.effect {
+        return Err(format!("it has no effect here: {why}"));
+    }
+    let text = setting.kind.canonical(value);
+    let typed = match setting.kind {
+        SettingType::Bool => text.parse::<bool>().ok().map(Value::from),
+        SettingType::Short(_) | SettingType::Int(_) | SettingType::Long(_) => {
+            text.parse::<i64>().ok().map(Value::from)
+        }
+        _ => None,
+    };
+    Ok(typed.unwrap_or_else(|| text.into()))
+}

@@ -1,0 +1,242 @@
+//! Strimzi's objects, of all its versions.
+
+mod brokers;
+mod kafka;
+mod listeners;
+mod mirror_maker;
+mod topic;
+mod user;
+
+use std::collections::HashSet;
+
+use serde_json::{Map, Value};
+
+pub use brokers::GUESSED_SIZE;
+
+use crate::{
+    Conversion, Unreadable,
+    objects::{Target, cluster_name, set},
+    tree::Field,
+};
+
+const KINDS: &[&str] = &["Kafka", "KafkaNodePool", "KafkaTopic", "KafkaUser", "KafkaMirrorMaker2"];
+/// Strimzi's other kinds, and why they are left out.
+const OTHER_KINDS: &[(&str, &str)] = &[
+    (
+        "KafkaConnect KafkaConnectS2I KafkaConnector KafkaBridge",
+        "it is a client: it stays, and gets Milena's address",
+    ),
+    ("KafkaRebalance", "Milena's operator balances brokers by load itself: see spec.balance"),
+    (
+        "KafkaMirrorMaker",
+        "the first MirrorMaker is not read: --bootstrap-server makes a KafkaMirror of its source",
+    ),
+];
+/// What the API server and controllers write.
+const WRITTEN_METADATA: &[&str] = &[
+    "uid",
+    "resourceVersion",
+    "generation",
+    "creationTimestamp",
+    "managedFields",
+    "selfLink",
+    "finalizers",
+    "ownerReferences",
+    "generateName",
+];
+/// How labels and annotations begin by which tools know the old object: on the new one they would take it for theirs.
+const MARKS_OF_TOOLS: &[&str] = &[
+    "kubectl.kubernetes.io/",
+    "meta.helm.sh/",
+    "helm.sh/chart",
+    "argocd.argoproj.io/tracking-id",
+    "argocd.argoproj.io/instance",
+    "app.kubernetes.io/managed-by",
+    "app.kubernetes.io/instance",
+    "kustomize.toolkit.fluxcd.io/name",
+    "helm.toolkit.fluxcd.io/name",
+    "strimzi.io/cluster",
+    "strimzi.io/kraft",
+    "strimzi.io/node-pools",
+];
+
+/// One of Strimzi's objects.
+pub struct Object<'a> {
+    field: Field<'a>,
+    kind: &'a str,
+    name: &'a str,
+    namespace: Option<&'a str>,
+}
+
+impl<'a> Object<'a> {
+    /// Its labels or annotations that are neither Strimzi's nor a tool's.
+    fn own_metadata(&self, part: &str) -> Vec<(&'a str, Field<'a>)> {
+        let mut all = self.field.get("metadata").get(part).entries();
+        all.retain(|(name, field)| {
+            if MARKS_OF_TOOLS.iter().any(|begin| name.starts_with(begin)) {
+                field.take();
+            } else if name.starts_with("strimzi.io/") {
+                field.leave("it is for Strimzi's operator");
+            }
+            !field.is_taken() && !field.is_left_out()
+        });
+        all
+    }
+
+    /// One of our objects with the labels and annotations of this one.
+    fn with_metadata(&self, mut ours: Value) -> Value {
+        for part in ["labels", "annotations"] {
+            let texts = self
+                .own_metadata(part)
+                .into_iter()
+                .filter_map(|(name, field)| Some((name.to_owned(), field.text()?.into())));
+            set(ours.get_mut("metadata"), part, texts.collect::<Map<_, _>>().into());
+        }
+        ours
+    }
+
+    fn leave_metadata(&self, why: &str) {
+        let all = ["labels", "annotations"].into_iter().flat_map(|part| self.own_metadata(part));
+        all.for_each(|(_, field)| field.leave(why));
+    }
+
+    /// The name of the Kafka that it belongs to.
+    fn cluster(&self) -> Option<&'a str> {
+        self.field.at("metadata.labels").get("strimzi.io/cluster").text()
+    }
+
+    /// The place among `kafkas` of the one that it belongs to. Strimzi's operators may watch other namespaces than their own.
+    fn kafka(&self, kafkas: &[&Object<'_>]) -> Option<usize> {
+        let Some(name) = self.cluster() else { return (kafkas.len() == 1).then_some(0) };
+        let named = || kafkas.iter().enumerate().filter(|(_, kafka)| kafka.name == name);
+        named()
+            .find(|(_, kafka)| kafka.namespace == self.namespace)
+            .or_else(|| named().next())
+            .map(|(place, _)| place)
+    }
+}
+
+/// Converts the objects of all files.
+pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Result<(), Unreadable> {
+    let objects = sort_out(conversion, documents);
+    let of_kind = |kind: &str| objects.iter().filter(|object| object.kind == kind).collect::<Vec<_>>();
+    let kafkas = of_kind("Kafka");
+    if kafkas.len() > 1
+        && (conversion.options.cluster.is_some()
+            || conversion.options.source.is_some()
+            || !conversion.client.is_empty())
+    {
+        let names: Vec<_> = kafkas.iter().map(|kafka| kafka.name).collect();
+        return Err(Unreadable(format!(
+            "the options are for one cluster, and the files have several: {}",
+            names.join(", ")
+        )));
+    }
+    for pool in of_kind("KafkaNodePool").into_iter().filter(|pool| pool.kafka(&kafkas).is_none()) {
+        pool.field.leave("its Kafka is not among the files");
+    }
+    let mut targets: Vec<Target<'a>> = Vec::new();
+    for (place, kafka) in kafkas.iter().enumerate() {
+        let members = |kind| {
+            of_kind(kind).into_iter().filter(|one| one.kafka(&kafkas) == Some(place)).collect::<Vec<_>>()
+        };
+        let target = conversion.target(cluster_name(kafka.name), kafka.namespace);
+        if targets.iter().any(|other| (&other.name, other.namespace) == (&target.name, target.namespace)) {
+            return Err(Unreadable(format!(
+                "two Kafkas would be the KafkaCluster {}: convert them one by one",
+                target.name
+            )));
+        }
+        kafka::convert(conversion, kafka, &members("KafkaNodePool"), &members("KafkaUser"), &target);
+        targets.push(target);
+    }
+    let (mut topics, mut names) = (HashSet::new(), HashSet::new());
+    for member in [of_kind("KafkaUser"), of_kind("KafkaTopic")].concat() {
+        let known = member.kafka(&kafkas).and_then(|place| targets.get(place)).cloned();
+        let Some(target) = known.or_else(|| target_without_kafka(conversion, member, kafkas.is_empty()))
+        else {
+            continue;
+        };
+        if member.namespace.zip(target.namespace).is_some_and(|(own, other)| own != other)
+            && conversion.options.namespace.is_none()
+        {
+            member.field.at("metadata.namespace").remark("it is put into the namespace of its cluster");
+        }
+        let converted = match member.kind {
+            "KafkaUser" => user::convert(member, &target, &mut conversion.secrets),
+            _ if topics.insert((target.name.clone(), target.namespace, topic::topic_name(member))) => {
+                topic::convert(member, &target)
+            }
+            _ => member.field.refuse("an earlier KafkaTopic is for the same topic"),
+        };
+        let is_new = |ours: &Value| {
+            names.insert((
+                member.kind,
+                target.namespace,
+                ours.pointer("/metadata/name").map(Value::to_string),
+            ))
+        };
+        conversion.objects.extend(
+            converted.filter(is_new).or_else(|| member.field.refuse("an earlier object has its name here")),
+        );
+    }
+    for mirror_maker in of_kind("KafkaMirrorMaker2") {
+        mirror_maker::convert(conversion, mirror_maker);
+    }
+    Ok(())
+}
+
+/// The cluster of a topic or user whose Kafka is not among the files. The options name it, unless they are for another one.
+fn target_without_kafka<'a>(
+    conversion: &Conversion<'a>,
+    member: &Object<'a>,
+    is_alone: bool,
+) -> Option<Target<'a>> {
+    match (member.cluster().map(cluster_name), &conversion.options.cluster) {
+        (Some(name), _) if !is_alone => {
+            Some(Target { name, ..conversion.target(String::new(), member.namespace) })
+        }
+        (Some(name), _) => Some(conversion.target(name, member.namespace)),
+        (None, Some(name)) => Some(conversion.target(name.clone(), member.namespace)),
+        (None, None) => {
+            member.field.refuse("it has no label strimzi.io/cluster: --cluster names its cluster")
+        }
+    }
+}
+
+/// The objects that are converted. Secrets are put aside, and all else is left out.
+fn sort_out<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Vec<Object<'a>> {
+    let (mut objects, mut seen) = (Vec::new(), HashSet::new());
+    for field in documents.iter().copied() {
+        let metadata = field.get("metadata");
+        let (Some(version), Some(kind)) = (field.get("apiVersion").text(), field.get("kind").text()) else {
+            field.leave("this is no object of Kubernetes: it has no apiVersion and kind");
+            continue;
+        };
+        let is_strimzis = version.starts_with("kafka.strimzi.io/");
+        if !(is_strimzis && KINDS.contains(&kind) || (version, kind) == ("v1", "Secret")) {
+            let other = OTHER_KINDS
+                .iter()
+                .find(|(kinds, _)| is_strimzis && kinds.split(' ').any(|known| known == kind));
+            let usual = || format!("Secrets are converted, and of kafka.strimzi.io: {}", KINDS.join(", "));
+            field.leave(other.map_or_else(usual, |(_, why)| (*why).to_owned()));
+            continue;
+        }
+        let namespace = metadata.get("namespace").text_up_to(63);
+        let Some(name) = metadata.get("name").text_up_to(253) else {
+            field.leave("it has no metadata.name");
+            continue;
+        };
+        if !seen.insert((kind, namespace, name)) {
+            field.leave("an earlier object has this kind and name");
+            continue;
+        }
+        field.get("status").take();
+        WRITTEN_METADATA.iter().for_each(|name| metadata.get(name).take());
+        match is_strimzis {
+            true => objects.push(Object { field, kind, name, namespace }),
+            false => conversion.secrets.add(field, name, namespace),
+        }
+    }
+    objects
+}

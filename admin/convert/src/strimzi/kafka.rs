@@ -1,0 +1,197 @@
+//! Strimzi's Kafka: a KafkaCluster, and a KafkaMirror that fills it.
+
+use milena_crds::names;
+use serde_json::{Value, json};
+
+use super::{Object, brokers, listeners::Context, user};
+use crate::{
+    Conversion,
+    listeners::{self, Listener},
+    mirror::{RIGHTS, Source, USUAL_LOGIN},
+    objects::{Target, compact, set},
+    secrets::{Data, as_pkcs8},
+    settings,
+    tree::Field,
+};
+
+/// Labels of nodes whose values are the racks here.
+const ZONE_LABELS: &[&str] = &["topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"];
+
+pub fn convert<'a>(
+    conversion: &mut Conversion<'a>,
+    kafka: &Object<'a>,
+    pools: &[&Object<'a>],
+    users: &[&Object<'a>],
+    cluster: &Target<'a>,
+) {
+    let own = kafka.field.at("spec.kafka");
+    let mut spec = brokers::convert(kafka, pools, &cluster.name);
+    let all = own.get("listeners");
+    let served = Context { kafka, cluster, secrets: &mut conversion.secrets }.listeners(all);
+    set(Some(&mut spec), "listeners", listeners::convert(&served, all.or(kafka.field)).into());
+    set(Some(&mut spec), "config", settings::convert(own.get("config").entries(), settings::BROKERS));
+    let super_users = super_users(own.get("authorization"));
+    if let Some(names) = &super_users {
+        set(Some(&mut spec), "authorization", compact(json!({ "type": "simple", "superUsers": names })));
+    }
+    match own.at("quotas.type").text() {
+        Some("kafka") => {
+            set(Some(&mut spec), "quotas", compact(json!({ "users": user::quotas(own.get("quotas")) })))
+        }
+        _ => own
+            .get("quotas")
+            .leave("this plug-in is Java; spec.quotas limits each user, and brokers keep a reserve on disks"),
+    }
+    match own.at("rack.topologyKey").peek() {
+        Some(label) if ZONE_LABELS.contains(&label) => own.get("rack").take(),
+        _ => own.get("rack").leave("racks are the zones of nodes here"),
+    }
+    if served.iter().any(|listener| listener.tls) {
+        keep_authority(conversion, kafka, cluster);
+    }
+    conversion.objects.push(kafka.with_metadata(cluster.object("KafkaCluster", &cluster.name, spec)));
+    let source = source(conversion, kafka, &served, users, super_users.as_deref());
+    conversion.add_mirror(kafka.name, cluster, source, Vec::new());
+}
+
+/// Who may do everything; none where rights are not checked.
+fn super_users(field: Field<'_>) -> Option<Vec<&str>> {
+    if field.get("type").peek() == Some("simple") {
+        field.get("type").take();
+    } else {
+        field
+            .get("type")
+            .leave("rights are those of KafkaUsers and of Kubernetes' roles here: nothing else is allowed");
+    }
+    let names =
+        field.get("superUsers").texts().into_iter().map(|name| name.strip_prefix("User:").unwrap_or(name));
+    field.is_given().then(|| names.collect())
+}
+
+/// Has Strimzi's cluster CA sign for the new brokers, so that clients trust them as they are.
+fn keep_authority<'a>(conversion: &mut Conversion<'a>, kafka: &Object<'a>, cluster: &Target<'a>) {
+    let (certificates, key) =
+        (format!("{}-cluster-ca-cert", kafka.name), format!("{}-cluster-ca", kafka.name));
+    let read = |name: &str, key: &str| {
+        conversion.secrets.take(kafka.namespace, name, &[key])?.data.get(key).cloned()
+    };
+    let Some((key, certificate)) =
+        read(&key, "ca.key").and_then(|key| Some((key, read(&certificates, "ca.crt")?)))
+    else {
+        return kafka.field.remark(format!(
+            "clients have to trust a new authority, that of the ConfigMap {}, unless the Secrets {certificates} and {key} are \
+             converted along with it",
+            names::authority_config_map(&cluster.name)
+        ));
+    };
+    let data = Data::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), as_pkcs8(&key))]);
+    let secret = conversion.secrets.print(cluster.namespace, &names::authority_secret(&cluster.name), data);
+    // Strimzi's authority lasts a year. By these labels the operator takes it for its own, and renews it.
+    let labels = json!({ names::CLUSTER: cluster.name, names::COMPONENT: "authority", names::MANAGED_BY: "milena-operator" });
+    if kafka.field.at("spec.clusterCa.generateCertificateAuthority").flag() != Some(false) {
+        set(secret.get_mut("metadata"), "labels", labels);
+    }
+}
+
+/// How the mirror reaches Strimzi's brokers.
+fn source(
+    conversion: &Conversion<'_>,
+    kafka: &Object<'_>,
+    served: &[Listener<'_>],
+    users: &[&Object<'_>],
+    super_users: Option<&[&str]>,
+) -> Source {
+    let named = conversion.options.login.as_deref();
+    let is_super = |name: &str| super_users.is_none_or(|names| names.contains(&name));
+    // The user as which it would log in at a listener.
+    let user_for = |listener: &Listener<'_>| {
+        let fits = |user: &&&Object<'_>| match named {
+            Some(name) => user.name == name,
+            None => user.name == USUAL_LOGIN || super_users.is_some() && is_super(&user::user_name(user)),
+        };
+        users.iter().filter(fits).find(|user| user::login(user) == listener.login()).map(|user| user.name)
+    };
+    let is_internal =
+        |listener: &Listener<'_>| listener.field.get("type").peek().is_none_or(|kind| kind == "internal");
+    let best = served.iter().min_by_key(|listener| {
+        let lack = match listener.login() {
+            None if named.is_none() && is_super("ANONYMOUS") => 0,
+            Some("scram-sha-512" | "tls") if user_for(listener).is_some() => 0,
+            Some("scram-sha-512") => 1,
+            Some("tls") => 2,
+            _ => 3,
+        };
+        (lack, !is_internal(listener), listener.configuration.get("brokerCertChainAndKey").is_some())
+    });
+    let infix = best
+        .filter(|listener| !is_internal(listener))
+        .map(|listener| format!("-{}", listener.name))
+        .unwrap_or_default();
+    let domain = kafka.namespace.map(|namespace| format!(".{namespace}.svc")).unwrap_or_default();
+    let port = best.map_or(names::KAFKA_PORT, |listener| listener.port);
+    let address = format!("{}-kafka{infix}-bootstrap{domain}:{port}", kafka.name);
+    if let Some(told) = conversion.told_source(address.clone()) {
+        return told;
+    }
+    let mut source = conversion.source_at(address);
+    match best {
+        Some(listener) => log_in(
+            &mut source,
+            conversion,
+            kafka,
+            listener,
+            named.or(user_for(listener)),
+            is_super("ANONYMOUS"),
+        ),
+        None => kafka
+            .field
+            .remark("how the mirror reaches it is a guess: --bootstrap-server and --command-config say it"),
+    }
+    source
+}
+
+fn log_in(
+    source: &mut Source,
+    conversion: &Conversion<'_>,
+    kafka: &Object<'_>,
+    listener: &Listener<'_>,
+    user: Option<&str>,
+    is_open: bool,
+) {
+    let (field, name) = (listener.field, user.unwrap_or(USUAL_LOGIN));
+    source.set_protocol(listener.tls, listener.login().filter(|login| login.starts_with("scram")));
+    let keys: &[(&str, &str)] = match listener.login() {
+        Some("scram-sha-512") => {
+            source.config.insert("sasl.username".to_owned(), name.to_owned());
+            &[("password", "password")]
+        }
+        Some("tls") => &[("user.crt", "tls.crt"), ("user.key", "tls.key")],
+        None if is_open => &[],
+        _ => {
+            field.remark(format!(
+                "the mirror connects here, and --command-config has to give it a login; {RIGHTS}"
+            ));
+            &[]
+        }
+    };
+    if let (None, Some(login), false) = (user, listener.login(), keys.is_empty()) {
+        field.remark(format!(
+            "the mirror logs in here as {name}: make that KafkaUser in Strimzi, of type {login}; {RIGHTS}"
+        ));
+    }
+    for (key, wanted) in keys {
+        source.take_key(&conversion.secrets, (kafka.namespace, name, key), wanted, field);
+    }
+    match listener.configuration.pointer("/brokerCertChainAndKey/secretName").and_then(Value::as_str) {
+        Some(secret) => field.remark(format!(
+            "the mirror connects here: unless a public authority signed the certificate in {secret}, name a Secret with its \
+             ca.crt last in source.secrets"
+        )),
+        // Last, for a user's Secret has the clients' authority as ca.crt.
+        None if listener.tls => {
+            let authority = format!("{}-cluster-ca-cert", kafka.name);
+            source.take_key(&conversion.secrets, (kafka.namespace, &authority, "ca.crt"), "ca.crt", field);
+        }
+        None => {}
+    }
+}

@@ -1,0 +1,230 @@
+//! Strimzi's listeners: a list, or before v1beta2 the three fields `plain`, `tls` and `external`.
+
+use milena_admin::jaas_options;
+use serde_json::{Value, json};
+
+use super::Object;
+use crate::{
+    listeners::{ANY_AUDIENCE, Listener, oauth},
+    objects::{Target, compact, set},
+    secrets::Secrets,
+    tree::Field,
+};
+
+/// The listeners of old versions: name, port, and whether it has TLS where it does not say.
+const FIXED: &[(&str, u16, bool)] = &[("plain", 9092, false), ("tls", 9093, true), ("external", 9094, true)];
+const TYPES: &[&str] =
+    &["internal", "cluster-ip", "nodeport", "loadbalancer", "route", "tlsroute", "ingress"];
+
+/// The setting of a custom listener that has the options of Strimzi's OAuth.
+const OAUTH_MODULE: &str = "oauthbearer.sasl.jaas.config";
+const NO_CLAIM_CHECK: &str =
+    "Milena has no check of custom claims, and without it more tokens would be taken";
+
+/// What listeners need of their cluster.
+pub struct Context<'a, 'b> {
+    pub kafka: &'b Object<'a>,
+    pub cluster: &'b Target<'a>,
+    pub secrets: &'b mut Secrets<'a>,
+}
+
+impl<'a> Context<'a, '_> {
+    /// Those that can be carried over.
+    pub fn listeners(&mut self, all: Field<'a>) -> Vec<Listener<'a>> {
+        if !all.is_list() {
+            let given = FIXED.iter().filter(|(name, ..)| all.get(name).is_given());
+            return given
+                .filter_map(|(name, port, tls)| self.listener(all.get(name), name, *port, *tls))
+                .collect();
+        }
+        let listener = |field: Field<'a>| {
+            let port = field.get("port").number(1..=65_535).and_then(|port| u16::try_from(port).ok());
+            let Some((name, port)) = field.get("name").text().zip(port) else {
+                return field.refuse("a listener has a name and a port");
+            };
+            self.listener(field, name, port, false)
+        };
+        all.items().into_iter().filter_map(listener).collect()
+    }
+
+    fn listener(&mut self, field: Field<'a>, name: &str, port: u16, usual_tls: bool) -> Option<Listener<'a>> {
+        let tls = field.get("tls").flag().unwrap_or(usual_tls || field.get("tls").is_given());
+        let kind = field.get("type").one_of(TYPES).unwrap_or("internal");
+        let outside = match kind {
+            "internal" | "cluster-ip" => None,
+            "nodeport" | "loadbalancer" => Some(kind),
+            _ => {
+                field.get("type").remark("clients come through one load balancer here: type loadbalancer");
+                Some("loadbalancer")
+            }
+        };
+        let authentication = match self.authentication(field.get("authentication"), tls) {
+            Ok(authentication) => authentication,
+            // Without its login it would be open to everybody.
+            Err(why) => return field.refuse(why),
+        };
+        let configuration = self.configuration(field, kind, tls);
+        Some(Listener { field, name: name.to_owned(), port, outside, tls, authentication, configuration })
+    }
+
+    fn authentication(&mut self, field: Field<'a>, tls: bool) -> Result<Value, &'static str> {
+        match field.get("type").text() {
+            None if !field.is_given() => Ok(Value::Null),
+            Some("scram-sha-512") => Ok(json!({ "type": "scram-sha-512" })),
+            Some("tls") if tls => {
+                let trusted = json!({ "secretName": self.clients_authority(field), "certificate": "ca.crt" });
+                Ok(json!({ "type": "tls", "tlsTrustedCertificates": [trusted] }))
+            }
+            Some("tls") => Err("a login by certificates needs tls: true"),
+            Some("oauth") => self.oauth(field, tls),
+            Some("custom") if field.get("listenerConfig").get(OAUTH_MODULE).is_given() => {
+                custom_oauth(field, tls)
+            }
+            _ => Err(
+                "its login is none of scram-sha-512, tls and oauth, and Java classes cannot be loaded here",
+            ),
+        }
+    }
+
+    /// The Secret with the authority of the certificates that users have today.
+    fn clients_authority(&mut self, field: Field<'_>) -> String {
+        let (from, to) = (self.kafka.namespace, self.cluster.namespace);
+        let name = format!("{}-clients-ca-cert", self.kafka.name);
+        self.secrets.copy(from, &name, &["ca.crt"], to).unwrap_or_else(|| {
+            field.remark(format!(
+                "users' certificates are checked against Strimzi's Secret {name}, which goes with this Kafka: convert that \
+                 Secret along with it"
+            ));
+            name
+        })
+    }
+
+    fn oauth(&mut self, field: Field<'a>, tls: bool) -> Result<Value, &'static str> {
+        if field.get("customClaimCheck").is_given() {
+            return Err(NO_CLAIM_CHECK);
+        }
+        let text = |name| field.get(name).text();
+        let mut way = oauth(text("validIssuerUri"), text("jwksEndpointUri"), text("userNameClaim"), tls)?;
+        match field.get("checkAudience").flag() {
+            Some(true) => set(Some(&mut way), "audience", json!(field.get("clientId").text_up_to(1024))),
+            _ => field.remark(ANY_AUDIENCE),
+        }
+        let seconds = field.get("maxSecondsWithoutReauthentication").number(1..=i32::MAX.into());
+        set(Some(&mut way), "maxSecondsWithoutReauthentication", json!(seconds));
+        let (from, to) = (self.kafka.namespace, self.cluster.namespace);
+        let mut trusted = Vec::new();
+        for (name, key) in trusted_certificates(field.get("tlsTrustedCertificates"), from, self.secrets) {
+            self.secrets.keep(from, name, to);
+            trusted.push(json!({ "secretName": name, "certificate": key }));
+        }
+        set(Some(&mut way), "tlsTrustedCertificates", trusted.into());
+        Ok(way)
+    }
+
+    fn configuration(&mut self, listener: Field<'a>, kind: &str, tls: bool) -> Value {
+        let field = listener.get("configuration");
+        let own = field.get("brokerCertChainAndKey");
+        let certificate = match own.get("secretName").text_up_to(253) {
+            Some(name) if tls => {
+                self.secrets.keep(self.kafka.namespace, name, self.cluster.namespace);
+                own.remark("this certificate has to name the addresses of Milena's brokers, too");
+                let (certificate, key) =
+                    (own.get("certificate").text_up_to(253), own.get("key").text_up_to(253));
+                Some(compact(json!({ "secretName": name, "certificate": certificate, "key": key })))
+            }
+            _ => own.refuse("it needs a secretName, and tls: true"),
+        };
+        let bootstrap = field.get("bootstrap");
+        let names = bootstrap.get("alternativeNames").texts().into_iter();
+        let names: Vec<_> =
+            names.chain(listener.at("overrides.bootstrap.address").text()).take(100).collect();
+        bootstrap.get("host").leave("this name leads to Strimzi's brokers while both run");
+        for (name, annotation) in bootstrap.get("annotations").entries() {
+            if name.starts_with("external-dns.") {
+                annotation.leave("this name leads to Strimzi's brokers while both run");
+            }
+        }
+        let only = |name: &str, kinds: &[&str]| {
+            if kinds.contains(&kind) { field.get(name) } else { Field::default() }
+        };
+        let families =
+            field.get("ipFamilies").items().into_iter().filter_map(|family| family.one_of(&["IPv4", "IPv6"]));
+        compact(json!({
+            "brokerCertChainAndKey": certificate,
+            "bootstrap": compact(json!({ "alternativeNames": names, "annotations": bootstrap.get("annotations").text_map() })),
+            "loadBalancerSourceRanges": only("loadBalancerSourceRanges", &["loadbalancer"]).texts(),
+            "loadBalancerClass": only("class", &["loadbalancer"]).text_up_to(317),
+            "externalTrafficPolicy": only("externalTrafficPolicy", &["loadbalancer", "nodeport"]).one_of(&["Cluster", "Local"]),
+            "ipFamilyPolicy": field.get("ipFamilyPolicy").one_of(&["SingleStack", "PreferDualStack", "RequireDualStack"]),
+            "ipFamilies": families.take(2).collect::<Vec<_>>(),
+        }))
+    }
+}
+
+/// OAuth as v1 has it, which has no type of that name.
+fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
+    let config = field.get("listenerConfig");
+    let module = config.get(OAUTH_MODULE);
+    let options =
+        jaas_options(module.text().unwrap_or_default()).map_err(|_| "its login module cannot be read")?;
+    let option = |name: &str| options.get(&format!("oauth.{name}")).map(String::as_str);
+    if option("custom.claim.check").is_some() {
+        return Err(NO_CLAIM_CHECK);
+    }
+    let mut way =
+        oauth(option("valid.issuer.uri"), option("jwks.endpoint.uri"), option("username.claim"), tls)?;
+    match option("client.id").filter(|_| option("check.audience") == Some("true")) {
+        Some(audience) => set(Some(&mut way), "audience", audience.into()),
+        None => module.remark(ANY_AUDIENCE),
+    }
+    for name in options.keys().filter_map(|name| name.strip_prefix("oauth.")) {
+        match name {
+            "valid.issuer.uri" | "jwks.endpoint.uri" | "username.claim" | "client.id" | "check.audience" => {}
+            _ if name.starts_with("ssl.") => {
+                module.leave_part("oauth.ssl.*", "tlsTrustedCertificates names the issuer's authority")
+            }
+            _ => module.leave_part(&format!("oauth.{name}"), "Milena has no counterpart of it"),
+        }
+    }
+    if way.to_string().contains("${") {
+        module.remark("nothing fills in ${…} here: write the value itself");
+    }
+    field.get("sasl").take();
+    config.get("oauthbearer.sasl.server.callback.handler.class").take();
+    if config.get("sasl.enabled.mechanisms").text().is_some_and(|names| names.contains(',')) {
+        config.get("sasl.enabled.mechanisms").remark("a listener has one mechanism here: OAUTHBEARER");
+    }
+    Ok(way)
+}
+
+/// Secret and key of each certificate in a list of trusted ones, which names its key or a pattern for keys.
+pub fn trusted_certificates<'a>(
+    list: Field<'a>,
+    namespace: Option<&str>,
+    secrets: &Secrets<'a>,
+) -> Vec<(&'a str, String)> {
+    let mut all = Vec::new();
+    for item in list.items() {
+        let Some(name) = item.get("secretName").text_up_to(253) else {
+            item.leave("its secretName is missing");
+            continue;
+        };
+        if let Some(key) = item.get("certificate").text_up_to(253) {
+            all.push((name, key.to_owned()));
+            continue;
+        }
+        let pattern = item.get("pattern").text().unwrap_or("*.crt");
+        let (begin, end) = pattern.split_once('*').unwrap_or((pattern, ""));
+        let keys = secrets.take(namespace, name, &[]).into_iter().flat_map(|given| given.data.keys());
+        let before = all.len();
+        all.extend(
+            keys.filter(|key| key.starts_with(begin) && key.ends_with(end)).map(|key| (name, key.clone())),
+        );
+        if all.len() == before {
+            item.get("pattern").remark("a key is named here, not a pattern: ca.crt is a guess");
+            all.push((name, "ca.crt".to_owned()));
+        }
+    }
+    all.truncate(16);
+    all
+}

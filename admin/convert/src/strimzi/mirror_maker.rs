@@ -1,0 +1,149 @@
+//! Strimzi's KafkaMirrorMaker2: a KafkaMirror for each of its mirrors.
+
+use super::{Object, listeners::trusted_certificates};
+use crate::{
+    Conversion, USUAL_CLUSTER,
+    mirror::Source,
+    objects::cluster_name,
+    patterns,
+    properties::{NO_CONNECT, SAME_NAMES},
+    tree::Field,
+};
+
+pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
+    let spec = object.field.get("spec");
+    // Before v1 mirrors name their clusters by alias.
+    let clusters = spec.get("clusters").items();
+    let by_alias = |alias: Field<'_>| {
+        let alias = alias.text();
+        clusters
+            .iter()
+            .copied()
+            .find(|cluster| alias.is_some() && cluster.get("alias").text() == alias)
+            .unwrap_or_default()
+    };
+    let mirrors = spec.get("mirrors").items();
+    let mut sources = Vec::new();
+    for mirror in &mirrors {
+        let (from, to) = (
+            mirror.get("source").or(by_alias(mirror.get("sourceCluster"))),
+            spec.get("target").or(by_alias(mirror.get("targetCluster"))),
+        );
+        let Some(address) = from.get("bootstrapServers").text_up_to(4096) else {
+            mirror.leave("its source has no bootstrapServers");
+            continue;
+        };
+        let cluster = conversion.target(target_name(to), object.namespace);
+        let source = conversion
+            .told_source(address.to_owned())
+            .unwrap_or_else(|| source(conversion, from, object.namespace, address));
+        let lists = ["topics", "groups"].into_iter().filter_map(|kind| {
+            let field = |ending: &str| mirror.get(&format!("{kind}{ending}"));
+            Some((
+                kind,
+                patterns::convert(field("Pattern"), field("ExcludePattern").or(field("BlacklistPattern")))?,
+            ))
+        });
+        let name = match from.get("alias").text() {
+            Some(alias) if mirrors.len() > 1 => format!("{}-{alias}", object.name),
+            _ => object.name.to_owned(),
+        };
+        conversion.add_mirror(&name, &cluster, source, lists.collect());
+        for connector in ["sourceConnector", "checkpointConnector", "heartbeatConnector"] {
+            mirror.get(connector).leave(NO_CONNECT);
+        }
+        mirror.remark(SAME_NAMES);
+        sources.push(from);
+    }
+    if sources.is_empty() {
+        return object.field.leave("it has no mirror with a source");
+    }
+    object.leave_metadata("a KafkaMirror is made for each of its mirrors");
+    for cluster in clusters
+        .iter()
+        .chain([&spec.get("target")])
+        .filter(|cluster| !sources.iter().any(|source| cluster.is(*source)))
+    {
+        cluster.leave("the KafkaCluster in spec.cluster is the target, and a mirror runs in its brokers");
+    }
+    for (_, field) in spec.entries().into_iter().filter(|(name, _)| !["clusters", "mirrors"].contains(name)) {
+        field.leave(NO_CONNECT);
+    }
+}
+
+/// The KafkaCluster in the place of a target: named after Strimzi's Kafka there, else after its alias.
+fn target_name(target: Field<'_>) -> String {
+    let kafka = target
+        .get("bootstrapServers")
+        .text()
+        .and_then(|address| Some(address.split_once("-kafka-bootstrap")?.0));
+    kafka.or(target.get("alias").text()).map_or_else(|| USUAL_CLUSTER.to_owned(), cluster_name)
+}
+
+fn source<'a>(
+    conversion: &Conversion<'a>,
+    cluster: Field<'a>,
+    namespace: Option<&str>,
+    address: &str,
+) -> Source {
+    let mut source = conversion.source_at(address.to_owned());
+    let (secrets, login) = (&conversion.secrets, cluster.get("authentication"));
+    let take = |source: &mut Source, field: Field<'_>, key: &str, wanted: &str| match field
+        .get("secretName")
+        .text_up_to(253)
+        .zip(field.get(key).text())
+    {
+        Some((name, key)) => source.take_key(secrets, (namespace, name, key), wanted, field),
+        None => field.or(login).leave(format!("a secretName and its {key} are expected here")),
+    };
+    let tls = cluster.get("tls").is_given();
+    match login.get("type").text() {
+        Some(mechanism @ ("plain" | "scram-sha-256" | "scram-sha-512")) => {
+            source.set_protocol(tls, Some(mechanism));
+            source.config.extend(
+                login.get("username").text().map(|name| ("sasl.username".to_owned(), name.to_owned())),
+            );
+            take(&mut source, login.get("passwordSecret"), "password", "password");
+        }
+        Some("tls") => {
+            source.set_protocol(true, None);
+            take(&mut source, login.get("certificateAndKey"), "certificate", "tls.crt");
+            take(&mut source, login.get("certificateAndKey"), "key", "tls.key");
+        }
+        Some("oauth") => {
+            source.set_protocol(tls, Some("OAUTHBEARER"));
+            oauth(&mut source, conversion, login, namespace);
+        }
+        Some("custom") => {
+            source.set_protocol(tls, login.get("sasl").flag().unwrap_or(false).then_some("PLAIN"));
+            source.take_client_settings(&login.get("config").entries(), None);
+        }
+        _ => {
+            source.set_protocol(tls, None);
+            login.leave("its type is none of plain, scram-sha-256, scram-sha-512, tls, oauth and custom");
+        }
+    }
+    let trusted = cluster.at("tls.trustedCertificates");
+    for (name, key) in trusted_certificates(trusted, namespace, secrets) {
+        source.take_key(secrets, (namespace, name, &key), "ca.crt", trusted);
+    }
+    source.take_client_settings(&cluster.get("config").entries(), None);
+    source
+}
+
+fn oauth(source: &mut Source, conversion: &Conversion<'_>, login: Field<'_>, namespace: Option<&str>) {
+    for (field, setting) in
+        [("tokenEndpointUri", "token.endpoint.url"), ("clientId", "client.id"), ("scope", "scope")]
+    {
+        let value = login.get(field).text();
+        source.config.extend(value.map(|value| (format!("sasl.oauthbearer.{setting}"), value.to_owned())));
+    }
+    let field = login.get("clientSecret");
+    let secret = field.get("secretName").text().zip(field.get("key").text());
+    match secret.and_then(|(name, key)| conversion.secrets.take(namespace, name, &[key])?.data.get(key)) {
+        Some(bytes) => source.add_property("sasl.oauthbearer.client.secret", &String::from_utf8_lossy(bytes)),
+        None => field
+            .or(login)
+            .remark("a mirror gets tokens for a client's id and secret: convert the Secret with that along"),
+    }
+}

@@ -1,0 +1,74 @@
+//! Files as editors, shells and pages leave them.
+
+use super::*;
+
+#[test]
+fn a_file_means_the_same_however_it_was_saved() {
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    for name in SAMPLES {
+        let text = sample(name);
+        let expected = converted("-", text.as_str()).unwrap();
+        let mut saved = vec![
+            text.replace('\n', "\r\n").into_bytes(),
+            text.replace('\n', "\r").into_bytes(),
+            format!("\u{feff}{}\u{1a}", text.trim_end()).into_bytes(),
+            utf16(&format!("\u{feff}{text}")),
+            utf16(&text),
+            [text.as_bytes(), b"# f\xfcr\n"].concat(),
+        ];
+        saved.extend(name.ends_with(".yaml").then(|| text.replace("\n  ", "\n\u{a0}\u{a0}").into_bytes()));
+        for (number, bytes) in saved.into_iter().enumerate() {
+            let found = converted("-", bytes).unwrap();
+            assert_eq!(
+                (&found.objects, &found.notes),
+                (&expected.objects, &expected.notes),
+                "{name}, {number}"
+            );
+        }
+        assert_eq!(
+            converted("-", format!("```yaml\n{text}```\n")).unwrap().objects,
+            expected.objects,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn quotes_around_a_setting_are_no_part_of_it() {
+    let converted = converted("-", "broker.id=1\nnum.partitions=\"3\"").unwrap();
+    assert_eq!(
+        find(&converted, "KafkaCluster", "kafka-milena")["spec"]["config"],
+        json!({ "num.partitions": 3 })
+    );
+}
+
+#[test]
+fn json_is_read_as_a_list_and_as_one_object_behind_another() {
+    let text = sample("zones.yaml");
+    let objects: Vec<Value> = text.split("---\n").map(|one| serde_yaml::from_str(one).unwrap()).collect();
+    let stream: String = objects.iter().map(|object| format!("{object:#}\n").replace("  ", "\t")).collect();
+    for json in [stream, json!(objects).to_string(), json!({ "kind": "List", "items": objects }).to_string()]
+    {
+        assert_eq!(converted("-", json).unwrap().objects, converted("-", text.as_str()).unwrap().objects);
+    }
+}
+
+#[test]
+fn what_cannot_be_read_is_said_with_its_line() {
+    let doubling: String =
+        (1..60).map(|level| format!("a{level}: &a{level} [*a{0}, *a{0}]\n", level - 1)).collect();
+    for (text, said) in [
+        ("kind: Kafka\nspec:\n\tkafka: {}".to_owned(), "f:3: there is a tabulator"),
+        ("kind: Kafka\nspec:\n  replicas: {{ .Values.replicas }}".to_owned(), "f:3: this is a template"),
+        ("kind: Kafka\n\tspec: {}".to_owned(), "f:2: there is a tabulator"),
+        ("kind: Kafka\nspec: {}\nkind: KafkaTopic".to_owned(), "f:3: a second object begins here"),
+        ("kind: Kafka\nspec: [\n".to_owned(), "this is no YAML"),
+        ("broker.id=1\nlog.dirs=C:\\users\\kafka".to_owned(), "f:2: \\u begins a letter"),
+        ("PK\u{3}\u{4}\0\0zip".to_owned(), "f: this is no text"),
+        (format!("kind: &a0 Kafka\n{doubling}"), "repeats more"),
+        (format!("kind: {}", "[".repeat(100) + &"]".repeat(100)), "nested deeper"),
+    ] {
+        let error = converted("f", text).unwrap_err().to_string();
+        assert!(error.contains(said), "{said}: {error}");
+    }
+}

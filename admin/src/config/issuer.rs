@@ -1,0 +1,87 @@
+//! Where a client gets its tokens, by the names of Java's clients, of librdkafka and of Strimzi's login module.
+
+use std::collections::BTreeMap;
+
+use super::{Properties, TRUSTSTORE_ADVICE, Tls, endpoint, pem_file};
+use crate::{Endpoint, Error, Result};
+
+/// An issuer of OAuth 2 tokens, and what a client shows it.
+#[derive(Clone)]
+pub struct Issuer {
+    /// Its host and port.
+    pub endpoint: Endpoint,
+    /// The rest of its URL.
+    pub path: String,
+    /// TLS, unless the URL begins with `http://`.
+    pub tls: Option<Tls>,
+    /// The client's id.
+    pub client_id: String,
+    /// The client's secret.
+    pub client_secret: String,
+    /// What tokens are to be good for.
+    pub scope: Option<String>,
+    /// What brokers are told beside the token, each as `name=value` (KIP-342).
+    pub extensions: Vec<String>,
+}
+
+impl Issuer {
+    /// `options`: those of `sasl.jaas.config`.
+    pub(super) fn from_properties(
+        url: &str,
+        properties: &Properties,
+        options: &BTreeMap<String, String>,
+    ) -> Result<Issuer> {
+        // The URL is not repeated: it may have a password in it.
+        let wrong_url = || {
+            Error::Setting(
+                "sasl.oauthbearer.token.endpoint.url is like https://HOST/PATH or file:///PATH".to_owned(),
+            )
+        };
+        let (tls, port, rest) = match url.split_once("://") {
+            Some(("https", rest)) => (Some(Issuer::tls(properties)?), 443, rest),
+            Some(("http", rest)) => (None, 80, rest),
+            _ => return Err(wrong_url()),
+        };
+        let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
+        let address = if has_port { address.to_owned() } else { format!("{address}:{port}") };
+        let endpoint = endpoint(&address).map_err(|_| wrong_url())?;
+        if !url.chars().all(|letter| letter.is_ascii_graphic()) {
+            return Err(wrong_url());
+        }
+        let find = |setting: &str, names: [&str; 2]| {
+            let option = names.into_iter().find_map(|name| options.get(name)).cloned();
+            properties.get(setting).map(ToOwned::to_owned).or(option)
+        };
+        let id = find("sasl.oauthbearer.client.credentials.client.id", ["clientId", "oauth.client.id"]);
+        let secret = find(
+            "sasl.oauthbearer.client.credentials.client.secret",
+            ["clientSecret", "oauth.client.secret"],
+        );
+        let Some((client_id, client_secret)) = id.zip(secret) else {
+            let text = "an issuer of tokens takes sasl.oauthbearer.client.id and sasl.oauthbearer.client.secret, or clientId and \
+                        clientSecret in sasl.jaas.config";
+            return Err(Error::Setting(text.to_owned()));
+        };
+        let listed =
+            properties.get("sasl.oauthbearer.extensions").unwrap_or_default().split(',').map(str::trim);
+        let in_options = options
+            .iter()
+            .filter_map(|(name, value)| Some(format!("{}={value}", name.strip_prefix("extension_")?)));
+        let extensions =
+            listed.filter(|pair| !pair.is_empty()).map(ToOwned::to_owned).chain(in_options).collect();
+        let scope = find("sasl.oauthbearer.scope", ["scope", "oauth.scope"]);
+        Ok(Issuer { endpoint, path: format!("/{path}"), tls, client_id, client_secret, scope, extensions })
+    }
+
+    /// Believes the authorities that librdkafka's settings name for it, else those that are believed of brokers, as Java does.
+    fn tls(properties: &Properties) -> Result<Tls> {
+        let authorities = match (properties.get("https.ca.pem"), properties.get("https.ca.location")) {
+            (Some(pem), _) => Some(pem.as_bytes().to_vec()),
+            (None, Some("probe")) => None,
+            (None, Some(_)) => pem_file(properties, "https.ca.location", TRUSTSTORE_ADVICE)?,
+            (None, None) => Tls::from_properties(properties)?.authorities,
+        };
+        Ok(Tls { authorities, ..Tls::default() })
+    }
+}

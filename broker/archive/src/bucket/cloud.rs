@@ -1,0 +1,348 @@
+//! S3, Google Cloud Storage and Azure Blob Storage, by `object_store`.
+
+use std::{collections::BTreeMap, fs, ops::Range, path::Path as FilePath, sync::Arc};
+
+use bytes::Bytes;
+use object_store::{
+    Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig, UpdateVersion,
+    aws::AmazonS3Builder,
+    azure::MicrosoftAzureBuilder,
+    gcp::GoogleCloudStorageBuilder,
+    list::{PaginatedListOptions, PaginatedListStore},
+    multipart::{MultipartStore, PartId},
+    path::Path,
+};
+use parking_lot::Mutex;
+
+use super::{
+    BucketError, Entry, Location, Options, Scheme, Version,
+    http::Http,
+    store::{Answer, Condition, Page, Store},
+};
+
+/// The file among the credentials with the authorities that the server's certificate is checked by.
+const AUTHORITIES: &str = "ca.crt";
+/// Longest piece of a server's answer that an error repeats, in characters.
+const SHOWN: usize = 400;
+/// Codes in answers that no repeat changes, whatever their status, and what to do about them.
+const LASTING: [(&str, &str); 9] = [
+    ("NoSuchBucket", "there is no such bucket: make it"),
+    ("ContainerNotFound", "there is no such container: make it"),
+    ("incorrectly configured region", "the bucket is in another region: name it"),
+    ("AuthorizationHeaderMalformed", "the region or the access key is wrong"),
+    ("RequestTimeTooSkewed", "the clock of this machine is wrong"),
+    ("ExpiredToken", "the credentials have expired"),
+    ("InvalidToken", "the credentials are wrong"),
+    ("InvalidObjectState", "a lifecycle rule has moved the object to an archive class: restore it"),
+    ("BlobArchived", "a lifecycle rule has moved the object to the archive tier: rehydrate it"),
+];
+
+trait Client: ObjectStore + MultipartStore + PaginatedListStore {}
+
+impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
+
+/// By name, in lower case.
+type Variables = BTreeMap<String, String>;
+
+pub(super) struct Cloud {
+    location: Location,
+    options: Options,
+    /// With what it was made from.
+    client: Mutex<(Arc<dyn Client>, Variables)>,
+}
+
+impl Cloud {
+    pub(super) fn open(location: &Location, options: &Options) -> Result<Cloud, String> {
+        let variables = read_variables(options)?;
+        let client = build(location, options, &variables).map_err(|error| format!("{location}: {error}"))?;
+        Ok(Cloud {
+            location: location.clone(),
+            options: options.clone(),
+            client: Mutex::new((client, variables)),
+        })
+    }
+
+    fn ask<'a, T, F>(
+        &'a self,
+        key: &'a str,
+        request: impl FnOnce(Arc<dyn Client>, Path) -> F + Send + 'a,
+    ) -> Answer<'a, T>
+    where
+        F: Future<Output = object_store::Result<T>> + Send,
+    {
+        Box::pin(async move {
+            let path = Path::parse(key).map_err(|error| BucketError::Denied(error.to_string()))?;
+            let client = self.client.lock().0.clone();
+            request(client, path).await.map_err(|error| match explain(&error) {
+                BucketError::Denied(why) if self.take_new_credentials() => BucketError::Unavailable(why),
+                error => error,
+            })
+        })
+    }
+
+    /// Kubernetes changes the files of a Secret while the pod runs. Answers whether it has.
+    fn take_new_credentials(&self) -> bool {
+        let Ok(variables) = read_variables(&self.options) else { return false };
+        if self.client.lock().1 == variables {
+            return false;
+        }
+        let Ok(client) = build(&self.location, &self.options, &variables) else { return false };
+        *self.client.lock() = (client, variables);
+        true
+    }
+}
+
+/// Those of the environment, and on top the files of the credentials.
+fn read_variables(options: &Options) -> Result<Variables, String> {
+    let environment = std::env::vars_os();
+    let mut all: Variables = environment
+        .filter_map(|(name, value)| Some((name.to_str()?.to_ascii_lowercase(), value.into_string().ok()?)))
+        .collect();
+    if let Some(folder) = &options.credentials {
+        let failed =
+            |path: &FilePath, error| format!("cannot read the credentials in {}: {error}", path.display());
+        for entry in fs::read_dir(folder).map_err(|error| failed(folder, error))? {
+            let entry = entry.map_err(|error| failed(folder, error))?;
+            let path = entry.path();
+            if path.is_file() {
+                let value = fs::read_to_string(&path).map_err(|error| failed(&path, error))?;
+                all.insert(entry.file_name().to_string_lossy().to_ascii_lowercase(), value.trim().to_owned());
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// The variables with that beginning that a builder knows.
+fn known<'a, K: std::str::FromStr>(
+    all: &'a Variables,
+    start: &'a str,
+) -> impl Iterator<Item = (K, &'a String)> {
+    let own = all.iter().filter(move |(name, value)| name.starts_with(start) && !value.is_empty());
+    own.filter_map(|(name, value)| Some((name.parse().ok()?, value)))
+}
+
+fn build(location: &Location, options: &Options, variables: &Variables) -> Result<Arc<dyn Client>, String> {
+    let endpoint = options.endpoint.as_deref().map(|endpoint| endpoint.trim().trim_end_matches('/'));
+    // `object_store` panics at its first request where these make no URI, or no header.
+    let endpoints =
+        variables.iter().filter(|(name, _)| name.starts_with("aws_endpoint")).map(|(_, url)| url.as_str());
+    if !endpoint.into_iter().chain(endpoints.filter(|url| !url.is_empty())).all(is_endpoint) {
+        return Err(
+            "an endpoint is the address of a server, such as https://minio.example.com:9000".to_owned()
+        );
+    }
+    let in_headers = ["aws_access_key_id", "aws_session_token", "aws_region", "aws_default_region"];
+    let mut texts = in_headers.iter().filter_map(|name| variables.get(*name)).chain(&options.region);
+    if !texts.all(|text| text.bytes().all(|byte| byte.is_ascii_graphic())) {
+        return Err(
+            "the region, the access key or the session token has a blank or a line break in it".to_owned()
+        );
+    }
+    let http = Http::new(variables.get(AUTHORITIES).map(String::as_str))?;
+    // Requests are repeated one level up, where all of them share a rate.
+    let once = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    let name = location.root();
+    let built: object_store::Result<Arc<dyn Client>> = match location.scheme() {
+        Scheme::Google => {
+            let mut builder = GoogleCloudStorageBuilder::new();
+            for (key, value) in known(variables, "google_") {
+                builder = builder.with_config(key, value);
+            }
+            if let Some(endpoint) = endpoint {
+                builder = builder.with_base_url(endpoint);
+            }
+            builder
+                .with_bucket_name(name)
+                .with_retry(once)
+                .with_http_connector(http)
+                .build()
+                .map(|one| Arc::new(one) as _)
+        }
+        Scheme::Azure => {
+            let mut builder = MicrosoftAzureBuilder::new();
+            for (key, value) in known(variables, "azure_").chain(known(variables, "identity_endpoint")) {
+                builder = builder.with_config(key, value);
+            }
+            if let Some(endpoint) = endpoint {
+                builder = builder.with_endpoint(endpoint.to_owned());
+            }
+            if let Some(account) =
+                variables.get("azure_storage_account").map(String::as_str).or_else(|| account_in(endpoint?))
+            {
+                builder = builder.with_account(account);
+            }
+            if let Some(key) = variables.get("azure_storage_key") {
+                builder = builder.with_access_key(key);
+            }
+            builder
+                .with_container_name(name)
+                .with_retry(once)
+                .with_http_connector(http)
+                .build()
+                .map(|one| Arc::new(one) as _)
+        }
+        Scheme::S3 | Scheme::File => {
+            // Hashing every record costs more than all else that a broker does with it; batches have checksums. Deleting
+            // one object by a request for many is what other servers most often lack.
+            let mut builder =
+                AmazonS3Builder::new().with_unsigned_payload(true).with_disable_bulk_delete(true);
+            for (key, value) in known(variables, "aws_") {
+                builder = builder.with_config(key, value);
+            }
+            if let Some(endpoint) = endpoint {
+                builder = builder.with_config(object_store::aws::AmazonS3ConfigKey::S3Endpoint, endpoint);
+            }
+            if let Some(region) = &options.region {
+                builder = builder.with_region(region);
+            }
+            builder
+                .with_bucket_name(name)
+                .with_retry(once)
+                .with_http_connector(http)
+                .build()
+                .map(|one| Arc::new(one) as _)
+        }
+    };
+    built.map_err(|error| error.to_string())
+}
+
+fn is_endpoint(text: &str) -> bool {
+    let uri =
+        text.parse::<hyper::Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    let has_server = |uri: &hyper::Uri| {
+        let (Some(host), Some(authority)) = (uri.host(), uri.authority()) else { return false };
+        !host.is_empty()
+            && (authority.as_str() == host || uri.port().is_some() && !authority.as_str().contains('@'))
+    };
+    uri.is_some_and(|uri| has_server(&uri) && uri.query().is_none())
+}
+
+/// The storage account in `https://account.blob.core.windows.net`.
+fn account_in(endpoint: &str) -> Option<&str> {
+    Some(endpoint.strip_prefix("https://")?.split_once(".blob.")?.0)
+}
+
+fn explain(error: &Error) -> BucketError {
+    let whole = error.to_string();
+    // What stands before the dash names the request and how long it took, which makes each message another.
+    let answer = whole.split_once(" - ").map_or(whole.as_str(), |(_, answer)| answer);
+    let answer = answer.replace("Server returned non-2xx status code: ", "");
+    let between = |open: &str, close: &str| Some(answer.split_once(open)?.1.split_once(close)?.0);
+    let shown = match (answer.split_once(':'), between("<Code>", "</Code>")) {
+        (Some((status, _)), Some(code)) => {
+            let message = between("<Message>", "</Message>").and_then(|text| text.lines().next());
+            format!("{status}, {code}: {}", message.unwrap_or_default())
+        }
+        _ => answer.clone(),
+    };
+    let shown: String = shown.chars().take(SHOWN).collect();
+    if let Some((_, advice)) = LASTING.iter().find(|(code, _)| answer.contains(code)) {
+        return BucketError::Denied(format!("{advice} ({shown})"));
+    }
+    match error {
+        // Two conditional writes were under way at once, and neither need have won.
+        _ if answer.contains("ConditionalRequestConflict") => BucketError::Unavailable(shown),
+        Error::NotFound { .. } => BucketError::NotFound,
+        Error::Precondition { .. } | Error::AlreadyExists { .. } => BucketError::LostRace,
+        Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => BucketError::Denied(shown),
+        _ if answer.starts_with("403") || answer.starts_with("401") => BucketError::Denied(shown),
+        _ if whole.contains("/latest/api/token")
+            || whole.contains("/computeMetadata/")
+            || whole.contains("/metadata/identity/") =>
+        {
+            BucketError::Unavailable(format!(
+                "no credentials are given, and the machine's identity gives none: {shown}"
+            ))
+        }
+        _ => BucketError::Unavailable(shown),
+    }
+}
+
+fn payload(pieces: &[Bytes]) -> PutPayload {
+    pieces.iter().cloned().collect()
+}
+
+impl Store for Cloud {
+    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)> {
+        self.ask(key, |client, path| async move {
+            let got = client.get_opts(&path, GetOptions::default()).await?;
+            let version = Version { e_tag: got.meta.e_tag.clone(), generation: got.meta.version.clone() };
+            Ok((got.bytes().await?, version))
+        })
+    }
+
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
+        self.ask(key, |client, path| async move {
+            client.get_opts(&path, GetOptions::new().with_range(Some(range))).await?.bytes().await
+        })
+    }
+
+    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version> {
+        let mode = match condition {
+            Condition::Always => PutMode::Overwrite,
+            Condition::Absent => PutMode::Create,
+            Condition::Is(was) => {
+                PutMode::Update(UpdateVersion { e_tag: was.e_tag.clone(), version: was.generation.clone() })
+            }
+        };
+        self.ask(key, move |client, path| async move {
+            let put = client.put_opts(&path, payload(pieces), mode.into()).await?;
+            Ok(Version { e_tag: put.e_tag, generation: put.version })
+        })
+    }
+
+    fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String> {
+        self.ask(key, |client, path| async move { client.create_multipart(&path).await })
+    }
+
+    fn put_part<'a>(
+        &'a self,
+        key: &'a str,
+        id: &'a str,
+        index: usize,
+        pieces: &'a [Bytes],
+    ) -> Answer<'a, String> {
+        self.ask(key, move |client, path| async move {
+            Ok(client.put_part(&path, &id.to_owned(), index, payload(pieces)).await?.content_id)
+        })
+    }
+
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()> {
+        let parts = parts.iter().map(|part| PartId { content_id: part.clone() }).collect();
+        self.ask(key, move |client, path| async move {
+            client.complete_multipart(&path, &id.to_owned(), parts).await.map(drop)
+        })
+    }
+
+    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> Answer<'a, ()> {
+        self.ask(key, move |client, path| async move { client.abort_multipart(&path, &id.to_owned()).await })
+    }
+
+    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> Answer<'a, Page> {
+        let options = PaginatedListOptions {
+            delimiter: (!deep).then(|| "/".into()),
+            page_token: page.map(str::to_owned),
+            ..PaginatedListOptions::default()
+        };
+        self.ask(start, move |client, _| async move {
+            let listed =
+                client.list_paginated(Some(start).filter(|start| !start.is_empty()), options).await?;
+            let entries = listed.result.objects.into_iter().map(|object| Entry {
+                name: object.location.into(),
+                size: object.size,
+                modified_ms: object.last_modified.timestamp_millis(),
+            });
+            let folders = listed.result.common_prefixes.into_iter().map(String::from).collect();
+            Ok(Page {
+                entries: entries.collect(),
+                folders,
+                next: listed.page_token.filter(|next| !next.is_empty()),
+            })
+        })
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
+        self.ask(key, |client, path| async move { client.delete(&path).await })
+    }
+}

@@ -1,0 +1,114 @@
+//! A bucket in memory that fails as a seed says, for tests.
+
+use std::{ops::Range, sync::Arc};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+
+use super::{
+    BucketError, Version,
+    memory::Memory,
+    store::{Answer, Condition, Page, Store},
+};
+
+/// Changes how a bucket of [`super::Bucket::faulty`] fails.
+#[derive(Clone)]
+pub struct Faults(Arc<Mutex<Plan>>);
+
+struct Plan {
+    random: StdRng,
+    percent: u32,
+    down: bool,
+    hangs: bool,
+}
+
+impl Faults {
+    pub(super) fn new(seed: u64, percent: u32) -> Faults {
+        Faults(Arc::new(Mutex::new(Plan {
+            random: StdRng::seed_from_u64(seed),
+            percent,
+            down: false,
+            hangs: false,
+        })))
+    }
+
+    /// So many of a hundred requests fail from now on; half of those are carried out, and their answer is lost.
+    pub fn set_percent(&self, percent: u32) {
+        self.0.lock().percent = percent;
+    }
+
+    /// Whether every request is refused.
+    pub fn set_down(&self, down: bool) {
+        self.0.lock().down = down;
+    }
+
+    /// Whether no request is ever answered.
+    pub fn set_hanging(&self, hangs: bool) {
+        self.0.lock().hangs = hangs;
+    }
+
+    fn inflict<'a, T: Send + 'a>(&self, request: impl FnOnce() -> Answer<'a, T>) -> Answer<'a, T> {
+        let mut plan = self.0.lock();
+        if plan.hangs {
+            return Box::pin(std::future::pending());
+        }
+        if !plan.down && plan.random.random_range(0..100) >= plan.percent {
+            return request();
+        }
+        if !plan.down && plan.random.random() {
+            // Memory has carried it out by the time that it returns.
+            drop(request());
+        }
+        Box::pin(std::future::ready(Err(BucketError::Unavailable("503 Slow Down".to_owned()))))
+    }
+}
+
+pub(super) struct Faulty {
+    pub store: Memory,
+    pub faults: Faults,
+}
+
+impl Store for Faulty {
+    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)> {
+        self.faults.inflict(|| self.store.get(key))
+    }
+
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
+        self.faults.inflict(|| self.store.get_range(key, range))
+    }
+
+    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version> {
+        self.faults.inflict(|| self.store.put(key, pieces, condition))
+    }
+
+    fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String> {
+        self.faults.inflict(|| self.store.begin_upload(key))
+    }
+
+    fn put_part<'a>(
+        &'a self,
+        key: &'a str,
+        id: &'a str,
+        index: usize,
+        pieces: &'a [Bytes],
+    ) -> Answer<'a, String> {
+        self.faults.inflict(|| self.store.put_part(key, id, index, pieces))
+    }
+
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()> {
+        self.faults.inflict(|| self.store.finish_upload(key, id, parts))
+    }
+
+    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> Answer<'a, ()> {
+        self.faults.inflict(|| self.store.abort_upload(key, id))
+    }
+
+    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> Answer<'a, Page> {
+        self.faults.inflict(|| self.store.list(start, deep, page))
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
+        self.faults.inflict(|| self.store.delete(key))
+    }
+}

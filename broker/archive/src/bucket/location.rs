@@ -1,0 +1,118 @@
+//! URLs of prefixes, as people write them.
+
+use std::{
+    fmt,
+    path::{Component, Path, PathBuf},
+    str::FromStr,
+};
+
+/// Which kind of storage a URL names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Scheme {
+    /// S3, and what speaks like it.
+    S3,
+    /// Google Cloud Storage.
+    Google,
+    /// Azure Blob Storage.
+    Azure,
+    /// A folder.
+    File,
+}
+
+const SCHEMES: [(&str, Scheme); 4] =
+    [("s3", Scheme::S3), ("gs", Scheme::Google), ("az", Scheme::Azure), ("file", Scheme::File)];
+
+/// A prefix in a bucket, or a folder: `s3://bucket/prefix`, `gs://…`, `az://container/prefix`, `file:///folder`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Location {
+    scheme: Scheme,
+    /// The bucket's name, or the folder's absolute path.
+    root: String,
+    /// Without slashes at its ends; empty for a folder.
+    prefix: String,
+}
+
+impl Location {
+    pub(super) fn in_memory() -> Location {
+        Location { scheme: Scheme::S3, root: "memory".to_owned(), prefix: "own".to_owned() }
+    }
+
+    /// Which kind of storage it is.
+    pub fn scheme(&self) -> Scheme {
+        self.scheme
+    }
+
+    /// The bucket's name, or the folder's absolute path.
+    pub fn root(&self) -> &str {
+        &self.root
+    }
+
+    /// Whether both are the same, or one lies within the other.
+    pub fn overlaps(&self, other: &Location) -> bool {
+        let [own, other] = [self, other].map(|one| format!("{}/", one.to_string().trim_end_matches('/')));
+        own.starts_with(&other) || other.starts_with(&own)
+    }
+
+    pub(super) fn shares_store_with(&self, other: &Location) -> bool {
+        self.scheme == other.scheme && self.root == other.root
+    }
+
+    pub(super) fn key(&self, name: &str) -> String {
+        if self.prefix.is_empty() { name.to_owned() } else { format!("{}/{name}", self.prefix) }
+    }
+}
+
+impl FromStr for Location {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Location, String> {
+        let forms = "s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///folder";
+        let (scheme, rest) =
+            text.trim().split_once("://").ok_or_else(|| format!("a URL is expected: {forms}"))?;
+        let Some((_, scheme)) = SCHEMES.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(scheme))
+        else {
+            return Err(format!(
+                "{scheme}:// names no bucket: use {forms}; the address of a server is its endpoint"
+            ));
+        };
+        if scheme == Scheme::File {
+            return Ok(Location { scheme, root: absolute(rest)?, prefix: String::new() });
+        }
+        // The text is not repeated: it may have a password in it.
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/-_.=".contains(letter);
+        let mut parts = rest.split('/').filter(|part| !part.is_empty());
+        if !rest.chars().all(is_plain) || parts.clone().any(|part| part == "." || part == "..") {
+            return Err(
+                "a bucket and its prefix are named by letters, digits and - _ . = /; credentials and the \
+                        server's address are given apart"
+                    .to_owned(),
+            );
+        }
+        let root = parts.next().filter(|_| !rest.starts_with('/'));
+        let root = root.ok_or_else(|| format!("the bucket's name is missing: {forms}"))?.to_owned();
+        Ok(Location { scheme, root, prefix: parts.collect::<Vec<_>>().join("/") })
+    }
+}
+
+/// One spelling for each folder, so that two URLs can be compared.
+fn absolute(path: &str) -> Result<String, String> {
+    let path = std::path::absolute(Path::new(path))
+        .map_err(|_| "the folder is missing: file:///folder".to_owned())?;
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(plain.pop()),
+            part => plain.push(part),
+        }
+    }
+    Ok(plain.to_string_lossy().into_owned())
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme =
+            SCHEMES.into_iter().find(|(_, scheme)| *scheme == self.scheme).map_or("", |(name, _)| name);
+        let slash = if self.prefix.is_empty() { "" } else { "/" };
+        write!(formatter, "{scheme}://{}{slash}{}", self.root, self.prefix)
+    }
+}

@@ -1,0 +1,180 @@
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::*;
+
+fn folder(path: &std::path::Path) -> Bucket {
+    Bucket::open(&format!("file://{}", path.display()).parse().unwrap(), &Options::default()).unwrap()
+}
+
+async fn names(bucket: &Bucket, folder: &str) -> Vec<String> {
+    bucket.list(folder).await.unwrap().into_iter().map(|entry| entry.name).collect()
+}
+
+/// Bytes in which no part is like another.
+fn large() -> Bytes {
+    let blocks: Vec<Vec<u8>> = (0..=255).map(|byte| vec![byte; 70_001]).collect();
+    blocks.concat().into()
+}
+
+async fn behaves_as_a_bucket(bucket: Bucket) {
+    assert_eq!(bucket.get("a/m").await, Err(BucketError::NotFound));
+    let first = bucket.put_if("a/m", "one".into(), None).await.unwrap();
+    assert_eq!(bucket.put_if("a/m", "other".into(), None).await, Err(BucketError::LostRace));
+    let second = bucket.put_if("a/m", "two".into(), Some(&first)).await.unwrap();
+    assert_eq!(bucket.put_if("a/m", "three".into(), Some(&first)).await, Err(BucketError::LostRace));
+    assert_eq!(bucket.put_if("a/none", "x".into(), Some(&first)).await, Err(BucketError::LostRace));
+    assert_eq!(bucket.get("a/m").await.unwrap(), ("two".into(), second));
+    bucket.check_conditions("a/m", "two".into()).await.unwrap();
+
+    let (bytes, mut upload) = (large(), bucket.upload("a/b/large"));
+    for piece in bytes.chunks(3_000_000) {
+        upload.write(bytes.slice_ref(piece)).await.unwrap();
+    }
+    assert_eq!(names(&bucket, "").await, ["a/m"], "an upload is no object yet");
+    assert_eq!(upload.finish().await.unwrap(), bytes.len() as u64);
+    assert!(bucket.get_range("a/b/large", 5..1 << 30).await.unwrap() == bytes.slice(5..));
+
+    bucket.put("ab/c", Bytes::new()).await.unwrap();
+    assert_eq!(names(&bucket, "a").await, ["a/b/large", "a/m"]);
+    assert_eq!(bucket.folders("").await.unwrap(), ["a", "ab"]);
+    assert_eq!(bucket.folders("a/").await.unwrap(), ["b"]);
+    for _ in 0..2 {
+        bucket.delete("ab/c").await.unwrap();
+    }
+    assert_eq!(bucket.folders("").await.unwrap(), ["a"]);
+    assert_eq!(bucket.trouble(), None);
+}
+
+#[tokio::test]
+async fn memory_and_folders_behave_as_buckets() {
+    behaves_as_a_bucket(Bucket::in_memory()).await;
+    behaves_as_a_bucket(folder(tempfile::tempdir().unwrap().path())).await;
+}
+
+#[tokio::test]
+async fn of_writers_that_share_a_folder_one_wins() {
+    let root = tempfile::tempdir().unwrap();
+    let was = folder(root.path()).put_if("m", "first".into(), None).await.unwrap();
+    let write =
+        async |writer: u32| folder(root.path()).put_if("m", writer.to_string().into(), Some(&was)).await;
+    let outcomes = join_all((0..8).map(write)).await;
+    assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 1, "{outcomes:?}");
+    assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 1);
+}
+
+#[tokio::test]
+async fn a_folder_that_is_gone_is_not_empty_and_names_stay_within_it() {
+    let root = tempfile::tempdir().unwrap();
+    let gone = folder(&root.path().join("gone"));
+    let (get, list, put) = tokio::join!(gone.get("m"), gone.list(""), gone.put("m", Bytes::new()));
+    for error in [get.unwrap_err(), list.unwrap_err(), put.unwrap_err()] {
+        assert!(matches!(error, BucketError::Unavailable(_)), "{error}");
+    }
+    assert!(matches!(gone.put("../m", Bytes::new()).await, Err(BucketError::Denied(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_whose_answer_is_lost_is_no_lost_race() {
+    for seed in 0..200 {
+        let (bucket, faults) = Bucket::faulty(seed, 40);
+        let outcome = bucket.put_if("m", "one".into(), None).await;
+        assert_ne!(outcome, Err(BucketError::LostRace), "seed {seed}");
+        faults.set_percent(0);
+        if let Ok(version) = outcome {
+            assert_eq!(bucket.get("m").await.unwrap().1, version, "seed {seed}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_is_whole_or_is_not_there() {
+    let (bytes, mut whole) = (large(), 0);
+    for seed in 0..12 {
+        let (bucket, faults) = Bucket::faulty(seed, 60);
+        let mut upload = bucket.upload("large");
+        // A caller that passes over an error must not get an object with a hole.
+        let _ = upload.write(bytes.clone()).await;
+        let finished = upload.finish().await.is_ok();
+        faults.set_percent(0);
+        match bucket.get("large").await {
+            Ok((there, _)) => assert!(there == bytes, "seed {seed}"),
+            Err(_) => assert!(!finished, "seed {seed}"),
+        }
+        whole += u32::from(finished);
+    }
+    assert!((1..12).contains(&whole), "{whole}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_end_in_time_and_repeats_stay_below_a_rate() {
+    let (bucket, faults) = Bucket::faulty(1, 0);
+    faults.set_hanging(true);
+    let begun = Instant::now();
+    assert_eq!(bucket.get("m").await, Err(BucketError::Unavailable("no answer within 15 s".to_owned())));
+    assert!(begun.elapsed() < Duration::from_secs(65));
+    faults.set_hanging(false);
+    faults.set_down(true);
+    let begun = Instant::now();
+    join_all((0..1000).map(|_| bucket.put("m", Bytes::new()))).await;
+    let repeats = bucket.counters().requests(Request::Put) - 1000;
+    assert!((100..=20 * (begun.elapsed().as_secs() + 1)).contains(&repeats), "{repeats}");
+    assert!(bucket.trouble().is_some());
+    faults.set_down(false);
+    bucket.put("m", Bytes::new()).await.unwrap();
+    assert_eq!(bucket.trouble(), None);
+}
+
+#[tokio::test]
+async fn nothing_is_written_where_a_cluster_only_reads() {
+    let bucket = Bucket::in_memory();
+    let other = bucket.at(&"s3://memory/other".parse().unwrap()).unwrap();
+    other.put("m", "kept".into()).await.unwrap();
+    assert!(names(&bucket, "").await.is_empty());
+    let reader = other.read_only();
+    let mut upload = reader.upload("large");
+    let outcomes = [
+        reader.put("m", Bytes::new()).await.map(drop),
+        reader.put_if("n", Bytes::new(), None).await.map(drop),
+        reader.delete("m").await,
+        upload.write(large()).await,
+        reader.upload("small").finish().await.map(drop),
+    ];
+    assert!(outcomes.iter().all(|outcome| matches!(outcome, Err(BucketError::Denied(_)))), "{outcomes:?}");
+    assert_eq!(reader.get("m").await.unwrap().0, "kept");
+    assert_eq!(names(&reader, "").await, ["m"]);
+}
+
+#[test]
+fn urls_are_read_as_people_write_them() {
+    let read = |text: &str| text.parse::<Location>().map(|location| location.to_string());
+    for (text, plain) in [
+        ("s3://bucket", "s3://bucket"),
+        (" S3://bucket//a/b/ ", "s3://bucket/a/b"),
+        ("az://container/a", "az://container/a"),
+        ("file:///a/./b/../c/", "file:///a/c"),
+    ] {
+        assert_eq!(read(text).unwrap(), plain);
+    }
+    assert!(read("file://here").unwrap().starts_with("file:///"));
+    for (text, says) in [
+        ("bucket/a", "a URL is expected"),
+        ("https://minio:9000/bucket", "endpoint"),
+        ("s3://key:secret@bucket", "credentials"),
+        ("gs://bucket/a/../b", "letters"),
+        ("s3:///a", "name is missing"),
+        ("file://", "folder is missing"),
+    ] {
+        let error = read(text).unwrap_err();
+        assert!(error.contains(says) && !error.contains("secret"), "{text}: {error}");
+    }
+    let overlap = |a: &str, b: &str| a.parse::<Location>().unwrap().overlaps(&b.parse().unwrap());
+    assert!(
+        overlap("s3://b/prod", "s3://b/prod/")
+            && overlap("s3://b", "s3://b/pr")
+            && overlap("file:///a/b", "file:///")
+    );
+    assert!(!overlap("s3://b/prod", "s3://b/prod-2") && !overlap("s3://b/a", "gs://b/a"));
+}

@@ -1,0 +1,131 @@
+//! What of a catalog a new cluster takes, which may be smaller and has settings of its own. Pure.
+
+use std::collections::BTreeMap;
+
+use milena_crds::settings::{
+    Config, TOPIC_SETTINGS, Update, broker_setting, check_broker, check_topic, effective, topic_setting,
+};
+
+use super::{Borrowed, Catalog, CatalogTopic};
+
+/// Topic settings by which records go. A restored topic has the values that it had, whatever the new cluster's defaults are.
+const DELETE_RECORDS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+/// Parts of the names of settings that count brokers.
+const COUNT_BROKERS: [&str; 3] = ["replication.factor", "min.insync.replicas", "min.isr"];
+/// Parts of the names of settings that belong to the brokers or the network of the other cluster.
+const STAY_THERE: [&str; 3] = [".throttled.", "milena.page.", "remote.log.copy.disable"];
+
+/// Whether a name is meant by a pattern, in which `*` stands for anything.
+pub fn matches(pattern: &str, name: &str) -> bool {
+    let mut parts = pattern.split('*');
+    let Some(mut rest) = name.strip_prefix(parts.next().unwrap_or_default()) else { return false };
+    let Some(last) = parts.next_back() else { return rest.is_empty() };
+    for part in parts {
+        match rest.split_once(part) {
+            Some((_, after)) => rest = after,
+            None => return false,
+        }
+    }
+    rest.ends_with(last)
+}
+
+/// Chooses topics by patterns.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Filter<'a> {
+    /// Empty: all.
+    pub topics: &'a [String],
+    /// Left out although they are among those.
+    pub excluded: &'a [String],
+}
+
+/// The cluster that is made from a catalog.
+#[derive(Clone, Copy, Debug)]
+pub struct Target<'a> {
+    /// How many brokers it is to have.
+    pub brokers: i32,
+    /// The broker settings that it has itself.
+    pub settings: &'a Config,
+    /// Whether it takes settings for which brokers have to restart.
+    pub restarts: bool,
+}
+
+impl Catalog {
+    /// The topics that a filter chooses.
+    ///
+    /// # Errors
+    /// A pattern means no topic: that is a typing error more often than not.
+    pub fn choose(&self, filter: Filter<'_>) -> Result<BTreeMap<String, Borrowed>, String> {
+        if let Some(idle) =
+            filter.topics.iter().find(|one| !self.topics.keys().any(|name| matches(one, name)))
+        {
+            let some: Vec<&str> = self.topics.keys().take(10).map(String::as_str).collect();
+            let all = self.topics.len();
+            return Err(format!(
+                "no topic is named {idle} at that moment; of {all} the first are: {}",
+                some.join(", ")
+            ));
+        }
+        let among = |patterns: &[String], name: &str| patterns.iter().any(|pattern| matches(pattern, name));
+        let is_chosen = |name: &str| {
+            (filter.topics.is_empty() || among(filter.topics, name)) && !among(filter.excluded, name)
+        };
+        let borrow = |topic: &CatalogTopic| Borrowed {
+            origin_id: topic.id,
+            partitions: topic.partitions,
+            tiered: topic.tiered,
+            id: None,
+        };
+        let chosen = self.topics.iter().filter(|(name, _)| is_chosen(name));
+        Ok(chosen.map(|(name, topic)| (name.clone(), borrow(topic))).collect())
+    }
+
+    /// The broker settings that the target gets beside its own.
+    pub fn settings_for(&self, target: Target<'_>) -> Config {
+        let is_own = |name: &str| target.settings.contains_key(name);
+        // log.retention.ms from there would go before log.retention.hours here.
+        let has_own_synonym = |name: &str| {
+            let mut families = TOPIC_SETTINGS.iter().map(|setting| setting.synonyms);
+            families
+                .any(|all| all.iter().any(|one| one.name == name) && all.iter().any(|one| is_own(one.name)))
+        };
+        let can_take = |name: &str| {
+            target.restarts || broker_setting(name).is_some_and(|row| row.update == Update::Dynamic)
+        };
+        let mut settings = self.settings.clone();
+        settings.retain(|name, value| {
+            let is_known = check_broker(name, value.as_str()).is_ok();
+            is_known
+                && can_take(name)
+                && suits(name, value.as_str(), target.brokers)
+                && !is_own(name)
+                && !has_own_synonym(name)
+        });
+        settings
+    }
+
+    /// The settings that a topic has in the target.
+    pub fn topic_config_for(&self, topic: &CatalogTopic, target: Target<'_>) -> Config {
+        let mut config = topic.config.clone();
+        config.retain(|name, value| {
+            check_topic(name, value.as_str()).is_ok() && suits(name, value.as_str(), target.brokers)
+        });
+        for setting in DELETE_RECORDS.into_iter().filter_map(topic_setting) {
+            let was = effective(setting, &topic.config, &self.settings);
+            if was != effective(setting, &topic.config, target.settings) {
+                config.insert(setting.name.to_owned(), was.as_ref().into());
+            }
+        }
+        if topic.tiered {
+            config.insert("remote.storage.enable".to_owned(), "true".into());
+        }
+        config
+    }
+}
+
+/// Whether a setting makes sense in another cluster of so many brokers.
+fn suits(name: &str, value: &str, brokers: i32) -> bool {
+    let is_among = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+    let needs_more =
+        is_among(&COUNT_BROKERS) && value.trim().parse::<i32>().is_ok_and(|count| count > brokers);
+    !needs_more && !is_among(&STAY_THERE)
+}

@@ -1,0 +1,101 @@
+//! The names of a partition's objects under a cluster's prefix. Pure.
+//!
+//! ```text
+//! topics/<topic id>/<partition>/manifest.json
+//! topics/<topic id>/<partition>/<first offset>-<leader epoch>-<random>.segment
+//! ```
+
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The folder of all topics.
+pub const TOPICS: &str = "topics";
+
+/// The folder of one topic.
+pub fn topic_folder(topic_id: Uuid) -> String {
+    format!("{TOPICS}/{topic_id}")
+}
+
+/// Where the objects of one partition are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionFolder {
+    /// The topic's id.
+    pub topic_id: Uuid,
+    /// Number of the partition.
+    pub partition: i32,
+}
+
+impl PartitionFolder {
+    /// The name of its manifest.
+    pub fn manifest(&self) -> String {
+        format!("{self}/manifest.json")
+    }
+
+    /// The name of one of its segments.
+    pub fn segment(&self, id: ObjectId) -> String {
+        format!("{self}/{id}")
+    }
+
+    /// The segment that a name in the bucket stands for, if it is one of this partition's.
+    pub fn segment_of(&self, name: &str) -> Option<ObjectId> {
+        let id = name.rsplit('/').next()?.parse().ok()?;
+        (self.segment(id) == name).then_some(id)
+    }
+}
+
+impl fmt::Display for PartitionFolder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", topic_folder(self.topic_id), self.partition)
+    }
+}
+
+/// The name of a segment within its partition. No two uploads have the same, so nothing is ever overwritten (rule 17).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct ObjectId {
+    /// The offset from which on it was copied.
+    pub first_offset: i64,
+    /// Leader epoch of the broker that wrote it.
+    pub leader_epoch: i32,
+    /// Tells uploads of the same records in one epoch apart.
+    pub random: u64,
+}
+
+impl fmt::Display for ObjectId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:020}-{}-{:016x}.segment", self.first_offset, self.leader_epoch, self.random)
+    }
+}
+
+impl FromStr for ObjectId {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<ObjectId, String> {
+        let read = || {
+            let (first_offset, rest) = text.strip_suffix(".segment")?.split_once('-')?;
+            let (leader_epoch, random) = rest.split_once('-')?;
+            Some(ObjectId {
+                first_offset: first_offset.parse().ok()?,
+                leader_epoch: leader_epoch.parse().ok()?,
+                random: u64::from_str_radix(random, 16).ok()?,
+            })
+        };
+        read().ok_or_else(|| format!("'{text}' is no name of a segment"))
+    }
+}
+
+impl From<ObjectId> for String {
+    fn from(id: ObjectId) -> String {
+        id.to_string()
+    }
+}
+
+impl TryFrom<String> for ObjectId {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<ObjectId, String> {
+        text.parse()
+    }
+}

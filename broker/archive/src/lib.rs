@@ -1,0 +1,7 @@
+//! Records in object storage: the bucket, what lies in it, and the catalog from which a cluster is made anew.
+
+pub mod bucket;
+pub mod catalog;
+pub mod layout;
+pub mod manifest;
+pub mod tier;

@@ -1,0 +1,267 @@
+//! What was read from the bucket lately: chunks in files, from which they are sent as a log's records are, and indexes in memory.
+
+use std::{
+    collections::HashMap,
+    fs::{self, File},
+    hash::Hash,
+    io::{self, Write},
+    ops::Range,
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use milena_records::Batches;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{TierError, to_u64};
+
+/// So many are kept however small the cache is: a reader has to find what was loaded for it.
+const FEWEST: usize = 4;
+/// What was loaded ahead and not read for so long is waited for by no reader.
+const FORSAKEN: Duration = Duration::from_secs(30);
+/// What was not read for so long goes.
+const IDLE: Duration = Duration::from_secs(600);
+/// A chunk knows where a batch begins about every so many bytes.
+const MARK_BYTES: usize = 16 << 10;
+
+/// Values that take a while to load, of which those stay that were used last.
+pub(super) struct Slots<K, V> {
+    state: Mutex<State<K, V>>,
+    most: usize,
+}
+
+struct State<K, V> {
+    slots: HashMap<K, Slot<V>>,
+    capacity: u64,
+    /// Bytes and number of those that are loaded.
+    loaded: (u64, usize),
+    /// Counts uses.
+    clock: u64,
+}
+
+enum Slot<V> {
+    Loading { bytes: u64 },
+    Loaded { value: Arc<V>, bytes: u64, used: (u64, Instant), was_read: bool },
+    Failed(TierError),
+}
+
+/// What the cache has of a key.
+pub(super) enum Found<V> {
+    /// The value, and whether this is the first time that it is asked for.
+    Here(Arc<V>, bool),
+    /// The caller has to load it, and to [`Slots::put`] or [`Slots::remove`] it.
+    ToLoad,
+    Loading,
+    Failed(TierError),
+}
+
+impl<K: Copy + Eq + Hash, V> Slots<K, V> {
+    pub(super) fn new(capacity: u64, most: usize) -> Slots<K, V> {
+        Slots { state: Mutex::new(State { slots: HashMap::new(), capacity, loaded: (0, 0), clock: 0 }), most }
+    }
+
+    pub(super) fn set_capacity(&self, capacity: u64) {
+        self.state.lock().capacity = capacity;
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.state.lock().loaded.0
+    }
+
+    /// Looks for a value of so many bytes that a reader needs now.
+    pub(super) fn find(&self, key: K, bytes: u64) -> Found<V> {
+        let state = &mut *self.state.lock();
+        state.clock += 1;
+        match state.slots.get_mut(&key) {
+            Some(Slot::Loaded { value, used, was_read, .. }) => {
+                *used = (state.clock, Instant::now());
+                Found::Here(value.clone(), !std::mem::replace(was_read, true))
+            }
+            Some(Slot::Loading { .. }) => Found::Loading,
+            Some(Slot::Failed(error)) => Found::Failed(error.clone()),
+            None => {
+                state.slots.insert(key, Slot::Loading { bytes });
+                Found::ToLoad
+            }
+        }
+    }
+
+    /// Whether the caller is to load a value that a reader will need. Not where `most_loading` are on their way, or half of the
+    /// cache waits for its readers: many readers would push out what was loaded for each other.
+    pub(super) fn load_ahead(&self, key: K, bytes: u64, most_loading: usize) -> bool {
+        let mut state = self.state.lock();
+        if state.slots.contains_key(&key) || state.slots.len() - state.loaded.1 >= most_loading {
+            return false;
+        }
+        let now = Instant::now();
+        let waiting = state.slots.values().map(|slot| match slot {
+            Slot::Loading { bytes } => *bytes,
+            Slot::Loaded { bytes, used, was_read: false, .. } if now - used.1 < FORSAKEN => *bytes,
+            _ => 0,
+        });
+        let has_room = waiting.sum::<u64>() + bytes <= state.capacity / 2;
+        if has_room {
+            state.slots.insert(key, Slot::Loading { bytes });
+        }
+        has_room
+    }
+
+    /// Keeps a value, and lets go of those that were used longest ago.
+    pub(super) fn put(&self, key: K, value: V, bytes: u64) {
+        // Dropped without the lock: closing a file frees its pages.
+        let mut gone = Vec::new();
+        let mut state = self.state.lock();
+        gone.push(state.take(&key));
+        while state.loaded.1 >= FEWEST
+            && (state.loaded.0 + bytes > state.capacity || state.loaded.1 >= self.most)
+        {
+            let used = state.slots.iter().filter_map(|(key, slot)| match slot {
+                Slot::Loaded { used, .. } => Some((*key, used.0)),
+                _ => None,
+            });
+            let Some((oldest, _)) = used.min_by_key(|(_, used)| *used) else { break };
+            gone.push(state.take(&oldest));
+        }
+        state.clock += 1;
+        let used = (state.clock, Instant::now());
+        state.slots.insert(key, Slot::Loaded { value: Arc::new(value), bytes, used, was_read: false });
+        state.loaded = (state.loaded.0 + bytes, state.loaded.1 + 1);
+    }
+
+    /// Readers are told this until the key is removed.
+    pub(super) fn put_failure(&self, key: K, error: TierError) {
+        let mut state = self.state.lock();
+        state.take(&key);
+        state.slots.insert(key, Slot::Failed(error));
+    }
+
+    pub(super) fn remove(&self, key: K) {
+        self.state.lock().take(&key);
+    }
+
+    pub(super) fn close_idle(&self) {
+        self.close_unused_for(IDLE);
+    }
+
+    /// Lets go of what was not used for so long.
+    pub(super) fn close_unused_for(&self, time: Duration) {
+        let (now, mut state) = (Instant::now(), self.state.lock());
+        let is_idle = |slot: &Slot<V>| matches!(slot, Slot::Loaded { used, .. } if now - used.1 >= time);
+        let idle: Vec<K> =
+            state.slots.iter().filter(|(_, slot)| is_idle(slot)).map(|(key, _)| *key).collect();
+        let gone: Vec<_> = idle.iter().map(|key| state.take(key)).collect();
+        drop(state);
+        if !gone.is_empty() {
+            super::aside(|| drop(gone));
+        }
+    }
+}
+
+impl<K: Eq + Hash, V> State<K, V> {
+    fn take(&mut self, key: &K) -> Option<Slot<V>> {
+        let slot = self.slots.remove(key)?;
+        if let Slot::Loaded { bytes, .. } = &slot {
+            self.loaded = (self.loaded.0 - bytes, self.loaded.1 - 1);
+        }
+        Some(slot)
+    }
+}
+
+/// Verified batches in a file without a name, of which nothing is left after any end of the process.
+pub(super) struct CachedChunk {
+    pub(super) file: Arc<File>,
+    runs: Vec<Run>,
+}
+
+/// One batch, or neighbours of few bytes together.
+#[derive(Clone, Copy)]
+struct Run {
+    position: usize,
+    bytes: usize,
+    /// The offset behind the last batch.
+    end: i64,
+    is_one_batch: bool,
+}
+
+/// Batches within a [`CachedChunk`].
+pub(super) struct Span {
+    pub(super) bytes: Range<usize>,
+    /// The offset behind the last one.
+    pub(super) end: i64,
+}
+
+impl CachedChunk {
+    /// Writes whole batches to the first of the directories that takes them.
+    pub(super) fn write(dirs: &[PathBuf], batches: &[u8]) -> io::Result<CachedChunk> {
+        let mut written = Err(io::Error::other("there is no data directory"));
+        for dir in dirs {
+            written = write_unnamed(dir.join(format!("cache-{:016x}.tmp", rand::random::<u64>())), batches);
+            if written.is_ok() {
+                break;
+            }
+        }
+        let mut runs: Vec<Run> = Vec::new();
+        for batch in each_batch(batches, 0) {
+            match runs.last_mut() {
+                Some(last) if last.bytes + batch.bytes <= MARK_BYTES => {
+                    *last =
+                        Run { bytes: last.bytes + batch.bytes, end: batch.end, is_one_batch: false, ..*last };
+                }
+                _ => runs.push(batch),
+            }
+        }
+        Ok(CachedChunk { file: Arc::new(written?), runs })
+    }
+
+    /// Whole batches from the one that holds `offsets.start` on, all below `offsets.end`, in at most `max_bytes`; with
+    /// `whole_batch` the first one whatever its size. The span is empty where that is too large, none where there is no batch.
+    pub(super) fn locate(
+        &self,
+        offsets: Range<i64>,
+        max_bytes: usize,
+        whole_batch: bool,
+    ) -> io::Result<Option<Span>> {
+        let holding = self.runs.partition_point(|run| run.end <= offsets.start);
+        let first = self.batches_of(holding)?.into_iter().find(|batch| batch.end > offsets.start);
+        let Some(first) = first.filter(|first| first.end <= offsets.end) else { return Ok(None) };
+        let limit =
+            first.position.saturating_add(if whole_batch { max_bytes.max(first.bytes) } else { max_bytes });
+        let fits = |run: &Run| run.position + run.bytes <= limit && run.end <= offsets.end;
+        let fitting = self.runs.partition_point(fits);
+        let before = fitting.checked_sub(1).and_then(|at| self.runs.get(at)).copied();
+        let last = self.batches_of(fitting)?.into_iter().take_while(fits).last().or(before);
+        Ok(Some(match last.filter(|last| last.end >= first.end) {
+            Some(last) => Span { bytes: first.position..last.position + last.bytes, end: last.end },
+            None => Span { bytes: 0..0, end: offsets.start },
+        }))
+    }
+
+    /// Each batch of the run of that number.
+    fn batches_of(&self, number: usize) -> io::Result<Vec<Run>> {
+        let Some(run) = self.runs.get(number) else { return Ok(Vec::new()) };
+        if run.is_one_batch {
+            return Ok(vec![*run]);
+        }
+        let mut bytes = vec![0; run.bytes];
+        self.file.read_exact_at(&mut bytes, to_u64(run.position))?;
+        Ok(each_batch(&bytes, run.position).collect())
+    }
+}
+
+fn each_batch(batches: &[u8], mut next: usize) -> impl Iterator<Item = Run> {
+    Batches::new(batches).map_while(Result::ok).map(move |batch| {
+        let (position, bytes) = (next, batch.bytes.len());
+        next += bytes;
+        Run { position, bytes, end: batch.header.next_offset(), is_one_batch: true }
+    })
+}
+
+fn write_unnamed(path: PathBuf, bytes: &[u8]) -> io::Result<File> {
+    let mut file = File::options().read(true).write(true).create_new(true).open(&path)?;
+    fs::remove_file(&path)?;
+    file.write_all(bytes)?;
+    Ok(file)
+}

@@ -1,0 +1,177 @@
+//! Compaction in the bucket, by the leader: objects are read a chunk at a time, and what stays goes into new ones. It takes no room
+//! on disk. Logs on disk are compacted, too, but keep their tombstones: the values that those delete may be in the bucket.
+
+use milena_storage::Compaction;
+use tokio::sync::SemaphorePermit;
+use tracing::{error, info};
+
+use super::{ArchivedLog, Keeper, Policy, TierError, aside, keeper::delete_at_ms, plan, upload::Writer};
+use crate::manifest::{Manifest, Segment};
+
+/// After a failure that is not the bucket's, no cleaning begins for so long.
+const PAUSE_AFTER_FAILURE_MS: i64 = 600_000;
+
+impl Keeper {
+    /// Compacts, or merges small segments, where that is due; answers whether there may be more to do.
+    pub(super) async fn rewrite(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        if !policy.tier.copies() || !policy.all_read_bucket || policy.now_ms < self.clean_at_ms {
+            return Ok(false);
+        }
+        let done = match policy.log.cleanup_compact {
+            true => self.compact(policy).await,
+            false => self.merge(policy).await,
+        };
+        if let Err(error @ (TierError::Damaged { .. } | TierError::Missing(_) | TierError::Local(_))) = &done
+        {
+            // Segments are still copied.
+            error!(partition = %self.log.folder, %error, "not compacted in the bucket; tried again in ten minutes");
+            self.clean_at_ms = policy.now_ms.saturating_add(PAUSE_AFTER_FAILURE_MS);
+            return Ok(false);
+        }
+        done
+    }
+
+    async fn merge(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        let (manifest, log) = (self.manifest()?, self.log.clone());
+        let Some(group) = plan::segments_to_merge(&manifest, policy) else { return Ok(false) };
+        let Some(_turn) = turn_to_rewrite(&log).await else { return Ok(true) };
+        let merged = self.rewrite_group(None, &manifest, &group).await?;
+        self.change(|next| merged.into_iter().for_each(|merged| next.replace(merged, delete_at_ms(policy))))
+            .await?;
+        Ok(true)
+    }
+
+    async fn compact(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        let (manifest, log) = (self.manifest()?, self.log.clone());
+        let (Some(sources), Some(limits)) = (plan::segments_to_clean(&manifest, policy), &policy.cleaner)
+        else {
+            return Ok(false);
+        };
+        let Some(_turn) = turn_to_rewrite(&log).await else { return Ok(true) };
+        let dirty = manifest.cleaned_to.max(manifest.start)..sources.last().map_or(0, |last| last.end);
+        let compaction = Compaction::new(limits, dirty, policy.log.delete_retention_ms, policy.now_ms);
+        self.clean(compaction, &manifest, sources, policy).await?;
+        let (bytes_before, bytes_after) = (manifest.bytes(), self.manifest()?.bytes());
+        info!(partition = %log.folder, bytes_before, bytes_after, "compacted in the bucket");
+        Ok(true)
+    }
+
+    async fn clean(
+        &mut self,
+        mut compaction: Compaction,
+        manifest: &Manifest,
+        sources: &[Segment],
+        policy: &Policy,
+    ) -> Result<(), TierError> {
+        let first_dirty = compaction.end();
+        self.learn(&mut compaction, manifest, sources).await?;
+        let end = compaction.end();
+        if end == first_dirty {
+            let reason = "log.cleaner.dedupe.buffer.size has no room for the keys of one batch";
+            return Err(TierError::Local(reason.to_owned()));
+        }
+        let sources =
+            sources.get(..sources.partition_point(|segment| segment.start < end)).unwrap_or_default();
+        let groups = plan::group_to_clean(sources, policy.log.segment_bytes.into());
+        // The oldest first, each in its place before the next: no tombstone goes before what it deletes.
+        for (number, group) in groups.iter().enumerate() {
+            let cleaned = self.rewrite_group(Some(&mut compaction), manifest, group).await?;
+            self.change(|next| {
+                cleaned.into_iter().for_each(|cleaned| next.replace(cleaned, delete_at_ms(policy)));
+                if number + 1 == groups.len() {
+                    next.cleaned_to = end;
+                }
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// The first pass: the newest offset of each key, as far as there is room for keys.
+    async fn learn(
+        &self,
+        compaction: &mut Compaction,
+        manifest: &Manifest,
+        sources: &[Segment],
+    ) -> Result<(), TierError> {
+        let first_dirty = compaction.end();
+        for segment in
+            sources.get(sources.partition_point(|segment| segment.end <= first_dirty)..).unwrap_or_default()
+        {
+            let (object, index) = self.log.open(manifest, segment).await?;
+            for chunk in object.chunks(&index, first_dirty) {
+                let batches = self.log.archive.read_served(&object, chunk, first_dirty).await?;
+                if !aside(|| compaction.learn(&batches, &index.aborted))
+                    .map_err(|error| object.damaged(error))?
+                {
+                    return Ok(());
+                }
+            }
+            compaction.note_learned_to(segment.end);
+        }
+        Ok(())
+    }
+
+    /// One object with these, or with what a cleaning leaves of them. None where nothing would change; an upload begins with the first change.
+    async fn rewrite_group(
+        &self,
+        mut compaction: Option<&mut Compaction>,
+        manifest: &Manifest,
+        group: &[Segment],
+    ) -> Result<Option<Segment>, TierError> {
+        let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(None) };
+        let (log, archive) = (&*self.log, &self.log.archive);
+        let begin = || Writer::new(log, first.start, self.leader_epoch);
+        let (mut writer, mut aborted) = ((group.len() > 1).then(begin), Vec::new());
+        for segment in group {
+            let (object, index) = log.open(manifest, segment).await?;
+            // A cleaning leaves no aborted record.
+            if compaction.is_none() {
+                aborted.extend_from_slice(&index.aborted);
+            }
+            let chunks = object.chunks(&index, manifest.start);
+            for (number, chunk) in chunks.iter().enumerate() {
+                let batches = archive.read_served(&object, chunk, manifest.start).await?;
+                let filter = |compaction: &mut &mut Compaction| {
+                    aside(|| compaction.filter(&batches, &index.aborted, last.end))
+                };
+                let left = compaction.as_mut().map_or(Ok(None), filter);
+                let left = left.map_err(|error| object.damaged(error))?;
+                if writer.is_none() && left.is_some() {
+                    let begun = writer.insert(begin());
+                    for unchanged in chunks.get(..number).unwrap_or_default() {
+                        begun.add(archive.read_served(&object, unchanged, manifest.start).await?).await?;
+                    }
+                }
+                if let Some(writer) = &mut writer {
+                    writer.add(left.map_or(batches, Into::into)).await?;
+                }
+            }
+        }
+        let Some(mut writer) = writer else { return Ok(None) };
+        aborted.sort_by_key(|one| (one.last_offset, one.first_offset));
+        aborted.dedup_by_key(|one| one.last_offset);
+        writer.index.aborted = aborted;
+        let later =
+            manifest.epochs.iter().copied().filter(|(_, start)| (first.start + 1..last.end).contains(start));
+        writer.index.epochs = manifest
+            .epoch_at(first.start)
+            .map(|epoch| (epoch, first.start))
+            .into_iter()
+            .chain(later)
+            .collect();
+        let producers = archive.read_producers(&archive.object(log.folder, manifest, last)?).await?;
+        let cleaned = writer.finish(last.end, &producers, last.copied_ms).await;
+        archive.counters.copy.count(&cleaned, |segment| segment.bytes);
+        cleaned.map(Some)
+    }
+}
+
+/// One partition of a broker is rewritten at a time. None where other work comes first: segments are copied meanwhile.
+async fn turn_to_rewrite(log: &ArchivedLog) -> Option<SemaphorePermit<'_>> {
+    tokio::select! {
+        biased;
+        turn = log.archive.cleaner.acquire() => turn.ok(),
+        () = log.until_work() => None,
+    }
+}

@@ -1,0 +1,375 @@
+//! What the leader of a partition does with the bucket, in rounds. It is the only writer of the manifest.
+//!
+//! Every change is a compare-and-swap on the version that the keeper holds. After one that failed, however, it holds none: it reads
+//! the manifest anew, and forgets what it had uploaded. So an object that is named neither before nor by a change never will be,
+//! which makes it safe to retire leftovers by a change (rule 19).
+
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+};
+
+use milena_storage::LogReader;
+use tracing::{debug, error, info, warn};
+
+use super::{
+    ArchivedLog, Policy, TierError, aside,
+    plan::{self, DAY_MS, Lineage},
+    upload::Writer,
+};
+use crate::{
+    bucket::{BucketError, Version},
+    layout::PartitionFolder,
+    manifest::{Manifest, Place, Segment},
+};
+
+/// Objects whose records had to give way to others stay so long, for a person to look at.
+const SET_ASIDE_MS: i64 = 7 * DAY_MS;
+/// Most objects that one round deletes: segments wait meanwhile.
+const DELETES: usize = 256;
+
+/// The replica whose log is kept.
+pub trait LocalLog: Send + Sync {
+    /// Reads of its log.
+    fn reader(&self) -> Arc<LogReader>;
+    /// Whether it leads in that epoch.
+    fn leads_in(&self, leader_epoch: i32) -> bool;
+    /// Everything below is committed, and part of no open transaction.
+    fn stable_end(&self) -> i64;
+    /// The producers at that offset, as in a `.snapshot` file.
+    fn producers_at(&self, offset: i64) -> Vec<u8>;
+    /// Lets the records below `offset` go from the disks of all replicas, if it leads in that epoch.
+    fn drop_below(&self, leader_epoch: i32, offset: i64);
+    /// Begins anew at `offset`, if it leads in that epoch and its log still ends at `log_end`; answers whether it did.
+    fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool;
+    /// Its log goes on from what the bucket has: it may take records.
+    fn note_start_known(&self, leader_epoch: i32);
+}
+
+/// Keeps one partition's objects, for one leader epoch.
+pub struct Keeper {
+    pub(super) log: Arc<ArchivedLog>,
+    local: Arc<dyn LocalLog>,
+    pub(super) leader_epoch: i32,
+    held: Option<Held>,
+    /// When leftovers are looked for next.
+    sweep_at_ms: i64,
+    has_swept: bool,
+    /// No objects are rewritten before.
+    pub(super) clean_at_ms: i64,
+}
+
+/// The manifest as it is known to be in the bucket.
+struct Held {
+    manifest: Arc<Manifest>,
+    /// None where the bucket has no manifest.
+    version: Option<Version>,
+    /// Of the log when the two were compared.
+    truncations: u64,
+}
+
+impl Keeper {
+    /// Of a replica that leads in that epoch.
+    pub fn new(log: Arc<ArchivedLog>, local: Arc<dyn LocalLog>, leader_epoch: i32) -> Keeper {
+        Keeper { log, local, leader_epoch, held: None, sweep_at_ms: 0, has_swept: false, clean_at_ms: 0 }
+    }
+
+    /// Does what is due, with one segment to copy at most, and answers whether there may be more. It may be dropped at any moment.
+    ///
+    /// # Errors
+    /// Why the round has ended early. Nothing is lost by that.
+    pub async fn run_round(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        let done = self.work(policy).await;
+        let is_trouble = |error: &&TierError| !matches!(error, TierError::Changed);
+        self.log.note_trouble(done.as_ref().err().filter(is_trouble));
+        if done.is_err() {
+            // An upload may be left over.
+            self.sweep_at_ms = self.sweep_at_ms.min(policy.now_ms.saturating_add(policy.delete_delay_ms));
+        }
+        done
+    }
+
+    async fn work(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        if self.held.as_ref().is_none_or(|held| held.truncations != self.local.reader().truncations()) {
+            self.held = None;
+            let taken = self.take_over(policy).await;
+            taken.inspect_err(|_| self.held = None)?;
+        }
+        self.expire(policy).await?;
+        self.drop_local(policy)?;
+        let copied = self.copy_next(policy).await?;
+        self.sweep(policy).await?;
+        let deleted = self.delete_retired(policy).await?;
+        self.follow_origins().await?;
+        let cleaned = self.rewrite(policy).await?;
+        Ok(copied || deleted || cleaned)
+    }
+
+    pub(super) fn manifest(&self) -> Result<Arc<Manifest>, TierError> {
+        self.held.as_ref().map(|held| held.manifest.clone()).ok_or(TierError::Changed)
+    }
+
+    /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (rules 16 and 20).
+    async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
+        let (found, version) = self.read_manifest().await?;
+        if found.leader_epoch > self.leader_epoch {
+            return Err(TierError::Fenced(found.leader_epoch));
+        }
+        let reader = self.local.reader();
+        let (truncations, log) = (reader.truncations(), reader.log_start_offset()..reader.log_end_offset());
+        let lineage = plan::lineage(&found, log.clone(), &reader.epochs(), self.leader_epoch);
+        let mut next = found.clone();
+        if let Lineage::DiffersFrom(offset) = lineage {
+            next.cut(offset, policy.now_ms.saturating_add(SET_ASIDE_MS));
+            if next.segments != found.segments {
+                error!(
+                    partition = %self.log.folder, offset, bucket_end = found.end(),
+                    "LOSS: this leader has other records than the bucket; those of the bucket are set aside for a week"
+                );
+            }
+        }
+        let is_new = version.is_none();
+        let must_write = next != found
+            || if is_new {
+                found.end() > log.start || (log.end == 0 && self.log.has_origin())
+            } else {
+                found.leader_epoch < self.leader_epoch
+            };
+        let manifest = Arc::new(found);
+        if lineage == Lineage::Same {
+            // A bucket that takes no writes still serves.
+            self.log.show(self.leader_epoch, manifest.clone());
+        }
+        self.held = Some(Held { manifest, version, truncations });
+        if must_write {
+            self.publish(next).await?;
+        }
+        let manifest = self.manifest()?;
+        if lineage == Lineage::Shorter {
+            if !aside(|| self.local.go_on_from(self.leader_epoch, log.end, manifest.end())) {
+                return Err(TierError::Changed);
+            }
+            info!(partition = %self.log.folder, from = log.end, to = manifest.end(), "the log goes on where the bucket ends");
+            self.held.iter_mut().for_each(|held| held.truncations = self.local.reader().truncations());
+        }
+        self.log.show(self.leader_epoch, manifest);
+        self.local.note_start_known(self.leader_epoch);
+        Ok(())
+    }
+
+    /// The manifest in the bucket; where there is none, what the partition begins with.
+    async fn read_manifest(&self) -> Result<(Manifest, Option<Version>), TierError> {
+        let ArchivedLog { archive, folder, origin, .. } = &*self.log;
+        let _turn = archive.manifests.acquire().await;
+        if let Some((manifest, version)) = Manifest::read(&archive.bucket, *folder).await? {
+            return Ok((manifest, Some(version)));
+        }
+        let reader = self.local.reader();
+        if let Some(origin) = origin.get().filter(|_| reader.log_end_offset() == 0) {
+            let place = Place { url: archive.add_origin(&origin.bucket), topic_id: origin.topic_id };
+            let theirs = PartitionFolder { topic_id: origin.topic_id, ..*folder };
+            if let Some((theirs, _)) = Manifest::read(&origin.bucket, theirs).await? {
+                let end = theirs.end_at(origin.moment_ms.unwrap_or(i64::MAX));
+                return Ok((Manifest::borrowed(&theirs, &place, end), None));
+            }
+        }
+        Ok((Manifest::empty(reader.log_start_offset()), None))
+    }
+
+    /// Replaces the manifest that is held.
+    async fn publish(&mut self, mut next: Manifest) -> Result<(), TierError> {
+        // Taken until the bucket has said yes: the answer may be lost, or never be waited for.
+        let held = self.held.take().ok_or(TierError::Changed)?;
+        if !self.local.leads_in(self.leader_epoch) || self.local.reader().truncations() != held.truncations {
+            return Err(TierError::Changed);
+        }
+        (next.leader_epoch, next.sequence) = (self.leader_epoch, held.manifest.sequence.wrapping_add(1));
+        let (archive, name) = (&self.log.archive, self.log.folder.manifest());
+        let _turn = archive.manifests.acquire().await;
+        let version = match archive.bucket.put_if(&name, next.encode().into(), held.version.as_ref()).await {
+            Err(BucketError::LostRace | BucketError::NotFound) => return Err(TierError::Changed),
+            written => written?,
+        };
+        self.held = Some(Held { manifest: Arc::new(next), version: Some(version), ..held });
+        Ok(())
+    }
+
+    /// Changes the manifest, and shows it to readers.
+    pub(super) async fn change(&mut self, change: impl FnOnce(&mut Manifest)) -> Result<(), TierError> {
+        let before = self.manifest()?;
+        let mut next = Manifest::clone(&before);
+        change(&mut next);
+        if next != *before {
+            self.publish(next).await?;
+            self.log.show(self.leader_epoch, self.manifest()?);
+        }
+        Ok(())
+    }
+
+    /// Lets go of what clients have deleted, what retention no longer keeps, and all of a topic that is tiered no more.
+    async fn expire(&mut self, policy: &Policy) -> Result<(), TierError> {
+        let (manifest, reader) = (self.manifest()?, self.local.reader());
+        let mut start = manifest.start;
+        if !manifest.segments.is_empty() {
+            let uncopied = aside(|| reader.bytes_from(manifest.end()));
+            start = plan::start_by_retention(&manifest, uncopied, policy);
+            if start > reader.log_start_offset() {
+                aside(|| self.local.drop_below(self.leader_epoch, start));
+            }
+        }
+        // A new leader may not know yet that all of it is committed.
+        let (wanted, local_start) = (self.log.wanted_start(), reader.log_start_offset());
+        let start = start.max(wanted).min(local_start);
+        let delete_at_ms = delete_at_ms(policy);
+        if !policy.tier.enabled && manifest.segments.is_empty() {
+            // Nothing is there, and nothing will come.
+        } else if !policy.tier.enabled && policy.tier.delete_on_disable {
+            self.change(|next| {
+                next.cut(next.start, delete_at_ms);
+                next.raise_start(local_start, delete_at_ms);
+            })
+            .await?;
+        } else if start > manifest.start {
+            self.change(|next| next.raise_start(start, delete_at_ms)).await?;
+        } else if wanted > 0 && self.held.as_ref().is_some_and(|held| held.version.is_none()) {
+            // An earlier leader may still be about to write the first manifest, with what was deleted.
+            self.publish(Manifest::clone(&manifest)).await?;
+            self.log.show(self.leader_epoch, self.manifest()?);
+        }
+        self.log.note_deleted(wanted);
+        Ok(())
+    }
+
+    /// Lets disks go of what the manifest names and the topic no longer wants there (rule 18).
+    fn drop_local(&self, policy: &Policy) -> Result<(), TierError> {
+        let (manifest, reader) = (self.manifest()?, self.local.reader());
+        if manifest.end() <= reader.log_start_offset() {
+            return Ok(());
+        }
+        aside(|| {
+            let expired_to_ms = match policy.tier.local_retention_ms {
+                ..0 => i64::MIN,
+                retention_ms => policy.now_ms.saturating_sub(retention_ms),
+            };
+            let sealed = reader.sealed_segments(reader.log_start_offset(), expired_to_ms)?;
+            let start = plan::local_start(&manifest, &sealed, reader.active_segment().bytes, policy);
+            if start > reader.log_start_offset() {
+                self.local.drop_below(self.leader_epoch, start);
+            }
+            Ok(())
+        })
+    }
+
+    /// Copies the oldest sealed segment that the bucket lacks, if one is due.
+    async fn copy_next(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        let reader = self.local.reader();
+        let (from, active) = (self.manifest()?.end().max(reader.log_start_offset()), reader.active_segment());
+        if !policy.tier.copies() || from >= active.base_offset {
+            return Ok(false);
+        }
+        let (waiting, stable_end) =
+            (aside(|| reader.sealed_segments(from, i64::MIN))?, self.local.stable_end());
+        let due = plan::next_to_copy(&waiting, active.bytes, stable_end, &policy.tier, policy.now_ms);
+        let Some(due) = due else { return Ok(false) };
+        let (log, local, leader_epoch) = (self.log.clone(), self.local.clone(), self.leader_epoch);
+        let mut upload = pin!(async {
+            let began = tokio::time::Instant::now();
+            let _turn = log.archive.copiers.acquire().await;
+            let mut writer = Writer::new(&log, from, leader_epoch);
+            writer.add_from(&reader, from..due.end).await?;
+            let epochs = writer.index.epochs.clone();
+            let producers = aside(|| local.producers_at(due.end));
+            let took_ms = i64::try_from(began.elapsed().as_millis()).unwrap_or(0);
+            let segment = writer.finish(due.end, &producers, policy.now_ms.saturating_add(took_ms)).await?;
+            Ok::<(Segment, Vec<(i32, i64)>), TierError>((segment, epochs))
+        });
+        let uploaded = loop {
+            tokio::select! {
+                biased;
+                uploaded = &mut upload => break uploaded,
+                // A client that deletes records does not wait for an upload.
+                () = log.until_work() => self.expire(policy).await?,
+            }
+        };
+        log.archive.counters.copy.count(&uploaded, |(segment, _)| segment.bytes);
+        let (segment, epochs) = uploaded?;
+        let before = self.manifest()?;
+        if segment.end <= before.start {
+            return Err(TierError::Changed);
+        }
+        if segment.start > before.end() && !before.segments.is_empty() && self.log.wanted_start() == 0 {
+            warn!(partition = %log.folder, from = before.end(), to = segment.start, "records were deleted before they were copied");
+        }
+        self.change(|next| next.push(segment, &epochs)).await?;
+        debug!(partition = %log.folder, segment = %segment.id, bytes = segment.bytes, "copied to the bucket");
+        Ok(true)
+    }
+
+    /// Retires objects that crashes and lost races have left: at first, once more when uploads of earlier leaders have ended, and
+    /// then daily.
+    async fn sweep(&mut self, policy: &Policy) -> Result<(), TierError> {
+        let has_manifest = self.held.as_ref().is_some_and(|held| held.version.is_some());
+        if policy.now_ms < self.sweep_at_ms || !has_manifest {
+            return Ok(());
+        }
+        let listed = {
+            let _turn = self.log.archive.manifests.acquire().await;
+            self.log.archive.bucket.list(&self.log.folder.to_string()).await?
+        };
+        let (known, folder) = (self.manifest()?.known_objects(), self.log.folder);
+        let left =
+            listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
+        // What lies below the first manifests was named by one that is lost.
+        let (manifest, aside_ms) = (self.manifest()?, policy.now_ms.saturating_add(SET_ASIDE_MS));
+        let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
+        let left: Vec<_> = left
+            .map(|id| (id, if id.first_offset < lost_below { aside_ms } else { delete_at_ms(policy) }))
+            .collect();
+        if left.iter().any(|(id, _)| id.first_offset < lost_below) {
+            error!(partition = %folder, start = lost_below, "no manifest names the objects below the start; they go in a week");
+        }
+        self.change(|next| next.retired.extend(&left)).await?;
+        if !left.is_empty() {
+            info!(partition = %folder, objects = left.len(), "leftovers in the bucket go");
+        }
+        let pause_ms =
+            if std::mem::replace(&mut self.has_swept, true) { DAY_MS } else { policy.delete_delay_ms };
+        self.sweep_at_ms = policy.now_ms.saturating_add(pause_ms);
+        Ok(())
+    }
+
+    /// Deletes objects whose time has come, and answers whether there were any.
+    async fn delete_retired(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        let manifest = self.manifest()?;
+        let due = manifest.retired.iter().filter(|(_, delete_at_ms)| *delete_at_ms <= policy.now_ms);
+        let due: Vec<_> = due.map(|(id, _)| *id).take(DELETES).collect();
+        for id in &due {
+            let _turn = self.log.archive.manifests.acquire().await;
+            self.log.archive.delete(&self.log.folder.segment(*id)).await?;
+        }
+        if !due.is_empty() {
+            self.change(|next| next.retired.retain(|(id, _)| !due.contains(id))).await?;
+        }
+        Ok(!due.is_empty())
+    }
+
+    /// Where a reader has missed a borrowed segment, takes what its owner has of those offsets now.
+    async fn follow_origins(&mut self) -> Result<(), TierError> {
+        if !self.log.misses_borrowed.swap(false, Ordering::AcqRel) {
+            return Ok(());
+        }
+        for place in &self.manifest()?.origins {
+            let folder = PartitionFolder { topic_id: place.topic_id, ..self.log.folder };
+            match Manifest::read(&self.log.archive.bucket_at(place)?, folder).await? {
+                Some((theirs, _)) => self.change(|next| next.borrow_anew(&theirs, place)).await?,
+                None => return Err(TierError::Missing(format!("{}/{}", place.url, folder.manifest()))),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// From when on an object that is retired now may be deleted.
+pub(super) fn delete_at_ms(policy: &Policy) -> i64 {
+    policy.now_ms.saturating_add(policy.delete_delay_ms)
+}

@@ -1,0 +1,147 @@
+//! What one replica knows of its partition's objects: shared by the [`Keeper`](super::Keeper) and readers.
+
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicBool, AtomicI64, Ordering},
+};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+use super::{Archive, TierError};
+use crate::{bucket::Bucket, layout::PartitionFolder, manifest::Manifest};
+
+/// The partition of another cluster that one here begins with.
+#[derive(Clone)]
+pub struct Origin {
+    /// That cluster's bucket and prefix.
+    pub bucket: Bucket,
+    /// The topic's id there.
+    pub topic_id: Uuid,
+    /// What it had at this time is taken, ms; none: all that it has.
+    pub moment_ms: Option<i64>,
+}
+
+/// The part of one replica's log that is in the bucket.
+pub struct ArchivedLog {
+    pub(super) archive: Arc<Archive>,
+    pub(super) folder: PartitionFolder,
+    pub(super) origin: OnceLock<Box<Origin>>,
+    /// The newest manifest, and the leader epoch in which this broker has read or written it.
+    shown: RwLock<Option<(i32, Arc<Manifest>)>>,
+    /// Clients have deleted the records below, which the manifest may not say yet.
+    wanted_start: AtomicI64,
+    /// A reader has missed an object of an origin.
+    pub(super) misses_borrowed: AtomicBool,
+    pub(super) work: Notify,
+    listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    trouble: Mutex<Option<Box<TierError>>>,
+}
+
+impl ArchivedLog {
+    /// Knows nothing yet.
+    pub fn new(archive: Arc<Archive>, folder: PartitionFolder) -> Arc<ArchivedLog> {
+        Arc::new(ArchivedLog {
+            archive,
+            folder,
+            origin: OnceLock::new(),
+            shown: RwLock::default(),
+            wanted_start: AtomicI64::new(0),
+            misses_borrowed: AtomicBool::new(false),
+            work: Notify::new(),
+            listener: OnceLock::new(),
+            trouble: Mutex::default(),
+        })
+    }
+
+    /// Whether the partition begins with records of another cluster.
+    pub fn has_origin(&self) -> bool {
+        self.origin.get().is_some()
+    }
+
+    /// The partition begins with those records, unless it has a manifest already. The first origin stays.
+    pub fn set_origin(&self, origin: Origin) {
+        let _ = self.origin.set(Box::new(origin));
+    }
+
+    /// Calls `listener` when a reader that waits may find more. The first one stays.
+    pub fn on_news(&self, listener: impl Fn() + Send + Sync + 'static) {
+        let _ = self.listener.set(Box::new(listener));
+    }
+
+    pub(super) fn announce(&self) {
+        if let Some(listener) = self.listener.get() {
+            listener();
+        }
+    }
+
+    /// The newest manifest that this broker has seen as leader, and in which leader epoch.
+    pub fn manifest(&self) -> Option<(i32, Arc<Manifest>)> {
+        self.shown.read().clone()
+    }
+
+    pub(super) fn show(&self, leader_epoch: i32, manifest: Arc<Manifest>) {
+        *self.shown.write() = Some((leader_epoch, manifest));
+        self.announce();
+    }
+
+    /// Another broker leads: what was known here gets old.
+    pub fn forget(&self) {
+        *self.shown.write() = None;
+        *self.trouble.lock() = None;
+    }
+
+    /// Clients have deleted the records below this offset.
+    pub fn wanted_start(&self) -> i64 {
+        self.wanted_start.load(Ordering::Acquire)
+    }
+
+    /// A client deletes the records below `offset`, which the log on disk does not have any more.
+    pub fn delete_records(&self, offset: i64) {
+        self.wanted_start.fetch_max(offset, Ordering::AcqRel);
+        self.wake_keeper();
+    }
+
+    /// The manifest says that the records below `offset` are deleted.
+    pub(super) fn note_deleted(&self, offset: i64) {
+        let _ = self.wanted_start.compare_exchange(offset, 0, Ordering::AcqRel, Ordering::Acquire);
+    }
+
+    /// There may be work for the keeper.
+    pub fn wake_keeper(&self) {
+        self.work.notify_one();
+    }
+
+    /// Ends when there may be work for the keeper.
+    pub async fn until_work(&self) {
+        self.work.notified().await;
+    }
+
+    /// Why the keeper's last round failed.
+    pub fn trouble(&self) -> Option<TierError> {
+        self.trouble.lock().as_deref().cloned()
+    }
+
+    pub(super) fn note_trouble(&self, error: Option<&TierError>) {
+        *self.trouble.lock() = error.cloned().map(Box::new);
+    }
+
+    /// A snapshot that knows the producers which wrote below `offset`; empty where the bucket has none.
+    ///
+    /// # Errors
+    /// The bucket does not answer.
+    pub async fn producers_before(&self, offset: i64) -> Result<Bytes, TierError> {
+        let _turn = self.archive.manifests.acquire().await;
+        let Some((manifest, _)) = Manifest::read(&self.archive.bucket, self.folder).await? else {
+            return Ok(Bytes::new());
+        };
+        match manifest.segments_from(offset.saturating_sub(1)).first().or(manifest.segments.last()) {
+            Some(segment) => {
+                self.archive.read_producers(&self.archive.object(self.folder, &manifest, segment)?).await
+            }
+            None => Ok(Bytes::new()),
+        }
+    }
+}

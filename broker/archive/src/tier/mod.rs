@@ -1,0 +1,40 @@
+//! Tiered storage: the sealed segments of a partition as objects, and reading them back.
+//!
+//! A broker with a bucket has one [`Archive`], and an [`ArchivedLog`] for each replica. While it leads a partition, a [`Keeper`]
+//! copies, expires and compacts, and shows each manifest to readers. The log on disk stays an ordinary one that begins later.
+
+mod archive;
+mod cache;
+mod compact;
+mod error;
+mod keeper;
+mod log;
+mod object;
+mod plan;
+mod quota;
+mod read;
+mod search;
+#[cfg(test)]
+mod tests;
+mod upload;
+
+pub use archive::{Archive, Counters, Limits, Transfers};
+pub use error::TierError;
+pub use keeper::{Keeper, LocalLog};
+pub use log::{ArchivedLog, Origin};
+pub use object::CHUNK_BYTES;
+pub use plan::{Backlog, Policy};
+pub use read::{Located, Wanted};
+
+/// Does what waits for the disk or takes long, while other threads serve connections.
+fn aside<T>(work: impl FnOnce() -> T) -> T {
+    use tokio::runtime::{Handle, RuntimeFlavor};
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
+
+fn to_u64(bytes: usize) -> u64 {
+    u64::try_from(bytes).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,225 @@
+//! One segment as an object. Pure; all numbers are big-endian.
+//!
+//! ```text
+//! batches     as in a `.log` file
+//! index       count u32, of chunks:  bytes u32, offset behind the last batch i64, largest timestamp i64
+//!             count u32, of epochs:  leader epoch i32, first offset i64
+//!             count u32, of aborted transactions: producer id, first offset, marker, last stable offset, each i64
+//!             CRC-32C of the index u32
+//! producers   as in a `.snapshot` file
+//! trailer     bytes of the index u32, bytes of the producers u32, "MILENA01"
+//! ```
+
+use std::ops::Range;
+
+use bytes::{Buf, BufMut, TryGetError};
+use milena_records::{Batches, RecordsError, crc32c};
+use milena_storage::AbortedTransaction;
+
+use super::to_u64;
+use crate::manifest::Segment;
+
+/// Batches are read from the bucket in chunks of about so many bytes; a larger batch is a chunk of its own.
+pub const CHUNK_BYTES: usize = 4 << 20;
+const MAGIC: &[u8; 8] = b"MILENA01";
+
+/// Whole batches that are read by one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Chunk {
+    pub(super) position: u64,
+    pub(super) bytes: u32,
+    /// The offset behind its last batch.
+    pub(super) end: i64,
+    /// The largest timestamp of its records, -1 for none.
+    pub(super) newest_ms: i64,
+}
+
+/// What is known of an object without reading its batches.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Index {
+    pub(super) chunks: Vec<Chunk>,
+    /// Leader epochs, each with its first offset.
+    pub(super) epochs: Vec<(i32, i64)>,
+    /// All that have records in the object, wherever their markers are: a read needs no other object.
+    pub(super) aborted: Vec<AbortedTransaction>,
+}
+
+impl Chunk {
+    pub(super) fn range(&self) -> Range<u64> {
+        self.position..self.position.saturating_add(self.bytes.into())
+    }
+}
+
+impl Index {
+    /// Bytes of all batches.
+    pub(super) fn bytes(&self) -> u64 {
+        self.chunks.last().map_or(0, |last| last.range().end)
+    }
+
+    /// The largest timestamp, -1 for none.
+    pub(super) fn newest_ms(&self) -> i64 {
+        self.chunks.iter().map(|chunk| chunk.newest_ms).max().unwrap_or(-1)
+    }
+
+    /// About how much memory it takes.
+    pub(super) fn memory(&self) -> u64 {
+        to_u64(size_of_val(&*self.chunks) + size_of_val(&*self.epochs) + size_of_val(&*self.aborted))
+    }
+
+    /// The chunks that end above `offset`.
+    pub(super) fn chunks_from(&self, offset: i64) -> &[Chunk] {
+        self.chunks.get(self.chunks.partition_point(|chunk| chunk.end <= offset)..).unwrap_or_default()
+    }
+
+    /// Notes whole batches that follow the others, and answers the offset behind them. A replica that copied damage would have
+    /// the others delete their good copies, so each checksum is verified.
+    pub(super) fn add_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, RecordsError> {
+        let (mut end, mut newest_ms) = (None, -1);
+        for batch in Batches::new(batches) {
+            let batch = batch?;
+            batch.verify_crc()?;
+            end = Some(batch.header.next_offset());
+            newest_ms = newest_ms.max(batch.timed_header().max_timestamp);
+        }
+        let Some(end) = end else { return Ok(None) };
+        let (position, bytes) = (self.bytes(), u32::try_from(batches.len()).unwrap_or(u32::MAX));
+        match self.chunks.last_mut() {
+            // Compaction leaves little of some.
+            Some(last) if u64::from(last.bytes) + u64::from(bytes) <= to_u64(CHUNK_BYTES) => {
+                *last = Chunk {
+                    bytes: last.bytes + bytes,
+                    end,
+                    newest_ms: newest_ms.max(last.newest_ms),
+                    ..*last
+                };
+            }
+            _ => self.chunks.push(Chunk { position, bytes, end, newest_ms }),
+        }
+        Ok(Some(end))
+    }
+
+    /// All that follows the batches, and how many bytes of it are the index.
+    pub(super) fn encode_with(&self, producers: &[u8]) -> (Vec<u8>, u32) {
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let mut out = Vec::new();
+        out.put_u32(count(self.chunks.len()));
+        for chunk in &self.chunks {
+            out.put_u32(chunk.bytes);
+            out.put_i64(chunk.end);
+            out.put_i64(chunk.newest_ms);
+        }
+        out.put_u32(count(self.epochs.len()));
+        for (epoch, start) in &self.epochs {
+            out.put_i32(*epoch);
+            out.put_i64(*start);
+        }
+        out.put_u32(count(self.aborted.len()));
+        for one in &self.aborted {
+            for field in [one.producer_id, one.first_offset, one.last_offset, one.last_stable_offset] {
+                out.put_i64(field);
+            }
+        }
+        out.put_u32(crc32c(&out));
+        let index_bytes = count(out.len());
+        out.put_slice(producers);
+        out.put_u32(index_bytes);
+        out.put_u32(count(producers.len()));
+        out.put_slice(MAGIC);
+        (out, index_bytes)
+    }
+
+    /// Reads the index of an object with so many bytes of batches.
+    pub(super) fn decode(bytes: &[u8], batch_bytes: u64) -> Result<Index, String> {
+        let is_whole = |(content, crc): &(&[u8], &[u8; 4])| crc32c(content) == u32::from_be_bytes(**crc);
+        let (content, _) =
+            bytes.split_last_chunk().filter(is_whole).ok_or("its index has a wrong checksum")?;
+        let index = Index::read(content).map_err(|_| "its index is cut short")?;
+        if index.bytes() != batch_bytes || !index.chunks.is_sorted_by_key(|chunk| chunk.end) {
+            return Err("its index is that of another segment".to_owned());
+        }
+        Ok(index)
+    }
+
+    fn read(mut bytes: &[u8]) -> Result<Index, TryGetError> {
+        let mut index = Index::default();
+        for _ in 0..bytes.try_get_u32()? {
+            index.chunks.push(Chunk {
+                position: index.bytes(),
+                bytes: bytes.try_get_u32()?,
+                end: bytes.try_get_i64()?,
+                newest_ms: bytes.try_get_i64()?,
+            });
+        }
+        for _ in 0..bytes.try_get_u32()? {
+            index.epochs.push((bytes.try_get_i32()?, bytes.try_get_i64()?));
+        }
+        for _ in 0..bytes.try_get_u32()? {
+            index.aborted.push(AbortedTransaction {
+                producer_id: bytes.try_get_i64()?,
+                first_offset: bytes.try_get_i64()?,
+                last_offset: bytes.try_get_i64()?,
+                last_stable_offset: bytes.try_get_i64()?,
+            });
+        }
+        Ok(index)
+    }
+}
+
+/// Where the index of a segment lies.
+pub(super) fn index_range(segment: &Segment) -> Range<u64> {
+    segment.bytes..segment.bytes.saturating_add(segment.index_bytes.into())
+}
+
+/// Where its producers lie.
+pub(super) fn producers_range(segment: &Segment) -> Range<u64> {
+    let start = index_range(segment).end;
+    start..start.saturating_add(segment.producer_bytes.into())
+}
+
+/// Checks that what the bucket has sent are the batches of `chunk`.
+pub(super) fn verify(bytes: &[u8], chunk: &Chunk) -> Result<(), String> {
+    let mut end = i64::MIN;
+    for batch in Batches::new(bytes) {
+        let batch = batch.map_err(|error| error.to_string())?;
+        batch.verify_crc().map_err(|error| error.to_string())?;
+        // No checksum covers offsets.
+        if batch.header.last_offset() < end {
+            return Err(format!("offset {} follows offset {end}", batch.header.base_offset));
+        }
+        end = batch.header.next_offset();
+    }
+    if end != chunk.end {
+        return Err(format!(
+            "the batches at byte {} end at offset {end}, not at {}",
+            chunk.position, chunk.end
+        ));
+    }
+    Ok(())
+}
+
+/// The batches, each as written in that leader epoch. Their checksums leave it out.
+pub(super) fn with_leader_epoch(bytes: &[u8], epoch: i32) -> Vec<u8> {
+    let mut out = Vec::with_capacity(bytes.len());
+    for batch in Batches::new(bytes).map_while(Result::ok) {
+        let at = out.len() + milena_records::LOG_OVERHEAD;
+        out.extend_from_slice(batch.bytes);
+        if let Some(field) = out.get_mut(at..at + size_of::<i32>()).filter(|_| !batch.header.is_message()) {
+            field.copy_from_slice(&epoch.to_be_bytes());
+        }
+    }
+    out
+}
+
+/// Where the batches lie that have records within `offsets`.
+pub(super) fn batches_within(bytes: &[u8], offsets: &Range<i64>) -> Range<usize> {
+    let (mut within, mut position) = (0..0, 0);
+    for batch in Batches::new(bytes).map_while(Result::ok) {
+        position += batch.bytes.len();
+        if batch.header.last_offset() < offsets.start {
+            within = position..position;
+        } else if batch.header.last_offset() < offsets.end {
+            within.end = position;
+        }
+    }
+    within
+}

@@ -1,0 +1,241 @@
+//! What is copied, deleted and compacted when, and what a new leader makes of the manifest that it finds. Pure.
+
+use std::ops::Range;
+
+use milena_storage::{CleanerLimits, EpochEntry, LogConfig, SealedSegment, TierConfig};
+
+use crate::manifest::{Manifest, Segment};
+
+pub(super) const DAY_MS: i64 = 86_400_000;
+/// Fewer small segments than this are not worth merging.
+const FEWEST_TO_MERGE: usize = 8;
+/// Small segments are merged up to so many bytes.
+const MERGED_BYTES: u64 = 64 << 20;
+
+/// The settings and the time that one round of a [`Keeper`](super::Keeper) goes by.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    /// The topic's settings of retention and compaction.
+    pub log: LogConfig,
+    /// Those of tiered storage.
+    pub tier: TierConfig,
+    /// Whether every broker that may lead can read the bucket: until then disks keep what they have (rule 18).
+    pub all_read_bucket: bool,
+    /// How long an object stays after no manifest names it.
+    pub delete_delay_ms: i64,
+    /// How far back the cluster can be restored: so long each segment tells when it was copied.
+    pub moments_ms: i64,
+    /// What a cleaning may use; none where the cleaner is off.
+    pub cleaner: Option<CleanerLimits>,
+    /// The time, ms.
+    pub now_ms: i64,
+}
+
+/// Sealed segments that are not in the bucket yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// How many there are.
+    pub segments: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// For how long the oldest one has waited, ms; 0 where the topic asks that it waits.
+    pub waited_ms: i64,
+}
+
+impl Backlog {
+    /// Of `waiting` segments, which so many bytes of the active one follow.
+    pub fn of(waiting: &[SealedSegment], active_bytes: u64, tier: &TierConfig, now_ms: i64) -> Backlog {
+        let due = next_to_copy(waiting, active_bytes, i64::MAX, tier, now_ms);
+        // Where only time lets a segment wait, it has been due since that time was over.
+        let delay_ms = tier.copy_lag_ms.max(0);
+        let waited =
+            |first: SealedSegment| now_ms.saturating_sub(first.written_ms).saturating_sub(delay_ms).max(0);
+        Backlog {
+            segments: super::to_u64(waiting.len()),
+            bytes: bytes_of(waiting),
+            waited_ms: due.map_or(0, waited),
+        }
+    }
+}
+
+fn bytes_of(segments: &[SealedSegment]) -> u64 {
+    segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add)
+}
+
+/// The first of the segments that wait, if it is to be copied now: all of it is committed and decided (rule 17), and it has waited
+/// as long as the topic asks (KIP-1241).
+pub(super) fn next_to_copy(
+    waiting: &[SealedSegment],
+    active_bytes: u64,
+    stable_end: i64,
+    tier: &TierConfig,
+    now_ms: i64,
+) -> Option<SealedSegment> {
+    let (first, later) = waiting.split_first()?;
+    let behind = bytes_of(later).saturating_add(active_bytes);
+    let is_old = tier.copy_lag_ms == 0
+        || (tier.copy_lag_ms > 0 && now_ms.saturating_sub(first.newest_ms) >= tier.copy_lag_ms);
+    let is_far = u64::try_from(tier.copy_lag_bytes).is_ok_and(|lag| behind >= lag);
+    let has_no_limit = tier.copy_lag_ms < 0 && tier.copy_lag_bytes < 0;
+    (first.end <= stable_end && (is_old || is_far || has_no_limit)).then_some(*first)
+}
+
+/// How many of `segments`, each with its time and its bytes, go from the start of a log of `bytes`. As in Kafka, whole segments go,
+/// and by size only where `limit_bytes` stay.
+fn count_beyond(
+    segments: impl Iterator<Item = (i64, u64)>,
+    mut bytes: u64,
+    (limit_ms, limit_bytes): (i64, i64),
+    now_ms: i64,
+) -> usize {
+    let goes = |(newest_ms, size): &(i64, u64)| {
+        bytes = bytes.saturating_sub(*size);
+        let is_old = limit_ms >= 0 && now_ms.saturating_sub(*newest_ms) > limit_ms;
+        is_old || u64::try_from(limit_bytes).is_ok_and(|limit| bytes >= limit)
+    };
+    segments.take_while(goes).count()
+}
+
+/// Where the partition begins by `retention.ms` and `retention.bytes`, which count the bucket and the bytes that only disks have.
+pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, policy: &Policy) -> i64 {
+    if !policy.log.cleanup_delete {
+        return manifest.start;
+    }
+    let segments = manifest.segments.iter().map(|segment| (segment.retained_from_ms(), segment.bytes));
+    let limits = (policy.log.retention_ms, policy.log.retention_bytes);
+    let gone = count_beyond(segments, manifest.bytes().saturating_add(uncopied_bytes), limits, policy.now_ms);
+    manifest.segments.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
+}
+
+/// From where on disks have to keep the log. Never beyond what the manifest names (rule 18).
+pub(super) fn local_start(
+    manifest: &Manifest,
+    sealed: &[SealedSegment],
+    active_bytes: u64,
+    policy: &Policy,
+) -> i64 {
+    if !policy.tier.copies() || !policy.all_read_bucket {
+        return manifest.start;
+    }
+    let copied = || sealed.iter().take_while(|segment| segment.end <= manifest.end());
+    let limits = (policy.tier.local_retention_ms, policy.tier.local_retention_bytes);
+    let bytes = bytes_of(sealed).saturating_add(active_bytes);
+    let gone = count_beyond(copied().map(|one| (one.newest_ms, one.bytes)), bytes, limits, policy.now_ms);
+    let by_retention = copied().take(gone).last().map_or(0, |last| last.end);
+    // Disks keep their tombstones, so what is compacted in the bucket is served from there.
+    by_retention.max(manifest.cleaned_to.min(manifest.end())).max(manifest.start)
+}
+
+/// The segments from the start on that a cleaning takes, if one is due: as for a log on disk.
+pub(super) fn segments_to_clean<'a>(manifest: &'a Manifest, policy: &Policy) -> Option<&'a [Segment]> {
+    let Policy { log, now_ms, .. } = policy;
+    let is_dirty = |segment: &Segment| segment.end > manifest.cleaned_to;
+    let is_young = |segment: &Segment| {
+        log.min_compaction_lag_ms > 0 && segment.newest_ms > now_ms.saturating_sub(log.min_compaction_lag_ms)
+    };
+    let count =
+        manifest.segments.iter().take_while(|segment| !(is_dirty(segment) && is_young(segment))).count();
+    let sources = manifest.segments.get(..count).filter(|_| log.cleanup_compact)?;
+    let oldest = sources.iter().find(|segment| is_dirty(segment))?;
+    let bytes = |segment: &Segment| u128::from(segment.bytes);
+    let dirty: u128 = sources.iter().filter(|segment| is_dirty(segment)).map(bytes).sum();
+    let all: u128 = sources.iter().map(bytes).sum();
+    let is_overdue = now_ms.saturating_sub(oldest.retained_from_ms()) > log.max_compaction_lag_ms;
+    (is_overdue || dirty * 1_000_000 > all * u128::from(log.min_cleanable_dirty_millionths))
+        .then_some(sources)
+}
+
+/// Neighbours that are small enough become one segment.
+pub(super) fn group_to_clean(sources: &[Segment], segment_bytes: u64) -> Vec<Vec<Segment>> {
+    let (mut groups, mut bytes) = (Vec::<Vec<Segment>>::new(), 0u64);
+    for segment in sources {
+        bytes = bytes.saturating_add(segment.bytes);
+        match groups.last_mut() {
+            Some(group) if bytes <= segment_bytes => group.push(*segment),
+            _ => {
+                bytes = segment.bytes;
+                groups.push(vec![*segment]);
+            }
+        }
+    }
+    groups
+}
+
+/// The oldest small segments of one day that are to become one. A partition that is written slowly gets one every few minutes, and
+/// its manifest would grow without end.
+pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<Vec<Segment>> {
+    let Policy { log, now_ms, .. } = policy;
+    let span_ms = log.segment_ms.clamp(1, DAY_MS);
+    let period = |time_ms: i64| time_ms.div_euclid(span_ms);
+    let settled = period(now_ms.saturating_sub(policy.moments_ms.max(DAY_MS)));
+    // What is about to expire may as well stay as it is. Compaction merges by itself.
+    let expiring_ms = match log.cleanup_delete && log.retention_ms >= 0 {
+        true => now_ms.saturating_sub(log.retention_ms).saturating_add(2 * DAY_MS),
+        false => i64::MIN,
+    };
+    let may_merge = |one: &Segment| {
+        !log.cleanup_compact
+            && one.origin.is_none()
+            && period(one.copied_ms) < settled
+            && one.retained_from_ms() > expiring_ms
+    };
+    let is_alike = |one: &Segment, next: &Segment| {
+        may_merge(one) && may_merge(next) && period(one.copied_ms) == period(next.copied_ms)
+    };
+    let runs = manifest.segments.chunk_by(is_alike).filter(|run| run.len() >= FEWEST_TO_MERGE);
+    let mut groups = runs.flat_map(|run| group_to_clean(run, MERGED_BYTES.min(log.segment_bytes.into())));
+    groups.find(|group| group.len() >= FEWEST_TO_MERGE)
+}
+
+/// How a leader's log and the manifest that it finds go together (rule 20).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lineage {
+    /// The log has what the manifest has, or goes on behind it.
+    Same,
+    /// The log has lost its end, or all, and nothing was written since: it goes on where the manifest ends.
+    Shorter,
+    /// From this offset on the log has other records, which may be acknowledged: those of the manifest give way.
+    DiffersFrom(i64),
+}
+
+/// Compares the manifest with a log of these offsets and epochs that is led in `leader_epoch`.
+pub(super) fn lineage(
+    manifest: &Manifest,
+    log: Range<i64>,
+    epochs: &[EpochEntry],
+    leader_epoch: i32,
+) -> Lineage {
+    let epoch_at =
+        |offset: i64| epochs.iter().take_while(|one| one.start_offset <= offset).last().map(|one| one.epoch);
+    let differs =
+        |offset: i64| matches!((epoch_at(offset), manifest.epoch_at(offset)), (Some(a), Some(b)) if a != b);
+    if log.is_empty() {
+        return if log.end < manifest.end() { Lineage::Shorter } else { Lineage::Same };
+    }
+    let both = log.start.max(manifest.start)..log.end.min(manifest.end());
+    if both.is_empty() {
+        if log.start >= manifest.start {
+            return Lineage::Same;
+        }
+        // The records below the manifest's start are deleted ones that a crash has brought back, or new ones.
+        let (last, theirs) = (epoch_at(log.end.min(manifest.start) - 1), manifest.epoch_at(manifest.start));
+        return match log.end < manifest.end() {
+            true if last <= theirs && last != Some(leader_epoch) => Lineage::Shorter,
+            false if last == theirs && last.is_some() => Lineage::Same,
+            _ => Lineage::DiffersFrom(log.start),
+        };
+    }
+    // Two logs with the same epoch at one offset are the same up to it.
+    if differs(both.end - 1) {
+        let changes =
+            epochs.iter().map(|one| one.start_offset).chain(manifest.epochs.iter().map(|(_, at)| *at));
+        let first =
+            changes.filter(|at| both.contains(at) && differs(*at)).min().filter(|_| !differs(both.start));
+        return Lineage::DiffersFrom(first.unwrap_or(log.start));
+    }
+    match log.end < manifest.end() {
+        true if epoch_at(log.end - 1) == Some(leader_epoch) => Lineage::DiffersFrom(log.end),
+        true => Lineage::Shorter,
+        false => Lineage::Same,
+    }
+}

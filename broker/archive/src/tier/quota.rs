@@ -1,0 +1,53 @@
+//! Bytes a second to or from the bucket (KIP-956).
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+/// A rate that has changed is noticed after so long at most.
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// One rate for all partitions of a broker.
+#[derive(Debug)]
+pub(super) struct Quota {
+    /// Bytes a second, and when all that was taken is paid for.
+    state: Mutex<(u64, Instant)>,
+    /// Those that wait are served in their order.
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl Quota {
+    pub(super) fn unlimited() -> Quota {
+        Quota { state: Mutex::new((u64::MAX, Instant::now())), turn: tokio::sync::Mutex::new(()) }
+    }
+
+    pub(super) fn set_rate(&self, rate: u64) {
+        let mut state = self.state.lock();
+        if state.0 != rate {
+            *state = (rate, Instant::now());
+        }
+    }
+
+    /// Waits until what others took is paid for, and takes `bytes`. Answers how long it has waited.
+    pub(super) async fn take(&self, bytes: u64) -> Duration {
+        let began = Instant::now();
+        let _turn = self.turn.lock().await;
+        while let Some(pause) = self.try_take(bytes) {
+            sleep(pause.min(LONGEST_PAUSE)).await;
+        }
+        began.elapsed()
+    }
+
+    /// Takes `bytes`, or answers how long to wait.
+    fn try_take(&self, bytes: u64) -> Option<Duration> {
+        let (now, mut state) = (Instant::now(), self.state.lock());
+        let (rate, paid_at) = *state;
+        if paid_at > now {
+            return Some(paid_at - now);
+        }
+        let cost = Duration::from_micros(bytes.saturating_mul(1_000_000) / rate.max(1));
+        state.1 = now.checked_add(cost).unwrap_or(now);
+        None
+    }
+}

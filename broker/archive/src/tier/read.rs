@@ -1,0 +1,236 @@
+//! Old records for consumers. A fetch never waits here: it gets what the cache has, and is woken when that has more.
+
+use std::{
+    hash::Hash,
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use milena_storage::FileSlice;
+use tokio::time::sleep;
+use tracing::{debug, error};
+
+use super::{
+    Archive, ArchivedLog, TierError,
+    archive::Object,
+    aside,
+    cache::{CachedChunk, Found, Slots},
+    object::{Chunk, Index},
+    to_u64,
+};
+use crate::manifest::{Manifest, Segment};
+
+/// So many chunks are loaded ahead of a reader that goes on from one to the next.
+const AHEAD: usize = 8;
+/// What could not be loaded is asked for again after so long.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Damage is looked at again after so long.
+const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Files of the cache are never changed.
+static NO_CHANGES: LazyLock<Arc<AtomicU64>> = LazyLock::new(Arc::default);
+
+/// What a fetch wants.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted {
+    /// The first offset.
+    pub offset: i64,
+    /// No batch reaches this offset.
+    pub up_to: i64,
+    /// Most bytes.
+    pub max_bytes: usize,
+    /// Whether the first batch is given even where it is larger.
+    pub whole_batch: bool,
+}
+
+/// What the bucket has for a fetch.
+#[derive(Debug)]
+pub enum Located {
+    /// Batches, and the aborted transactions among them: producer id and first offset.
+    Records(FileSlice, Vec<(i64, i64)>),
+    /// Nothing now: the batches are on their way, or none fits.
+    Later,
+    /// It has no record from the offset on.
+    Beyond,
+}
+
+impl ArchivedLog {
+    /// Whole batches, from the one that holds the offset, or the next one, on.
+    ///
+    /// # Errors
+    /// An object is missing or damaged, or the cache cannot be used.
+    pub fn locate(self: &Arc<Self>, manifest: &Manifest, wanted: Wanted) -> Result<Located, TierError> {
+        let segments = manifest.segments_from(wanted.offset);
+        for (number, segment) in segments.iter().enumerate() {
+            if segment.start >= wanted.up_to {
+                return Ok(Located::Later);
+            }
+            let object = self.archive.object(self.folder, manifest, segment)?;
+            let Some(index) = self.find_index(&object)? else { return Ok(Located::Later) };
+            let Some((chunk, later)) = object.chunks(&index, wanted.offset).split_first() else { continue };
+            let next = segments.get(number + 1..).unwrap_or_default();
+            let cached = match self.archive.chunks.find((segment.id, chunk.position), chunk.bytes.into()) {
+                Found::Here(cached, is_first_read) => {
+                    if is_first_read {
+                        self.load_ahead(manifest, (&object, later), next);
+                    }
+                    cached
+                }
+                Found::Failed(error) => return Err(error),
+                Found::Loading => return Ok(Located::Later),
+                Found::ToLoad => {
+                    self.load_chunk(object, *chunk);
+                    return Ok(Located::Later);
+                }
+            };
+            let offsets = wanted.offset.max(segment.start)..wanted.up_to.min(segment.end);
+            let span =
+                cached.locate(offsets.clone(), wanted.max_bytes, wanted.whole_batch).map_err(cache_failed)?;
+            let span = match span {
+                Some(span) if !span.bytes.is_empty() => span,
+                // Compaction has left nothing at the end of this segment.
+                None if segment.end <= wanted.up_to => continue,
+                _ => return Ok(Located::Later),
+            };
+            let among = index
+                .aborted
+                .iter()
+                .filter(|one| one.last_offset >= offsets.start && one.first_offset < span.end);
+            let slice = FileSlice {
+                file: cached.file.clone(),
+                position: to_u64(span.bytes.start),
+                len: span.bytes.len(),
+                first_batch_base_offset: offsets.start,
+                next_offset: span.end,
+                changes: NO_CHANGES.clone(),
+                seen: 0,
+            };
+            return Ok(Located::Records(
+                slice,
+                among.map(|one| (one.producer_id, one.first_offset)).collect(),
+            ));
+        }
+        Ok(Located::Beyond)
+    }
+
+    /// The index of an object; none while it is on its way.
+    fn find_index(self: &Arc<Self>, object: &Object) -> Result<Option<Arc<Index>>, TierError> {
+        match self.archive.indexes.find(object.segment.id, object.segment.index_bytes.into()) {
+            Found::Here(index, _) => return Ok(Some(index)),
+            Found::Failed(error) => return Err(error),
+            Found::Loading => {}
+            Found::ToLoad => {
+                let (log, object) = (self.clone(), object.clone());
+                tokio::spawn(async move {
+                    let read = async {
+                        let _turn = log.archive.manifests.acquire().await;
+                        log.archive.read_index(&object).await.map(|index| (index.memory(), index))
+                    };
+                    log.keep(&log.archive.indexes, object.segment.id, &object.segment, read.await).await;
+                });
+            }
+        }
+        Ok(None)
+    }
+
+    /// Loads what follows the chunk that a reader has come to: `chunks` of its object, then those of the `next` ones.
+    fn load_ahead(
+        self: &Arc<Self>,
+        manifest: &Manifest,
+        (object, chunks): (&Object, &[Chunk]),
+        next: &[Segment],
+    ) {
+        let most_loading = self.archive.limits.readers.saturating_mul(2);
+        let load = |object: &Object, chunks: &[Chunk], most: usize| {
+            for chunk in chunks.iter().take(most) {
+                let key = (object.segment.id, chunk.position);
+                if self.archive.chunks.load_ahead(key, chunk.bytes.into(), most_loading) {
+                    self.load_chunk(object.clone(), *chunk);
+                }
+            }
+            most.saturating_sub(chunks.len())
+        };
+        let mut left = load(object, chunks, AHEAD);
+        // Indexes go ahead of chunks, as far again.
+        let mut indexes = left + AHEAD / 2;
+        for segment in next {
+            let Ok(object) = self.archive.object(self.folder, manifest, segment) else { return };
+            if let Ok(Some(index)) = self.find_index(&object) {
+                left = load(&object, object.chunks(&index, 0), left);
+            }
+            let chunks = usize::try_from(segment.bytes).unwrap_or(usize::MAX).div_ceil(super::CHUNK_BYTES);
+            indexes = indexes.saturating_sub(chunks.max(1));
+            if indexes == 0 {
+                return;
+            }
+        }
+    }
+
+    fn load_chunk(self: &Arc<Self>, object: Object, chunk: Chunk) {
+        let log = self.clone();
+        tokio::spawn(async move {
+            let loaded = log.archive.cache_chunk(&object, &chunk).await;
+            let loaded = loaded.map(|cached| (u64::from(chunk.bytes), cached));
+            log.keep(&log.archive.chunks, (object.segment.id, chunk.position), &object.segment, loaded).await;
+        });
+    }
+
+    /// Keeps what was loaded of `segment`, with its bytes, and wakes the readers. After a failure they wait, or are told what
+    /// waiting does not mend, until it is time for another try.
+    async fn keep<K: Copy + Eq + Hash, V>(
+        &self,
+        slots: &Slots<K, V>,
+        key: K,
+        segment: &Segment,
+        loaded: Result<(u64, V), TierError>,
+    ) {
+        match loaded {
+            Ok((bytes, value)) => aside(|| slots.put(key, value, bytes)),
+            Err(error) if self.note_missing(segment, &error) || matches!(error, TierError::Bucket(_)) => {
+                debug!(partition = %self.folder, %error, "old records cannot be read now");
+                sleep(RETRY_DELAY).await;
+                slots.remove(key);
+            }
+            Err(error) => {
+                error!(partition = %self.folder, %error, "DAMAGE: old records are unreadable, and are not served");
+                slots.put_failure(key, error);
+                self.announce();
+                sleep(DAMAGE_RETRY_DELAY).await;
+                slots.remove(key);
+            }
+        }
+        self.announce();
+    }
+
+    /// Whether the error is that an origin has let a segment go, as it may; the keeper then looks what it has instead.
+    pub(super) fn note_missing(&self, segment: &Segment, error: &TierError) -> bool {
+        let is_gone = matches!(error, TierError::Missing(_)) && segment.origin.is_some();
+        if is_gone {
+            self.misses_borrowed.store(true, Ordering::Release);
+            self.wake_keeper();
+        }
+        is_gone
+    }
+}
+
+impl Archive {
+    async fn cache_chunk(&self, object: &Object, chunk: &Chunk) -> Result<CachedChunk, TierError> {
+        let _turn = self.readers.acquire().await;
+        self.counters.fetch.count_wait(self.fetch_quota.take(chunk.bytes.into()).await);
+        let batches = self.read_chunk(object, chunk).await?;
+        let write = || CachedChunk::write(&self.limits.cache_dirs, &batches);
+        let written = aside(write).or_else(|_| {
+            // The disk may be full.
+            self.chunks.close_unused_for(Duration::ZERO);
+            aside(write)
+        });
+        written.map_err(cache_failed)
+    }
+}
+
+fn cache_failed(error: std::io::Error) -> TierError {
+    TierError::Local(format!("the cache of old records in the data directory cannot be used: {error}"))
+}

@@ -1,0 +1,146 @@
+//! Offsets by time among old records (ListOffsets). Manifest and index lead to the one chunk that has to be read.
+
+use std::{cmp::Reverse, ops::ControlFlow, ops::Range};
+
+use milena_records::{Batches, MAX_LENGTH};
+use milena_storage::TimestampOffset;
+
+use super::{
+    ArchivedLog, TierError,
+    archive::Object,
+    aside,
+    object::{Chunk, Index},
+};
+use crate::manifest::{Manifest, Segment};
+
+impl ArchivedLog {
+    /// The first record within `offsets` whose timestamp is `time_ms` or later.
+    ///
+    /// # Errors
+    /// The bucket does not answer, or an object is missing or damaged.
+    pub async fn offset_for_time(
+        &self,
+        manifest: &Manifest,
+        offsets: Range<i64>,
+        time_ms: i64,
+    ) -> Result<Option<TimestampOffset>, TierError> {
+        for segment in within(manifest, &offsets).filter(|segment| segment.newest_ms >= time_ms) {
+            let (object, index) = self.open(manifest, segment).await?;
+            for chunk in
+                object.chunks(&index, offsets.start).iter().filter(|chunk| chunk.newest_ms >= time_ms)
+            {
+                let mut found = None;
+                let first = |record| {
+                    found = Some(record);
+                    ControlFlow::Break(())
+                };
+                self.each_record_from(&object, chunk, &offsets, time_ms, first).await?;
+                if found.is_some() {
+                    return Ok(found);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first record with the largest timestamp within `offsets`, if that is `time_ms` or later (KIP-734).
+    ///
+    /// # Errors
+    /// As [`ArchivedLog::offset_for_time`].
+    pub async fn newest_record(
+        &self,
+        manifest: &Manifest,
+        offsets: Range<i64>,
+        time_ms: i64,
+    ) -> Result<Option<TimestampOffset>, TierError> {
+        let mut best: Option<TimestampOffset> = None;
+        let floor =
+            |best: &Option<TimestampOffset>| best.map_or(time_ms, |best| best.timestamp.saturating_add(1));
+        // The first chunk that is looked at has it, unless its newest record is among those that were deleted.
+        let mut segments: Vec<&Segment> = within(manifest, &offsets).collect();
+        segments.sort_by_key(|segment| Reverse(segment.newest_ms));
+        for segment in segments {
+            if segment.newest_ms < floor(&best) {
+                break;
+            }
+            let (object, index) = self.open(manifest, segment).await?;
+            let mut chunks = object.chunks(&index, offsets.start).to_vec();
+            chunks.sort_by_key(|chunk| Reverse(chunk.newest_ms));
+            for chunk in &chunks {
+                let from_ms = floor(&best);
+                if chunk.newest_ms < from_ms {
+                    break;
+                }
+                let newer = |record: TimestampOffset| {
+                    if record.timestamp >= floor(&best) {
+                        best = Some(record);
+                    }
+                    ControlFlow::Continue(())
+                };
+                self.each_record_from(&object, chunk, &offsets, from_ms, newer).await?;
+            }
+        }
+        Ok(best)
+    }
+
+    pub(super) async fn open(
+        &self,
+        manifest: &Manifest,
+        segment: &Segment,
+    ) -> Result<(Object, Index), TierError> {
+        let object = self.archive.object(self.folder, manifest, segment)?;
+        let _turn = self.archive.manifests.acquire().await;
+        let index = self.archive.read_index(&object).await.inspect_err(|error| {
+            self.note_missing(segment, error);
+        })?;
+        Ok((object, index))
+    }
+
+    /// Visits the records of a chunk that lie within `offsets` and are of `time_ms` or later.
+    async fn each_record_from(
+        &self,
+        object: &Object,
+        chunk: &Chunk,
+        offsets: &Range<i64>,
+        time_ms: i64,
+        mut visit: impl FnMut(TimestampOffset) -> ControlFlow<()>,
+    ) -> Result<(), TierError> {
+        let _turn = self.archive.readers.acquire().await;
+        let bytes = self.archive.read_served(object, chunk, offsets.start).await?;
+        let mut flow = ControlFlow::Continue(());
+        aside(|| {
+            let batches = Batches::new(&bytes).map_while(Result::ok);
+            for batch in batches.filter(|batch| batch.timed_header().max_timestamp >= time_ms) {
+                let leader_epoch = Some(batch.header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
+                let read = batch.each_record(MAX_LENGTH, |record| {
+                    if offsets.contains(&record.offset) && record.timestamp >= time_ms {
+                        flow = visit(TimestampOffset {
+                            offset: record.offset,
+                            timestamp: record.timestamp,
+                            leader_epoch,
+                        });
+                    }
+                    flow
+                });
+                if read.is_err() {
+                    // As in a log on disk: the batch is where its header says that the time is.
+                    let offset = batch.header.base_offset.max(offsets.start);
+                    flow = visit(TimestampOffset {
+                        offset,
+                        timestamp: batch.header.max_timestamp,
+                        leader_epoch,
+                    });
+                }
+                if flow.is_break() {
+                    break;
+                }
+            }
+        });
+        Ok(())
+    }
+}
+
+fn within<'a>(manifest: &'a Manifest, offsets: &Range<i64>) -> std::slice::Iter<'a, Segment> {
+    let segments = if offsets.is_empty() { &[] } else { manifest.segments_from(offsets.start) };
+    segments.get(..segments.partition_point(|segment| segment.start < offsets.end)).unwrap_or_default().iter()
+}

@@ -1,0 +1,283 @@
+//! What the simulation does not come by.
+
+use std::{
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
+
+use milena_storage::SealedSegment;
+
+use super::node::{FOLDER, Node, batch, marker, policy, settle};
+use crate::{
+    bucket::Bucket,
+    manifest::Manifest,
+    tier::{CHUNK_BYTES, Keeper, LocalLog as _, Located, Origin, TierError, Wanted, plan},
+};
+
+/// A leader with so many sealed segments of two records, each of the time of its offset and one of three keys.
+fn filled(bucket: &Bucket, epoch: i32, segments: i64) -> (Arc<Node>, Keeper) {
+    let node = Node::new(bucket, &policy().log);
+    let keeper = node.lead(epoch);
+    fill(&node, segments);
+    (node, keeper)
+}
+
+fn fill(node: &Node, segments: i64) {
+    for _ in 0..segments {
+        for _ in 0..2 {
+            let offset = node.reader().log_end_offset();
+            node.append(&batch(offset, &[(offset % 3) as u8], Some(b"value"), None));
+        }
+        node.roll();
+    }
+    node.commit();
+}
+
+async fn offsets(node: &Node) -> Vec<i64> {
+    node.consume(1 << 20).await.into_iter().map(|(offset, ..)| offset).collect()
+}
+
+async fn names(bucket: &Bucket) -> Vec<String> {
+    bucket.list("").await.unwrap().into_iter().map(|entry| entry.name).collect()
+}
+
+#[tokio::test]
+async fn an_old_leader_neither_publishes_nor_deletes() {
+    let bucket = Bucket::in_memory();
+    let (old, mut old_keeper) = filled(&bucket, 1, 2);
+    settle(&mut old_keeper, &policy()).await;
+    let new = Node::new(&bucket, &policy().log);
+    settle(&mut new.lead(2), &policy()).await;
+    let before = bucket.get(&FOLDER.manifest()).await.unwrap();
+
+    fill(&old, 1);
+    let mut expiring = policy();
+    expiring.log.retention_ms = 1;
+    assert!(matches!(old_keeper.run_round(&expiring).await, Err(TierError::Changed)));
+    assert!(matches!(old_keeper.run_round(&expiring).await, Err(TierError::Fenced(2))));
+    assert_eq!(bucket.get(&FOLDER.manifest()).await.unwrap(), before);
+    assert_eq!(offsets(&new).await, [0, 1, 2, 3]);
+}
+
+#[tokio::test]
+async fn records_that_a_shorter_log_has_written_over_are_set_aside() {
+    let bucket = Bucket::in_memory();
+    let (_first, mut keeper) = filled(&bucket, 1, 3);
+    settle(&mut keeper, &policy()).await;
+    // It had three of the six records when it was elected, and has taken another since.
+    let second = Node::new(&bucket, &policy().log);
+    second.lead(1);
+    fill(&second, 1);
+    second.append(&batch(2, b"k", Some(b"same"), None));
+    let mut keeper = second.lead(2);
+    second.append(&batch(3, b"k", Some(b"other"), None));
+    second.roll();
+    second.commit();
+    settle(&mut keeper, &policy()).await;
+
+    let read = second.consume(100).await;
+    assert_eq!((read.len(), read[3].2.as_deref()), (4, Some(&b"other"[..])));
+    let manifest = second.manifest().unwrap();
+    assert_eq!(manifest.epochs, [(1, 0), (2, 3)]);
+    assert!(names(&bucket).await.contains(&FOLDER.segment(manifest.retired[0].0)));
+}
+
+#[tokio::test]
+async fn disks_keep_all_while_a_broker_cannot_read_the_bucket() {
+    let (node, mut keeper) = filled(&Bucket::in_memory(), 0, 2);
+    settle(&mut keeper, &crate::tier::Policy { all_read_bucket: false, ..policy() }).await;
+    assert_eq!((node.manifest().unwrap().end(), node.reader().log_start_offset()), (4, 0));
+    settle(&mut keeper, &policy()).await;
+    assert_eq!(node.reader().log_start_offset(), 4);
+}
+
+#[tokio::test]
+async fn retention_counts_the_bucket_and_objects_outlast_their_readers() {
+    let bucket = Bucket::in_memory();
+    let (node, mut keeper) = filled(&bucket, 0, 4);
+    let mut policy = crate::tier::Policy { delete_delay_ms: 500, ..policy() };
+    settle(&mut keeper, &policy).await;
+    policy.log.retention_bytes = node.manifest().unwrap().bytes() as i64 / 2 + 1;
+    settle(&mut keeper, &policy).await;
+    assert_eq!(node.start(), 2);
+    policy.log.retention_ms = policy.now_ms - 5;
+    settle(&mut keeper, &policy).await;
+    assert_eq!((offsets(&node).await, names(&bucket).await.len()), (vec![4, 5, 6, 7], 5));
+    (policy.now_ms, policy.log.retention_ms) = (policy.now_ms + 500, -1);
+    settle(&mut keeper, &policy).await;
+    assert_eq!(names(&bucket).await.len(), 3);
+}
+
+#[tokio::test]
+async fn a_copy_reads_in_place_and_follows_what_its_origin_compacts() {
+    let theirs = Bucket::in_memory();
+    let (_origin, mut their_keeper) = filled(&theirs, 7, 4);
+    settle(&mut their_keeper, &policy()).await;
+    let before = names(&theirs).await;
+
+    let copy = Node::new(&theirs.at(&"s3://memory/copy".parse().unwrap()).unwrap(), &policy().log);
+    copy.archived.set_origin(Origin {
+        bucket: theirs.read_only(),
+        topic_id: FOLDER.topic_id,
+        moment_ms: None,
+    });
+    let mut keeper = copy.lead(0);
+    settle(&mut keeper, &policy()).await;
+    fill(&copy, 1);
+    copy.archived.delete_records(2);
+    settle(&mut keeper, &policy()).await;
+    let manifest = copy.manifest().unwrap();
+    let found = copy.archived.offset_for_time(&manifest, 2..10, 3).await.unwrap().unwrap();
+    assert_eq!((found.offset, found.leader_epoch), (3, Some(0)));
+    assert!(names(&theirs).await.iter().filter(|name| !name.starts_with("copy/")).eq(&before));
+
+    let mut compacting = policy();
+    compacting.log.cleanup_compact = true;
+    settle(&mut their_keeper, &compacting).await;
+    assert!(matches!(copy.archived.offset_for_time(&manifest, 2..10, 3).await, Err(TierError::Missing(_))));
+    settle(&mut keeper, &policy()).await;
+    assert_eq!(offsets(&copy).await, [5, 6, 7, 8, 9]);
+}
+
+#[tokio::test]
+async fn a_moment_ends_with_what_was_copied_by_then() {
+    let (node, mut keeper) = filled(&Bucket::in_memory(), 0, 1);
+    settle(&mut keeper, &policy()).await;
+    fill(&node, 1);
+    settle(&mut keeper, &crate::tier::Policy { now_ms: 9_000_000, ..policy() }).await;
+    assert_eq!([0, 8_000_000, i64::MAX].map(|moment| node.manifest().unwrap().end_at(moment)), [0, 2, 4]);
+}
+
+#[tokio::test]
+async fn a_new_replica_learns_the_producers_of_before_its_start() {
+    let bucket = Bucket::in_memory();
+    let (node, mut keeper) = filled(&bucket, 0, 0);
+    node.append(&batch(0, b"k", Some(b"v"), Some(7)));
+    node.roll();
+    node.commit();
+    settle(&mut keeper, &policy()).await;
+    assert_eq!(node.manifest().unwrap().end(), 0, "its transaction is open");
+    node.append(&marker(0, 7, false));
+    node.commit();
+    settle(&mut keeper, &policy()).await;
+
+    let new = Node::new(&bucket, &policy().log);
+    let snapshot = new.archived.producers_before(1).await.unwrap();
+    let mut log = new.log.lock();
+    log.truncate_fully_and_start_at(1, 0).unwrap();
+    log.add_earlier_producers(&snapshot, 0);
+    let known: Vec<_> = log.producers().active().map(|one| (one.producer_id, one.last_sequence)).collect();
+    assert_eq!((known, log.producers().first_undecided_offset()), (vec![(7, 0)], None));
+    assert_eq!(log.lacks_producers_before(), None);
+}
+
+#[tokio::test]
+async fn small_segments_are_merged_once_no_moment_needs_them() {
+    let bucket = Bucket::in_memory();
+    let (node, mut keeper) = filled(&bucket, 0, 4);
+    for _ in 0..2 {
+        node.append(&batch(0, b"k", Some(b"aborted"), Some(7)));
+        fill(&node, 2);
+    }
+    node.append(&marker(0, 7, false));
+    fill(&node, 1);
+    let mut policy = crate::tier::Policy { moments_ms: 3 * plan::DAY_MS, ..policy() };
+    settle(&mut keeper, &policy).await;
+    let before = node.consume(1).await;
+    for (days, objects) in [(3, 9), (4, 1)] {
+        policy.now_ms = days * plan::DAY_MS;
+        settle(&mut keeper, &policy).await;
+        assert_eq!(names(&bucket).await.len(), 1 + objects);
+    }
+    assert_eq!((before.len(), node.consume(1).await), (18, before));
+}
+
+/// So many chunks in one object.
+async fn large(bucket: &Bucket, chunks: usize) -> Arc<Node> {
+    let (node, mut keeper) = filled(bucket, 0, 0);
+    let value = vec![7; CHUNK_BYTES / 4 - 100];
+    (0..chunks * 4).for_each(|number| _ = node.append(&batch(number as i64, b"k", Some(&value), None)));
+    node.roll();
+    node.commit();
+    settle(&mut keeper, &policy()).await;
+    node
+}
+
+#[tokio::test]
+async fn chunks_are_read_ahead_once_and_the_cache_stays_within_its_bounds() {
+    let node = large(&Bucket::in_memory(), 12).await;
+    let archive = &node.archived.archive;
+    archive.set_cache_bytes(8 * CHUNK_BYTES as u64);
+    let wanted = Wanted { offset: 0, up_to: 48, max_bytes: 1, whole_batch: true };
+    while matches!(node.archived.locate(&node.manifest().unwrap(), wanted).unwrap(), Located::Later) {
+        tokio::task::yield_now().await;
+    }
+    while archive.cached_bytes() < 4 * CHUNK_BYTES as u64 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(offsets(&node).await, (0..48).collect::<Vec<_>>());
+    assert_eq!(archive.counters.fetch.requests.load(SeqCst), 1 + 12);
+    assert!(archive.cached_bytes() <= 8 * CHUNK_BYTES as u64);
+}
+
+#[tokio::test(start_paused = true)]
+async fn quotas_slow_copies_down() {
+    let (node, mut keeper) = filled(&Bucket::in_memory(), 0, 11);
+    let (bytes, began) = (node.reader().size_in_bytes() / 11, tokio::time::Instant::now());
+    node.archived.archive.set_rates(bytes, u64::MAX);
+    settle(&mut keeper, &policy()).await;
+    assert!((Duration::from_secs(10)..Duration::from_secs(11)).contains(&began.elapsed()));
+}
+
+#[tokio::test]
+async fn damage_at_any_byte_of_an_object_serves_no_wrong_record() {
+    let bucket = Bucket::in_memory();
+    let (node, mut keeper) = filled(&bucket, 0, 1);
+    settle(&mut keeper, &policy()).await;
+    let manifest = node.manifest().unwrap();
+    let (segment, name) = (manifest.segments[0], FOLDER.segment(manifest.segments[0].id));
+    let good = bucket.get(&name).await.unwrap().0;
+    for at in 0..segment.bytes as usize + segment.index_bytes as usize {
+        let mut bad = good.to_vec();
+        bad[at] ^= 0x10;
+        bucket.put(&name, bad.into()).await.unwrap();
+        match node.archived.newest_record(&manifest, 0..2, 0).await {
+            // Nothing covers a batch's leader epoch, here as on disk.
+            Ok(found) => {
+                assert_eq!(found.map(|found| (found.offset, found.timestamp)), Some((1, 1)), "byte {at}")
+            }
+            Err(error) => assert!(matches!(error, TierError::Damaged { .. }), "byte {at}: {error}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_manifest_that_cannot_be_read_is_never_replaced() {
+    let later =
+        String::from_utf8(Manifest::empty(0).encode()).unwrap().replace("\"format\":1", "\"format\":2");
+    for content in ["", "{}", later.as_str()] {
+        let bucket = Bucket::in_memory();
+        bucket.put(&FOLDER.manifest(), content.to_owned().into()).await.unwrap();
+        let (node, mut keeper) = filled(&bucket, 0, 1);
+        assert!(matches!(keeper.run_round(&policy()).await, Err(TierError::Damaged { .. })));
+        assert_eq!((names(&bucket).await.len(), node.reader().log_start_offset()), (1, 0));
+    }
+}
+
+#[test]
+fn a_segment_waits_as_long_as_the_topic_asks() {
+    let sealed = |end| SealedSegment { end, bytes: 100, written_ms: 0, newest_ms: 0 };
+    for (copy_lag_ms, copy_lag_bytes, stable_end, is_due) in [
+        (0, -1, 5, true),
+        (0, -1, 4, false),
+        (-1, -1, 5, true),
+        (1000, -1, 5, true),
+        (1001, -1, 5, false),
+        (1001, 150, 5, true),
+        (-1, 151, 5, false),
+    ] {
+        let tier = milena_storage::TierConfig { copy_lag_ms, copy_lag_bytes, ..policy().tier };
+        let due = plan::next_to_copy(&[sealed(5), sealed(9)], 50, stable_end, &tier, 1000);
+        assert_eq!(due.is_some(), is_due, "{tier:?}, stable to {stable_end}");
+    }
+}

@@ -1,0 +1,224 @@
+//! One replica with its broker's part of tiered storage, and a consumer of it.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicI32, AtomicI64, Ordering::SeqCst},
+};
+
+use bytes::Bytes;
+use milena_records::{Batch, BatchBuilder, Batches};
+use milena_storage::{CleanerLimits, Log, LogConfig, LogReader, Origin, TierConfig};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::{
+    bucket::Bucket,
+    layout::PartitionFolder,
+    manifest::Manifest,
+    tier::{Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, Policy, Wanted},
+};
+
+pub const FOLDER: PartitionFolder = PartitionFolder { topic_id: Uuid::from_u128(33), partition: 0 };
+/// In place of a leader epoch: it leads in none.
+pub const FOLLOWS: i32 = -1;
+
+/// Offset, key and value.
+pub type Record = (i64, Vec<u8>, Option<Vec<u8>>);
+
+/// Keeps nothing on disk that the bucket has, and everything there.
+pub fn policy() -> Policy {
+    Policy {
+        log: LogConfig { retention_ms: -1, ..LogConfig::default() },
+        tier: TierConfig {
+            enabled: true,
+            copy_disabled: false,
+            delete_on_disable: false,
+            local_retention_ms: -1,
+            local_retention_bytes: 0,
+            copy_lag_ms: 0,
+            copy_lag_bytes: -1,
+        },
+        all_read_bucket: true,
+        delete_delay_ms: 0,
+        moments_ms: 0,
+        cleaner: Some(CleanerLimits::default()),
+        now_ms: 1_000,
+    }
+}
+
+/// One record at that time; with a producer, as part of its transaction.
+pub fn batch(time_ms: i64, key: &[u8], value: Option<&[u8]>, producer: Option<i64>) -> Bytes {
+    let mut builder = match producer {
+        Some(id) => BatchBuilder::new(0).producer(id, 0, 0).transactional(),
+        None => BatchBuilder::new(0),
+    };
+    builder.append(time_ms, Some(key), value, &[]).unwrap();
+    builder.build().unwrap()
+}
+
+/// The end of a producer's transaction.
+pub fn marker(time_ms: i64, producer: i64, commit: bool) -> Bytes {
+    let mut builder = BatchBuilder::new(0).producer(producer, 0, -1).transactional().control();
+    builder.append(time_ms, Some(&[0, 0, 0, u8::from(commit)]), Some(&[0; 6]), &[]).unwrap();
+    builder.build().unwrap()
+}
+
+pub struct Node {
+    pub log: Mutex<Log>,
+    pub archived: Arc<ArchivedLog>,
+    /// The leader epoch in which it believes to lead.
+    pub epoch: AtomicI32,
+    pub high_watermark: AtomicI64,
+    _dir: tempfile::TempDir,
+}
+
+impl Node {
+    pub fn new(bucket: &Bucket, config: &LogConfig) -> Arc<Node> {
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let limits = Limits { copiers: 1, readers: 2, cache_dirs: vec![dir.path().to_owned()] };
+        Arc::new(Node {
+            log: Mutex::new(Log::create(&dir.path().join("log"), None, Arc::new(config.clone()), 0).unwrap()),
+            archived: ArchivedLog::new(Archive::new(bucket.clone(), limits), FOLDER),
+            epoch: AtomicI32::new(FOLLOWS),
+            high_watermark: AtomicI64::new(0),
+            _dir: dir,
+        })
+    }
+
+    /// Begins to lead.
+    pub fn lead(self: &Arc<Self>, epoch: i32) -> Keeper {
+        self.epoch.store(epoch, SeqCst);
+        self.log.lock().assign_epoch(epoch).unwrap();
+        self.archived.forget();
+        Keeper::new(self.archived.clone(), self.clone(), epoch)
+    }
+
+    /// Appends as the leader, and answers the offset.
+    pub fn append(&self, batch: &[u8]) -> i64 {
+        let batch = Batch::parse(batch).unwrap();
+        self.log.lock().append(&batch, Origin::Replication, self.epoch.load(SeqCst), 0).unwrap().base_offset
+    }
+
+    /// All that it has is committed.
+    pub fn commit(&self) {
+        self.high_watermark.store(self.reader().log_end_offset(), SeqCst);
+    }
+
+    pub fn roll(&self) {
+        self.log.lock().roll(0).unwrap();
+    }
+
+    pub fn manifest(&self) -> Option<Arc<Manifest>> {
+        self.archived.manifest().map(|(_, manifest)| manifest)
+    }
+
+    /// The first offset that a consumer finds.
+    pub fn start(&self) -> i64 {
+        let (manifest, local_start) = (self.manifest().unwrap(), self.reader().log_start_offset());
+        match manifest.segments.is_empty() {
+            true => local_start.max(manifest.start),
+            false => manifest.start.max(self.archived.wanted_start()),
+        }
+    }
+
+    /// What a consumer of committed records reads, in fetches of so many bytes.
+    pub async fn consume(&self, max_bytes: usize) -> Vec<Record> {
+        let (reader, up_to) = (self.reader(), self.stable_end());
+        let (mut offset, mut records, mut waits) = (self.start(), Vec::new(), 0);
+        while offset < up_to {
+            let (bytes, aborted) = if offset >= reader.log_start_offset() {
+                let aborted = reader.aborted(offset, up_to).unwrap();
+                let aborted = aborted.iter().map(|one| (one.producer_id, one.first_offset)).collect();
+                (reader.read(offset, max_bytes, up_to, true).unwrap().bytes, aborted)
+            } else {
+                let wanted = Wanted { offset, up_to, max_bytes, whole_batch: true };
+                match self.archived.locate(&self.manifest().unwrap(), wanted).unwrap() {
+                    Located::Records(slice, aborted) => (slice.read().unwrap().unwrap(), aborted),
+                    Located::Beyond => {
+                        offset = reader.log_start_offset();
+                        continue;
+                    }
+                    Located::Later => {
+                        waits += 1;
+                        assert!(waits < 10_000, "offset {offset} never comes");
+                        tokio::task::yield_now().await;
+                        continue;
+                    }
+                }
+            };
+            offset = take_committed(&bytes, aborted, offset, &mut records);
+        }
+        records
+    }
+}
+
+/// Does with one answer what Kafka's consumer does, and answers where the next fetch begins.
+fn take_committed(bytes: &[u8], mut listed: Vec<(i64, i64)>, from: i64, records: &mut Vec<Record>) -> i64 {
+    let (mut aborting, mut next) = (Vec::new(), from);
+    for batch in Batches::new(bytes).map(Result::unwrap) {
+        let header = batch.header;
+        batch.verify_crc().unwrap();
+        aborting.extend(listed.extract_if(.., |(_, first)| *first <= header.last_offset()).map(|(id, _)| id));
+        if header.is_control() {
+            aborting.retain(|id| *id != header.producer_id);
+        } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
+            for record in batch.records(usize::MAX).unwrap().iter().map(Result::unwrap) {
+                records.push((record.offset, record.key.unwrap().to_vec(), record.value.map(<[u8]>::to_vec)));
+            }
+        }
+        next = header.next_offset();
+    }
+    assert!(next > from, "no batch at offset {from}");
+    next
+}
+
+impl LocalLog for Node {
+    fn reader(&self) -> Arc<LogReader> {
+        Arc::new(self.log.lock().reader())
+    }
+
+    fn leads_in(&self, leader_epoch: i32) -> bool {
+        self.epoch.load(SeqCst) == leader_epoch
+    }
+
+    fn stable_end(&self) -> i64 {
+        self.reader().last_stable_offset(self.high_watermark.load(SeqCst))
+    }
+
+    fn producers_at(&self, offset: i64) -> Vec<u8> {
+        self.log.lock().producers_at(offset)
+    }
+
+    fn drop_below(&self, leader_epoch: i32, offset: i64) {
+        if self.leads_in(leader_epoch) {
+            let mut log = self.log.lock();
+            log.delete_records(offset.min(self.high_watermark.load(SeqCst))).unwrap();
+            log.retention(0, 0).unwrap().remove().unwrap();
+        }
+    }
+
+    fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool {
+        let mut log = self.log.lock();
+        let may = self.leads_in(leader_epoch) && log.log_end_offset() == log_end;
+        if may {
+            log.truncate_fully_and_start_at(offset, 0).unwrap();
+            log.assign_epoch(leader_epoch).unwrap();
+            self.high_watermark.store(offset, SeqCst);
+        }
+        may
+    }
+
+    fn note_start_known(&self, _: i32) {}
+}
+
+/// Runs rounds until nothing is left to do.
+pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
+    for _ in 0..1000 {
+        match keeper.run_round(policy).await {
+            Ok(false) => return,
+            Ok(true) | Err(crate::tier::TierError::Changed) => {}
+            Err(error) => panic!("{error}"),
+        }
+    }
+    panic!("the keeper never comes to rest");
+}

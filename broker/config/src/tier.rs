@@ -1,0 +1,62 @@
+//! What Kafka refuses of a topic's settings of tiered storage, taken together.
+
+use milena_crds::settings::Config;
+
+use crate::{BrokerConfig, TopicConfig};
+
+/// Checks the settings that a topic is to have, where it had those of `before`.
+///
+/// # Errors
+/// What is wrong, and what to do.
+pub fn check_tier_settings(
+    broker: &BrokerConfig,
+    before: Option<&Config>,
+    wanted: &Config,
+    has_bucket: bool,
+) -> Result<(), String> {
+    let TopicConfig { tier, log, .. } = TopicConfig::resolve(broker, wanted);
+    let was_enabled = before.is_some_and(|before| TopicConfig::resolve(broker, before).tier.enabled);
+    if !has_bucket {
+        if tier.enabled && !was_enabled && wanted.contains_key("remote.storage.enable") {
+            return Err(
+                "Tiered Storage functionality is disabled in the broker: remote.storage.enable=true needs a \
+                        bucket. Set spec.objectStorage of the KafkaCluster, or start with --object-storage."
+                    .to_owned(),
+            );
+        }
+        return Ok(());
+    }
+    if !tier.enabled {
+        if was_enabled && !tier.delete_on_disable {
+            return Err("It is invalid to disable remote storage without deleting remote data. To keep it and make it \
+                        read only, set remote.storage.enable=true,remote.log.copy.disable=true. To delete it, set \
+                        remote.storage.enable=false,remote.log.delete.on.disable=true."
+                .to_owned());
+        }
+        return Ok(());
+    }
+    for (unit, whole, local, lag) in [
+        ("ms", log.retention_ms, tier.local_retention_ms, tier.copy_lag_ms),
+        ("bytes", log.retention_bytes, tier.local_retention_bytes, tier.copy_lag_bytes),
+    ] {
+        if whole >= 0 && !(0..=whole).contains(&local) {
+            return Err(format!(
+                "Invalid value {local} for configuration local.retention.{unit}: it must not be unlimited (-1) or more \
+                 than retention.{unit}, which is {whole}."
+            ));
+        }
+        if tier.copy_disabled && local.max(-1) != whole.max(-1) {
+            return Err(format!(
+                "When remote.log.copy.disable is true, local.retention.{unit} ({local}) and retention.{unit} ({whole}) \
+                 must be identical, for nothing more is copied. Set local.retention.{unit} to -2."
+            ));
+        }
+        if local >= 0 && lag > local {
+            return Err(format!(
+                "Invalid value {lag} for configuration remote.copy.lag.{unit}: it must not be more than \
+                 local.retention.{unit}, which is {local}."
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! A cluster that is a copy: its topics and users go with it, and its brokers have to know whether it is deleted when they are
+//! stopped. By then Kubernetes has taken their rights away, so they watch for it.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use futures::StreamExt as _;
+use k8s_openapi::{api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::OwnerReference};
+use kube::{
+    Api, Client, Resource as _,
+    api::{ObjectMeta, PostParams},
+    runtime::watcher::{Config, Event},
+};
+use milena_crds::KafkaCluster;
+use milena_kubeclient::Guarded;
+use tokio::{sync::watch, time::timeout};
+
+use super::{Kubernetes, watches::events};
+
+/// How long the API server is waited for, at the start and at the stop.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The KafkaCluster, where it owns the objects that brokers make.
+pub type Owner = Arc<OnceLock<OwnerReference>>;
+
+/// What has become of the KafkaCluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Lives,
+    Deleted,
+    /// Deleted with `--cascade=orphan`: its brokers and records are to stay.
+    Orphaned,
+}
+
+/// Knows whether the KafkaCluster of a copy is deleted.
+pub struct CopyWatch {
+    client: Client,
+    namespace: String,
+    cluster: String,
+    /// None until the KafkaCluster has been seen.
+    fate: watch::Receiver<Option<Fate>>,
+}
+
+impl Kubernetes {
+    /// From now on the KafkaCluster of that name owns the topics and users that this broker makes, and is watched for its end.
+    pub async fn watch_copy(&self, cluster: &str) -> CopyWatch {
+        let api = Api::namespaced(self.client.clone(), &self.namespace);
+        let mut events = events::<Guarded<KafkaCluster>>(
+            &api,
+            Config::default().fields(&format!("metadata.name={cluster}")),
+        );
+        let (owner, (verdict, mut fate)) = (self.owner.clone(), watch::channel(None));
+        self.follower.lock().spawn(async move {
+            while let Some(event) = events.next().await {
+                let (object, is_gone) = match event {
+                    Ok(Event::Apply(object) | Event::InitApply(object)) => (object, false),
+                    Ok(Event::Delete(object)) => (object, true),
+                    _ => continue,
+                };
+                let Some(seen) = object.0.as_ref().ok().and_then(|cluster| cluster.owner_ref(&())) else {
+                    continue;
+                };
+                let is_another = owner.get_or_init(|| seen.clone()).uid != seen.uid;
+                if object.meta().finalizers.iter().flatten().any(|name| name == "orphan") {
+                    verdict.send_replace(Some(Fate::Orphaned));
+                    return;
+                }
+                if is_gone || is_another || object.meta().deletion_timestamp.is_some() {
+                    verdict.send_replace(Some(Fate::Deleted));
+                    return;
+                }
+                verdict.send_replace(Some(Fate::Lives));
+            }
+        });
+        let _ = timeout(TIMEOUT, fate.wait_for(Option::is_some)).await;
+        CopyWatch {
+            client: self.client.clone(),
+            namespace: self.namespace.clone(),
+            cluster: cluster.to_owned(),
+            fate,
+        }
+    }
+}
+
+impl CopyWatch {
+    /// Whether the KafkaCluster was seen to go, or its namespace goes: there pods are deleted before all else. In doubt it stays.
+    pub async fn is_deleted(&self) -> bool {
+        let fate = *self.fate.borrow();
+        if let Some(fate @ (Fate::Deleted | Fate::Orphaned)) = fate {
+            return fate == Fate::Deleted;
+        }
+        // The watch may have been between two requests.
+        let clusters = Api::<KafkaCluster>::namespaced(self.client.clone(), &self.namespace);
+        if let Ok(Ok(None)) = timeout(TIMEOUT, clusters.get_opt(&self.cluster)).await {
+            return true;
+        }
+        // Brokers may not read namespaces; one that goes says so to whoever would make something in it.
+        let metadata = ObjectMeta { generate_name: Some("milena-".to_owned()), ..ObjectMeta::default() };
+        let (lease, dry_run) =
+            (Lease { metadata, spec: None }, PostParams { dry_run: true, field_manager: None });
+        let leases = Api::<Lease>::namespaced(self.client.clone(), &self.namespace);
+        let Ok(Err(kube::Error::Api(status))) = timeout(TIMEOUT, leases.create(&dry_run, &lease)).await
+        else {
+            return false;
+        };
+        status
+            .details
+            .iter()
+            .flat_map(|details| &details.causes)
+            .any(|cause| cause.reason == "NamespaceTerminating")
+    }
+}

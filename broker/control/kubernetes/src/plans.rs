@@ -1,0 +1,167 @@
+//! The plans of mirrors, from the operator's records in the Secret of credentials. A plan is on this broker's disk before it is
+//! acted on: a broker that starts while the API server is away holds what it held (rule 15).
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use k8s_openapi::api::core::v1::Secret;
+use milena_control::{cluster::ClusterImage, private_file};
+use milena_crds::mirror::{MIRRORS_KEY, MirrorPlan, MirrorPlans, MirrorRecords, Phase, plans_of};
+use tracing::warn;
+
+/// Its file in the first log directory.
+const FILE: &str = "last-known-mirrors";
+/// Largest file that is read, in bytes: more than a Secret holds.
+const MAX_BYTES: u64 = 2 * 1024 * 1024;
+
+/// The plans in a Secret; none where they cannot be read, or it was made anew and the operator has not put them back yet.
+pub fn read(secret: &Secret) -> Option<MirrorPlans> {
+    let text = secret.data.as_ref()?.get(MIRRORS_KEY)?;
+    let records = serde_json::from_slice::<MirrorRecords>(&text.0);
+    // Its text may quote what stands there.
+    let unreadable =
+        |error: &serde_json::Error| warn!(error = ?error.classify(), "the plans of mirrors stay as they are");
+    records.inspect_err(unreadable).ok().map(|records| plans_of(&records))
+}
+
+/// The plans that this broker acts on.
+pub struct KnownPlans {
+    file: PathBuf,
+    shown: Arc<MirrorPlans>,
+    /// The file says something else.
+    is_behind: bool,
+}
+
+impl KnownPlans {
+    /// Begins with what is remembered in that log directory.
+    pub fn remembered(dir: &Path) -> KnownPlans {
+        let file = dir.join(FILE);
+        let shown = read_file(&file).unwrap_or_else(|error| {
+            warn!(path = %file.display(), %error, "the plans of mirrors that this broker knew cannot be read");
+            MirrorPlans::new()
+        });
+        KnownPlans { file, shown: Arc::new(shown), is_behind: false }
+    }
+
+    /// Whether [`KnownPlans::admit`] has to be called again although nothing changes.
+    pub fn is_behind(&self) -> bool {
+        self.is_behind
+    }
+
+    /// The picture with the plans that may be acted on. Blocks on the disk where they change.
+    pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
+        if !image.from_memory && (self.is_behind || image.mirrors != self.shown) {
+            let admit = |(name, plan): (&String, &MirrorPlan)| {
+                let before = self.shown.get(name).filter(|before| comes_too_early(plan, before, &image));
+                (name.clone(), before.unwrap_or(plan).clone())
+            };
+            let plans: MirrorPlans = image.mirrors.iter().map(admit).collect();
+            if self.is_behind || plans != *self.shown {
+                self.remember(plans);
+            }
+        }
+        if Arc::ptr_eq(&image.mirrors, &self.shown) || image.mirrors.is_empty() && self.shown.is_empty() {
+            return image;
+        }
+        Arc::new(ClusterImage { mirrors: self.shown.clone(), ..image.as_ref().clone() })
+    }
+
+    /// Where the disk refuses, this broker takes part in no round: it could forget what it has reported.
+    fn remember(&mut self, plans: MirrorPlans) {
+        let written = write_file(&self.file, &plans);
+        if let (Err(error), false) = (&written, self.is_behind) {
+            warn!(path = %self.file.display(), %error, "the plans of mirrors cannot be kept on disk: no cut begins meanwhile");
+        }
+        self.is_behind = written.is_err();
+        let is_calm = |plan: &MirrorPlan| matches!(plan.phase, Phase::Following | Phase::Here);
+        if written.is_ok() || plans.values().all(is_calm) {
+            self.shown = Arc::new(plans);
+        }
+    }
+}
+
+/// Plans and partitions come by two watches. A broker that is told that the way back is over before it sees `mirror=` would
+/// take records that the source never gets.
+fn comes_too_early(plan: &MirrorPlan, before: &MirrorPlan, image: &ClusterImage) -> bool {
+    let topics = image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(plan.name.as_str()));
+    before.phase == Phase::Returning
+        && !matches!(plan.phase, Phase::Here | Phase::Returning)
+        && !plan.without_source
+        && topics.flat_map(|topic| topic.partitions.iter().flatten()).any(|state| state.mirror.is_none())
+}
+
+fn read_file(file: &Path) -> io::Result<MirrorPlans> {
+    let found = private_file::read(file, MAX_BYTES)?;
+    let plans = found.map(|found| serde_json::from_slice(&found)).transpose();
+    Ok(plans.map_err(|_| io::ErrorKind::InvalidData)?.unwrap_or_default())
+}
+
+fn write_file(file: &Path, plans: &MirrorPlans) -> io::Result<()> {
+    if !plans.is_empty() {
+        return private_file::replace(file, &serde_json::to_vec(plans)?);
+    }
+    match fs::remove_file(file) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use milena_control::cluster::Topic;
+
+    use super::*;
+
+    fn image(phase: Phase, flag: &str) -> Arc<ClusterImage> {
+        let plan = MirrorPlan { name: "old".to_owned(), phase, ..MirrorPlan::default() };
+        let mut image =
+            ClusterImage { mirrors: Arc::new([("old".to_owned(), plan)].into()), ..Default::default() };
+        let state = format!("replicas=0 leader=0 leaderEpoch=0 partitionEpoch=0 isr=0.0000000a-0 elr={flag}");
+        image.put_topic(Arc::new(Topic {
+            id: uuid::Uuid::max(),
+            name: "a".into(),
+            config: Default::default(),
+            replicas: None,
+            partitions: vec![Some(state.parse().unwrap())],
+            mirror: Some("old".into()),
+            origin: None,
+        }));
+        Arc::new(image)
+    }
+
+    fn phase(image: &ClusterImage) -> Phase {
+        image.mirrors["old"].phase
+    }
+
+    #[test]
+    fn writes_are_held_until_the_partitions_follow_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut plans = KnownPlans::remembered(dir.path());
+        assert_eq!(phase(&plans.admit(image(Phase::Returning, ""))), Phase::Returning);
+        assert_eq!(phase(&plans.admit(image(Phase::Following, ""))), Phase::Returning);
+        assert_eq!(fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode() & 0o777, 0o600);
+        // Also by a broker that starts without the API server.
+        let mut plans = KnownPlans::remembered(dir.path());
+        let remembered = Arc::new(ClusterImage { from_memory: true, ..Default::default() });
+        assert_eq!(phase(&plans.admit(remembered)), Phase::Returning);
+        assert_eq!(phase(&plans.admit(image(Phase::Following, " mirror=old"))), Phase::Following);
+        assert!(plans.admit(Arc::default()).mirrors.is_empty() && !dir.path().join(FILE).exists());
+    }
+
+    #[test]
+    fn a_broker_that_cannot_remember_takes_part_in_no_round() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing");
+        let mut plans = KnownPlans::remembered(&missing);
+        assert_eq!(phase(&plans.admit(image(Phase::Here, ""))), Phase::Here);
+        assert_eq!(phase(&plans.admit(image(Phase::Returning, ""))), Phase::Here);
+        fs::create_dir(missing).unwrap();
+        assert!(plans.is_behind());
+        assert_eq!(phase(&plans.admit(image(Phase::Returning, ""))), Phase::Returning);
+    }
+}

@@ -1,0 +1,139 @@
+//! A classic group whose coordinator is in another cluster, as its members here were told of it.
+
+use bytes::Bytes;
+
+use super::{Context, Group, JoinRequest, JoinResponse};
+use crate::groups::log::{GroupValue, MemberValue};
+
+/// Stands in a record for the time of the group's state, and says that the record is of a copy.
+const COPIED: i64 = -2;
+
+/// The newest generation that a member here was told of. A member without an assignment has not got one in this generation;
+/// one without a session is only known from the leader's list.
+#[derive(Debug)]
+pub(crate) struct CopiedGeneration(GroupValue);
+
+fn is_here(member: &MemberValue) -> bool {
+    member.session_timeout_ms > 0
+}
+
+impl Default for CopiedGeneration {
+    fn default() -> Self {
+        Self(GroupValue {
+            protocol_type: String::new(),
+            generation: 0,
+            protocol: None,
+            leader: None,
+            current_state_timestamp_ms: COPIED,
+            members: Vec::new(),
+        })
+    }
+}
+
+impl CopiedGeneration {
+    /// What a record says, if it is of a copy.
+    pub(crate) fn from_record(value: &GroupValue) -> Option<Self> {
+        (value.current_state_timestamp_ms == COPIED).then(|| Self(value.clone()))
+    }
+
+    /// The members that are connected here.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &MemberValue> {
+        self.0.members.iter().filter(|member| is_here(member))
+    }
+
+    /// A member has joined a generation.
+    pub(crate) fn joined(&mut self, request: JoinRequest, response: JoinResponse) {
+        let group = &mut self.0;
+        if group.generation != response.generation_id {
+            group.generation = response.generation_id;
+            // The other members here are about to get their answers.
+            group.members.retain(is_here);
+            group.members.iter_mut().for_each(|member| member.assignment.clear());
+        }
+        if !response.members.is_empty() {
+            let mut known = std::mem::take(&mut group.members);
+            known.sort_unstable_by(|one, other| one.member_id.cmp(&other.member_id));
+            for listed in response.members {
+                let place = known.binary_search_by(|member| member.member_id.cmp(&listed.member_id));
+                let member = place.ok().and_then(|place| known.get(place)).cloned();
+                group.members.push(member.unwrap_or(MemberValue {
+                    member_id: listed.member_id,
+                    group_instance_id: listed.group_instance_id,
+                    ..MemberValue::default()
+                }));
+            }
+        }
+        let own = group.members.iter().find(|member| member.member_id == response.member_id);
+        let assignment = own.map(|member| member.assignment.clone()).unwrap_or_default();
+        let instance_id = request.group_instance_id;
+        group.members.retain(|member| {
+            member.member_id != response.member_id
+                && (instance_id.is_none() || member.group_instance_id != instance_id)
+        });
+        let mut offers = request.protocols.into_iter();
+        let chosen = offers.find(|offer| Some(&offer.name) == response.protocol_name.as_ref());
+        group.members.push(MemberValue {
+            member_id: response.member_id,
+            group_instance_id: instance_id,
+            client_id: request.client_id,
+            client_host: request.client_host,
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            session_timeout_ms: request.session_timeout_ms.max(1),
+            subscription: chosen.map(|offer| Bytes::copy_from_slice(&offer.metadata)).unwrap_or_default(),
+            assignment,
+        });
+        group.protocol_type = request.protocol_type;
+        group.protocol = response.protocol_name;
+        group.leader = Some(response.leader);
+    }
+
+    /// A member has got its assignment.
+    pub(crate) fn assigned(&mut self, member_id: &str, generation_id: i32, assignment: &[u8]) {
+        let member = self.0.members.iter_mut().find(|member| member.member_id == member_id);
+        if let Some(member) = member.filter(|member| is_here(member) && self.0.generation == generation_id) {
+            member.assignment = Bytes::copy_from_slice(assignment);
+        }
+    }
+
+    /// A member is gone: what it had must be shared out anew.
+    pub(crate) fn remove(&mut self, member_id: &str) {
+        let before = self.0.members.len();
+        self.0.members.retain(|member| member.member_id != member_id);
+        if self.0.members.len() < before {
+            self.0.leader = None;
+        }
+    }
+
+    /// Whether every member of the generation is here and has its assignment. Only the leader is told who they are.
+    fn is_whole(&self) -> bool {
+        self.members().any(|member| self.0.leader.as_ref() == Some(&member.member_id))
+            && self.0.members.iter().all(|member| !member.assignment.is_empty())
+    }
+
+    /// What the log keeps. Without members here it is an ordinary empty group.
+    pub(crate) fn record(&self, time_of_day_ms: i64) -> GroupValue {
+        let group = self.0.clone();
+        if self.members().next().is_some() {
+            return group;
+        }
+        let (protocol, leader, members) = (None, None, Vec::new());
+        GroupValue { protocol, leader, members, current_state_timestamp_ms: time_of_day_ms, ..group }
+    }
+
+    /// The group of the members that are here.
+    pub(crate) fn group<R>(&self, group_id: std::sync::Arc<str>, time_of_day_ms: i64) -> Group<R> {
+        let mut value = self.record(time_of_day_ms);
+        value.members.retain(is_here);
+        Group::load(group_id, value)
+    }
+
+    /// The same group, coordinated here from now on. Its members rebalance unless they have all the work among them.
+    pub(crate) fn resume<R>(&self, group_id: std::sync::Arc<str>, cx: &mut Context<'_, R>) -> Group<R> {
+        let mut group = self.group(group_id, cx.time_of_day_ms());
+        group.touch_all(cx.now_ms);
+        if !group.is_empty() && !self.is_whole() {
+            group.prepare_rebalance("the group is taken over from the source of a mirror", "", cx);
+        }
+        group
+    }
+}

@@ -1,0 +1,160 @@
+//! A group of the consumer protocol whose coordinator is in another cluster, as its members here were told of it.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::reconcile::holds;
+use super::waiting::indexes;
+use super::{AWAY, Group, Heartbeat, HeartbeatRequest};
+use crate::groups::classic::Context;
+use crate::groups::log::{
+    ConsumerRecord, CurrentAssignment, GroupEpoch, HeldPartitions, MemberMetadata, MemberState, Partitions,
+    TargetEpoch,
+};
+
+/// Stands in a record for the hash of the group's topics, and says that the record is of a copy. No topics have this hash,
+/// so the first heartbeat that is answered here has all partitions shared out among the members that are here.
+const COPIED: i64 = 1;
+
+impl<R> Group<R> {
+    /// Whether it is a copy with members.
+    pub(crate) fn is_copy(&self) -> bool {
+        !self.is_empty() && self.state.epoch.is_some_and(|epoch| epoch.metadata_hash == COPIED)
+    }
+
+    /// The copy is coordinated here from now on.
+    pub(crate) fn resume(&mut self, cx: &Context<'_, R>) {
+        self.was_copy = true;
+        self.loaded(cx);
+    }
+
+    /// The members, and what they say about themselves.
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&Arc<str>, &MemberMetadata)> {
+        self.state.members.iter().map(|(id, member)| (id, &member.metadata))
+    }
+
+    /// Notes a heartbeat and its answer. Most of them change nothing.
+    pub(crate) fn copy_heartbeat(
+        &mut self,
+        mut request: HeartbeatRequest,
+        told: Heartbeat,
+        cx: &mut Context<'_, R>,
+    ) {
+        let id: Arc<str> = told.member_id.as_str().into();
+        let last = self.state.members.get(&id).map(|member| (**member).clone());
+        if last.is_none() && request.topics.is_none() && request.regex.is_none() {
+            return;
+        }
+        let mut records = Vec::new();
+        let replaced = self.holder(request.instance_id.as_deref()).map(|(holder, _)| holder.clone());
+        if let Some(replaced) = replaced.filter(|holder| *holder != id) {
+            self.forget_member(&replaced, &mut records);
+        }
+        let (is_new, last) = (last.is_none(), last.unwrap_or_default());
+        let current = last.current.after(&told, request.owned.take().as_ref());
+        let metadata = request.metadata(last.metadata.clone());
+        let regex = metadata.subscription.regex.clone();
+        if is_new || metadata != last.metadata {
+            self.put(ConsumerRecord::Member(id.clone(), Some(metadata)), &mut records);
+            self.forget_unwanted_regexes(&mut records);
+        }
+        if let Some(regex) = regex {
+            self.copy_matches(&regex, &current.assigned, &mut records, cx);
+        }
+        let epoch = current.epoch.max(self.state.epoch()).max(1);
+        if is_new || current != last.current {
+            self.take_from_others(&id, &current.assigned, &mut records);
+            self.put_current(id, current, &mut records);
+        }
+        let copied = GroupEpoch { epoch, metadata_hash: COPIED };
+        if self.state.epoch != Some(copied) {
+            self.put(ConsumerRecord::Epoch(Some(copied)), &mut records);
+            self.put(ConsumerRecord::TargetEpoch(Some(TargetEpoch { epoch, timestamp_ms: 0 })), &mut records);
+        }
+        self.write(records, cx);
+    }
+
+    /// A member of the copy is gone.
+    pub(crate) fn remove_copied(&mut self, id: &str, cx: &mut Context<'_, R>) {
+        if self.state.members.contains_key(id) {
+            let mut records = Vec::new();
+            self.forget_member(&id.into(), &mut records);
+            self.forget_unwanted_regexes(&mut records);
+            self.write(records, cx);
+        }
+    }
+
+    /// A member is to keep what it has, as far as the balance allows.
+    fn put_current(&mut self, id: Arc<str>, current: CurrentAssignment, records: &mut Vec<ConsumerRecord>) {
+        self.put(ConsumerRecord::Target(id.clone(), Some(indexes(&current.assigned))), records);
+        self.put(ConsumerRecord::Current(id, Some(current)), records);
+    }
+
+    /// The source gives a partition away only when its last owner has given it up, or is gone.
+    fn take_from_others(&mut self, id: &str, taken: &HeldPartitions, records: &mut Vec<ConsumerRecord>) {
+        let others = self.state.members.iter().filter(|(other, _)| ***other != *id);
+        let mut changed = Vec::new();
+        for (other, member) in others {
+            let mut next = member.current.clone();
+            for held in [&mut next.assigned, &mut next.revoking] {
+                retain(held, |topic_id, partition| !holds(taken, topic_id, partition));
+            }
+            if next != member.current {
+                changed.push((other.clone(), next));
+            }
+        }
+        changed.into_iter().for_each(|(other, next)| self.put_current(other, next, records));
+    }
+
+    /// A regular expression matches the topics that were assigned for it, until it is looked up here.
+    fn copy_matches(
+        &mut self,
+        regex: &str,
+        assigned: &HeldPartitions,
+        records: &mut Vec<ConsumerRecord>,
+        cx: &Context<'_, R>,
+    ) {
+        let mut resolved = self.state.regex(regex).cloned().unwrap_or_default();
+        let names = assigned.keys().filter_map(|id| cx.topics?.topics.name(*id));
+        resolved.topics.extend(names.map(|name| name.to_string()));
+        if self.state.regex(regex) != Some(&resolved) {
+            self.put(ConsumerRecord::Regex(regex.into(), Some(resolved)), records);
+        }
+    }
+}
+
+impl CurrentAssignment {
+    /// What a member has once it was told this. What it is to give up it has until it says that it has not.
+    fn after(&self, told: &Heartbeat, owned: Option<&Partitions>) -> Self {
+        let epoch = told.member_epoch;
+        let mut assigned = self.assigned.clone();
+        if let Some(topics) = told.assignment.as_ref().filter(|_| epoch != AWAY) {
+            assigned.clear();
+            for (topic_id, partitions) in topics {
+                for partition in partitions {
+                    let since = self.assigned.get(topic_id).and_then(|held| held.get(partition));
+                    assigned.entry(*topic_id).or_default().insert(*partition, *since.unwrap_or(&epoch));
+                }
+            }
+        }
+        let mut revoking = self.revoking.clone();
+        for (topic_id, partitions) in &self.assigned {
+            revoking.entry(*topic_id).or_default().extend(partitions);
+        }
+        retain(&mut revoking, |topic_id, partition| {
+            let has = |owned: &Partitions| owned.get(&topic_id).is_some_and(|all| all.contains(&partition));
+            epoch != AWAY && !holds(&assigned, topic_id, partition) && owned.is_none_or(has)
+        });
+        let state = if revoking.is_empty() { MemberState::Stable } else { MemberState::UnrevokedPartitions };
+        let previous_epoch = if epoch == self.epoch { self.previous_epoch } else { self.epoch };
+        Self { epoch, previous_epoch, state, assigned, revoking }
+    }
+}
+
+fn retain(held: &mut HeldPartitions, stays: impl Fn(Uuid, i32) -> bool) {
+    held.retain(|topic_id, partitions| {
+        partitions.retain(|partition, _| stays(*topic_id, *partition));
+        !partitions.is_empty()
+    });
+}

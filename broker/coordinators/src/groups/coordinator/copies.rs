@@ -1,0 +1,315 @@
+//! Groups whose coordinator is in another cluster, the source of a mirror.
+//!
+//! What the source tells a member that is connected here is in this log before the member hears it. So the group can go on
+//! here at any moment, also under another broker and without the source. A copy has no deadlines; the first request that is
+//! answered here makes an ordinary group of it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Coordinator, Group, Slot};
+use crate::Guard;
+use crate::groups::classic::{Context, CopiedGeneration, JoinRequest, JoinResponse};
+use crate::groups::consumer::{self, Heartbeat, HeartbeatRequest, LEAVING, State};
+use crate::groups::effects::{Completion, Part};
+use crate::groups::log::{OffsetKey, OffsetValue, Record};
+use crate::groups::offsets::{CommitRequest, CommittedOffset};
+use crate::groups::{Effects, Error, Response};
+use crate::transactions::Producer;
+
+/// What makes a group a copy.
+#[derive(Debug)]
+pub(super) enum Copied {
+    Classic {
+        generation: CopiedGeneration,
+        /// Members that are answered at the same time share one record.
+        is_written: bool,
+    },
+    Consumer,
+}
+
+/// What the source has told a member.
+#[derive(Debug)]
+pub enum Told {
+    /// It has joined a generation.
+    Joined(Box<(JoinRequest, JoinResponse)>),
+    /// It has its assignment.
+    Assigned {
+        /// The member.
+        member_id: String,
+        /// The generation.
+        generation_id: i32,
+        /// What the leader gave it.
+        assignment: Bytes,
+    },
+    /// Its heartbeat of the consumer protocol was answered.
+    Heartbeat(Box<(HeartbeatRequest, Heartbeat)>),
+    /// These are no members any more.
+    Gone(Vec<String>),
+}
+
+/// A member of a copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopiedMember {
+    /// Its id.
+    pub member_id: String,
+    /// The instance id of a static member.
+    pub instance_id: Option<String>,
+    /// The client's id. The source only sees the mirror's.
+    pub client_id: String,
+    /// The client's address.
+    pub client_host: String,
+}
+
+/// An offset that is different at the source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OffsetChange {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: i32,
+    /// The record that counted here before the source was asked. What has come since is newer, and stays.
+    pub replaces: Option<i64>,
+    /// What the source has.
+    pub value: Option<OffsetValue>,
+}
+
+impl<R> Coordinator<R> {
+    /// Notes what the source has told a member. [`Self::write_copy`] follows before the member is answered.
+    ///
+    /// # Errors
+    /// The group is being deleted here, or there is no room for it.
+    pub fn copy_members(
+        &mut self,
+        group_id: &str,
+        told: Told,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) -> Result<(), Error> {
+        self.admit_copy(group_id, now_ms)?;
+        self.run(group_id, now_ms, effects, |slot, cx| slot.copy_members(told, cx));
+        Ok(())
+    }
+
+    /// Has all that was noted of a group written. The answer is a [`Response::Copied`], once that is committed.
+    pub fn write_copy(&mut self, group_id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        if !self.groups.contains_key(group_id) {
+            return effects.replies.push((token, Response::Copied(Ok(()))));
+        }
+        self.run(group_id, now_ms, effects, |slot, cx| {
+            slot.write_copy(cx);
+            cx.out.reply_when_committed(slot.group.group_id(), token, Response::Copied(Ok(())));
+        });
+    }
+
+    /// Whether the source coordinates a group that has members here.
+    #[must_use]
+    pub fn is_copy(&self, group_id: &str) -> bool {
+        self.groups.get(group_id).is_some_and(|slot| slot.copied.is_some())
+    }
+
+    /// The members of a group that are connected here while the source coordinates it.
+    #[must_use]
+    pub fn copied_members(&self, group_id: &str) -> Vec<CopiedMember> {
+        let member = |id: &str, instance_id: &Option<String>, client_id: &str, host: &str| CopiedMember {
+            member_id: id.to_owned(),
+            instance_id: instance_id.clone(),
+            client_id: client_id.to_owned(),
+            client_host: host.to_owned(),
+        };
+        let Some(slot) = self.groups.get(group_id) else { return Vec::new() };
+        match (slot.copied.as_deref(), &slot.group) {
+            (Some(Copied::Classic { generation, .. }), _) => generation
+                .members()
+                .map(|one| member(&one.member_id, &one.group_instance_id, &one.client_id, &one.client_host))
+                .collect(),
+            (Some(Copied::Consumer), Group::Consumer(group)) => group
+                .members()
+                .map(|(id, one)| member(id, &one.instance_id, &one.client_id, &one.client_host))
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Makes an ordinary group of a copy: its members have a whole session from now on.
+    pub fn resume_copy(&mut self, group_id: &str, now_ms: i64, effects: &mut Effects<R>) {
+        if self.groups.get(group_id).is_none_or(|slot| slot.copied.is_none()) {
+            return;
+        }
+        // Writes nothing: a coordinator that reads the copy from the log comes to the same.
+        self.run(group_id, now_ms, effects, |slot, cx| match slot.copied.take().as_deref() {
+            Some(Copied::Classic { generation, .. }) => {
+                slot.group = Group::Classic(generation.resume(slot.group.group_id().clone(), cx));
+            }
+            _ => {
+                if let Group::Consumer(group) = &mut slot.group {
+                    group.resume(cx);
+                }
+            }
+        });
+    }
+
+    /// Whether the group, or its copy, would take these offsets.
+    ///
+    /// # Errors
+    /// The client is no member of the newest generation.
+    pub fn validate_commit(&self, request: &CommitRequest, in_transaction: bool) -> Result<(), Error> {
+        match self.groups.get(request.group_id.as_str()) {
+            Some(slot) => slot.group.validate_commit(request, in_transaction),
+            None if request.generation_id < 0 => Ok(()),
+            None => Err(Error::IllegalGeneration),
+        }
+    }
+
+    /// Keeps offsets that the source has taken. The answer is a [`Response::Commit`].
+    pub fn copy_commit(
+        &mut self,
+        request: CommitRequest,
+        transaction: Option<(Producer, Guard)>,
+        token: R,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) {
+        let group_id = request.group_id.clone();
+        if let Err(error) = self.admit_copy(&group_id, now_ms) {
+            return effects.replies.push((token, Response::Commit(Err(error))));
+        }
+        self.run(&group_id, now_ms, effects, |slot, cx| {
+            slot.commit(request, token, cx);
+            let part = transaction.map(|(producer, guard)| Part::Offsets(producer, guard));
+            cx.out.writes.iter_mut().for_each(|write| write.part = part);
+        });
+    }
+
+    /// All offsets of a group.
+    pub fn committed(&self, group_id: &str) -> impl Iterator<Item = (&Arc<str>, i32, &CommittedOffset)> {
+        self.groups.get(group_id).into_iter().flat_map(|slot| slot.offsets.iter())
+    }
+
+    /// Whether offsets of a group are being written, or are part of a transaction that has not ended.
+    #[must_use]
+    pub fn has_undecided_offsets(&self, group_id: &str) -> bool {
+        self.groups.get(group_id).is_some_and(|slot| slot.offsets.has_undecided())
+    }
+
+    /// Takes over offsets of the source. An empty group goes with its last one. The answer is a [`Response::Copied`], with
+    /// UNSTABLE_OFFSET_COMMIT where some were left out for a newer commit.
+    pub fn copy_offsets(
+        &mut self,
+        group_id: &str,
+        changes: Vec<OffsetChange>,
+        token: R,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) {
+        if let Err(error) = self.admit_copy(group_id, now_ms) {
+            return effects.replies.push((token, Response::Copied(Err(error))));
+        }
+        self.run(group_id, now_ms, effects, |slot, cx| slot.copy_offsets(changes, token, cx));
+    }
+
+    fn admit_copy(&mut self, group_id: &str, now_ms: i64) -> Result<(), Error> {
+        match self.groups.get(group_id).map(|slot| slot.group.validate_delete()) {
+            None => self.create_group(group_id, now_ms),
+            Some(Err(Error::GroupIdNotFound)) => Err(Error::CoordinatorNotAvailable),
+            Some(_) => Ok(()),
+        }
+    }
+}
+
+impl<R> Slot<R> {
+    fn copy_members(&mut self, told: Told, cx: &mut Context<'_, R>) {
+        match told {
+            // Of a group with members of both protocols those of the consumer protocol are kept.
+            Told::Joined(_) if matches!(self.copied.as_deref(), Some(Copied::Consumer)) => {}
+            Told::Joined(joined) => {
+                if self.copied.is_none() {
+                    let generation = CopiedGeneration::default();
+                    let group = generation.group(self.group.group_id().clone(), cx.time_of_day_ms());
+                    self.begin_copy(Group::Classic(group), cx);
+                    self.copied = Some(Box::new(Copied::Classic { generation, is_written: false }));
+                }
+                self.change_generation(|generation| generation.joined(joined.0, joined.1));
+            }
+            Told::Assigned { member_id, generation_id, assignment } => {
+                self.change_generation(|generation| {
+                    generation.assigned(&member_id, generation_id, &assignment)
+                });
+            }
+            Told::Heartbeat(beat) if beat.1.member_epoch == LEAVING => {
+                self.copy_members(Told::Gone(vec![beat.1.member_id]), cx);
+            }
+            Told::Heartbeat(beat) => {
+                if !matches!(self.copied.as_deref(), Some(Copied::Consumer)) {
+                    let group = consumer::Group::new(self.group.group_id().clone(), State::default());
+                    self.begin_copy(Group::Consumer(group), cx);
+                }
+                if let Group::Consumer(group) = &mut self.group {
+                    group.copy_heartbeat(beat.0, beat.1, cx);
+                    self.copied = group.is_copy().then(|| Box::new(Copied::Consumer));
+                }
+            }
+            Told::Gone(members) => {
+                self.change_generation(|generation| members.iter().for_each(|id| generation.remove(id)));
+                if let (Some(_), Group::Consumer(group)) = (&self.copied, &mut self.group) {
+                    members.iter().for_each(|id| group.remove_copied(id, cx));
+                    self.copied = group.is_copy().then(|| Box::new(Copied::Consumer));
+                }
+            }
+        }
+    }
+
+    /// What was coordinated here before goes: its members are unknown at the source, and join there.
+    fn begin_copy(&mut self, group: Group<R>, cx: &mut Context<'_, R>) {
+        let mut last = std::mem::replace(&mut self.group, group);
+        if !last.is_unused() {
+            let records = last.delete(cx.time_of_day_ms());
+            cx.out.write(last.group_id().clone(), records, Completion::None);
+        }
+        last.unload(Error::NotCoordinator, &mut cx.out.replies);
+    }
+
+    fn change_generation(&mut self, change: impl FnOnce(&mut CopiedGeneration)) {
+        if let Some(Copied::Classic { generation, is_written }) = self.copied.as_deref_mut() {
+            change(generation);
+            *is_written = false;
+        }
+    }
+
+    fn write_copy(&mut self, cx: &mut Context<'_, R>) {
+        let Some(Copied::Classic { generation, is_written: is_written @ false }) = self.copied.as_deref_mut()
+        else {
+            return;
+        };
+        *is_written = true;
+        let (group_id, time_of_day_ms) = (self.group.group_id().clone(), cx.time_of_day_ms());
+        let value = Some(generation.record(time_of_day_ms));
+        self.group = Group::Classic(generation.group(group_id.clone(), time_of_day_ms));
+        if generation.members().next().is_none() {
+            self.copied = None;
+        }
+        cx.out.write(group_id.clone(), vec![Record::Group { group_id, value }], Completion::None);
+    }
+
+    fn copy_offsets(&mut self, mut changes: Vec<OffsetChange>, token: R, cx: &mut Context<'_, R>) {
+        let asked = changes.len();
+        changes.retain(|OffsetChange { topic, partition, replaces, .. }| {
+            !self.offsets.is_in_flight(topic, *partition)
+                && self.offsets.get(topic, *partition).map(|known| known.record_offset) == *replaces
+        });
+        let outcome = if changes.len() == asked { Ok(()) } else { Err(Error::UnstableOffsetCommit) };
+        let group_id = self.group.group_id().clone();
+        let deleted = changes.iter().filter(|change| change.value.is_none()).count();
+        let all_go = deleted == changes.len() && deleted == self.offsets.keys().len();
+        if deleted > 0 && all_go && self.copied.is_none() && self.group.is_deletable() {
+            self.delete(None, cx);
+        } else if !changes.is_empty() {
+            let records = changes.into_iter().map(|OffsetChange { topic, partition, value, .. }| {
+                Record::Offset { key: OffsetKey { group_id: group_id.clone(), topic, partition }, value }
+            });
+            cx.out.write(group_id.clone(), records.collect(), Completion::None);
+        }
+        cx.out.reply_when_committed(&group_id, token, Response::Copied(outcome));
+    }
+}

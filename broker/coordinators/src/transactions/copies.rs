@@ -1,0 +1,107 @@
+//! Transactional ids whose coordinator is in another cluster, the source of a mirror.
+//!
+//! The source decides, and this coordinator does the same right after it: it has the same producer, the same open
+//! transaction and the same end. So a producer can go on here at any moment.
+
+use std::sync::Arc;
+
+use super::Error;
+use super::coordinator::{Coordinator, Effects};
+use super::requests::{HOLD_MS, Outcome, Request};
+use super::transaction::{NONE, Producer, State, Transaction};
+
+/// A transactional id without an open transaction, as the source has it.
+#[derive(Debug, Clone)]
+pub struct Adopt {
+    /// The transactional id.
+    pub id: String,
+    /// The producer that may write. All others are fenced.
+    pub producer: Producer,
+    /// The epoch that a repeated request still has.
+    pub last_epoch: Option<i16>,
+    /// How long its transactions may last, if that is known.
+    pub timeout_ms: Option<i32>,
+    /// How the last one has ended.
+    pub is_committed: Option<bool>,
+    /// For what no producer here has asked for: the one that had the id here before the source was asked, if any. Nothing
+    /// changes if it has gone on since.
+    pub replaces: Option<Option<Producer>>,
+}
+
+impl<R> Coordinator<R> {
+    /// Takes over a producer. A transaction of the one before is aborted first, as at the source.
+    pub fn adopt(&mut self, request: Adopt, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        self.serve(Request::Adopt(request), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
+    }
+
+    pub(super) fn adopted(&mut self, request: &Adopt, now_ms: i64) -> Result<Outcome, Error> {
+        let time_of_day = self.time_of_day(now_ms);
+        let known = self.describe(&request.id).map(|known| known.producer);
+        if request.replaces.is_some_and(|replaces| replaces != known) {
+            return Err(Error::ProducerFenced);
+        }
+        let slot = self.slots.get(request.id.as_str());
+        let last = match slot {
+            Some(slot) if slot.is_busy() => return Err(Error::ConcurrentTransactions),
+            Some(slot) if slot.now.state == State::Ongoing => {
+                return match request.replaces {
+                    Some(_) => Err(Error::ProducerFenced),
+                    None => Ok(Outcome::Fence(slot.now.fenced(time_of_day))),
+                };
+            }
+            Some(slot) => slot.now.clone(),
+            None => {
+                let new = Transaction::new(request.producer.id, self.config.max_timeout_ms);
+                self.set(&request.id.as_str().into(), new.clone(), now_ms);
+                new
+            }
+        };
+        let next = Transaction {
+            producer: request.producer,
+            last_epoch: request.last_epoch.unwrap_or(NONE),
+            state: match request.is_committed {
+                None => State::Empty,
+                Some(true) => State::CompleteCommit,
+                Some(false) => State::CompleteAbort,
+            },
+            updated_ms: time_of_day,
+            marker_epoch: last.marker_epoch,
+            ..Transaction::new(request.producer.id, request.timeout_ms.unwrap_or(last.timeout_ms))
+        };
+        Ok(Outcome::Change(next, Ok(request.producer)))
+    }
+
+    /// Answers once the last change of an id is through: the source is asked nothing that could not be copied.
+    pub fn wait_for_rest(&mut self, id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        self.serve(Request::Rest(id.to_owned()), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
+    }
+
+    pub(super) fn rested(&self, id: &str) -> Result<Outcome, Error> {
+        let slot = self.slots.get(id).ok_or(Error::TransactionalIdNotFound)?;
+        if slot.is_busy() {
+            Err(Error::ConcurrentTransactions)
+        } else {
+            Ok(Outcome::Answer(slot.now.producer))
+        }
+    }
+
+    /// Lets an open transaction time out no sooner than then: the source may be committing it. False if none is open, or it is
+    /// being changed.
+    pub fn postpone_timeout(&mut self, id: &str, until_ms: i64) -> bool {
+        let Some(slot) = self.slots.get_mut(id) else { return false };
+        if let Some(before_ms) = slot.times_out_ms.filter(|at_ms| *at_ms < until_ms) {
+            slot.times_out_ms = Some(until_ms);
+            self.timers.remove(&(before_ms, id.into()));
+            self.timers.insert((until_ms, id.into()));
+        }
+        slot.now.state == State::Ongoing && !slot.is_changing
+    }
+
+    /// Aborts an open transaction as a timeout does.
+    pub fn abort(&mut self, id: &Arc<str>, now_ms: i64, effects: &mut Effects<R>) {
+        let open = self.slots.get(id).filter(|slot| !slot.is_changing && slot.now.state == State::Ongoing);
+        if let Some(next) = open.map(|slot| slot.now.fenced(self.time_of_day(now_ms))) {
+            self.change(id, Some(next), None, now_ms, effects);
+        }
+    }
+}

@@ -1,0 +1,352 @@
+//! A group at the source of a mirror, its copy here, and a cut at any moment.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use bytes::Bytes;
+use milena_coordinators::groups::{
+    Config, Error, OffsetChange, Response, Told,
+    classic::{self, JoinRequest, LeavingMember, Protocol, SyncRequest},
+    consumer::{self, LEAVING},
+    log::{OffsetValue, Partitions},
+};
+use proptest::{prelude::*, test_runner::RngSeed};
+use uuid::Uuid;
+
+use crate::support::{TopicList, World, eager};
+
+const PARTITIONS: i32 = 6;
+/// Members with a lower number are connected here, the others to the source.
+const CONNECTED_HERE: usize = 3;
+
+fn world() -> World<usize> {
+    World::new(Config { initial_rebalance_delay_ms: 0, ..eager() })
+}
+
+/// Does all that follows from a request, and returns the answers.
+fn settle(world: &mut World<usize>) -> Vec<(usize, Response)> {
+    world.settle();
+    while !world.work.is_empty() {
+        world.work_done();
+        world.settle();
+    }
+    std::mem::take(&mut world.replies)
+}
+
+#[derive(Clone, Debug, Default)]
+struct Member {
+    id: String,
+    /// Or generation.
+    epoch: i32,
+    owned: BTreeSet<i32>,
+    step: Step,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+enum Step {
+    #[default]
+    Away,
+    Join,
+    Sync(Vec<(String, Bytes)>),
+    Stable,
+    /// For the answer to that.
+    Waits(Box<Step>),
+}
+
+struct Mirrored {
+    source: World<usize>,
+    here: World<usize>,
+    members: [Member; 4],
+    is_classic: bool,
+    is_cut: bool,
+    /// Whether heartbeats leave out what has not changed.
+    is_terse: bool,
+    joins: u128,
+}
+
+impl Mirrored {
+    fn new(is_classic: bool) -> Self {
+        Self {
+            source: world(),
+            here: world(),
+            members: Default::default(),
+            is_classic,
+            is_cut: false,
+            is_terse: false,
+            joins: 0,
+        }
+    }
+
+    fn coordinator(&mut self, is_here: bool) -> &mut World<usize> {
+        let world = if is_here { &mut self.here } else { &mut self.source };
+        world.coordinator.see_topics(1, || Arc::new(TopicList([("a".to_owned(), PARTITIONS)].into())));
+        world
+    }
+
+    fn copy(&mut self, who: usize, told: Told) {
+        if who < CONNECTED_HERE && !self.is_cut {
+            let here = self.coordinator(true);
+            here.act(|here, now_ms, effects| here.copy_members("g", told, now_ms, effects)).unwrap();
+            here.act(|here, now_ms, effects| here.write_copy("g", who, now_ms, effects));
+            assert_eq!(settle(here), [(who, Response::Copied(Ok(())))]);
+        }
+    }
+
+    fn join_request(&self, who: usize) -> JoinRequest {
+        JoinRequest {
+            group_id: "g".to_owned(),
+            member_id: self.members[who].id.clone(),
+            group_instance_id: None,
+            client_id: who.to_string(),
+            client_host: String::new(),
+            session_timeout_ms: 45_000,
+            rebalance_timeout_ms: 60_000,
+            protocol_type: "work".to_owned(),
+            protocols: vec![Protocol { name: "even".to_owned(), metadata: Bytes::new() }],
+            requires_known_member_id: true,
+            supports_skip_assignment: true,
+            member_id_suffix: Uuid::from_u128(self.joins),
+        }
+    }
+
+    /// A member sends its next request.
+    fn act(&mut self, who: usize) {
+        if self.members[who].step == Step::Away {
+            self.members[who] = Member { step: Step::Join, ..Member::default() };
+        }
+        if !self.is_classic {
+            return self.beat(who, self.members[who].epoch);
+        }
+        self.joins += 1;
+        let (Member { id: member_id, epoch: generation_id, step, .. }, is_cut) =
+            (self.members[who].clone(), self.is_cut);
+        let (join, group_id) = (self.join_request(who), "g".to_owned());
+        let world = self.coordinator(is_cut);
+        match step.clone() {
+            Step::Away | Step::Waits(_) => return,
+            Step::Join => world.act(|group, now_ms, effects| group.join(join, who, now_ms, effects)),
+            Step::Sync(assignments) => {
+                let (group_instance_id, protocol_type, protocol_name) = (None, None, None);
+                let request = SyncRequest {
+                    group_id,
+                    generation_id,
+                    member_id,
+                    group_instance_id,
+                    protocol_type,
+                    protocol_name,
+                    assignments,
+                };
+                world.act(|group, now_ms, effects| group.sync(request, who, now_ms, effects));
+            }
+            Step::Stable => {
+                let request =
+                    classic::HeartbeatRequest { group_id, generation_id, member_id, group_instance_id: None };
+                if let Err(error) = world.act(|group, now_ms, _| group.heartbeat(&request, now_ms)) {
+                    assert_eq!(error, Error::RebalanceInProgress);
+                    self.members[who].step = Step::Join;
+                }
+                return;
+            }
+        }
+        self.members[who].step = Step::Waits(Box::new(step));
+        self.hear_answers();
+    }
+
+    fn hear_answers(&mut self) {
+        for (who, response) in settle(self.coordinator(self.is_cut)) {
+            match response {
+                Response::Join(joined) if joined.error.is_none() => {
+                    self.copy(who, Told::Joined(Box::new((self.join_request(who), joined.clone()))));
+                    let share = |place| (0..6_u8).skip(place).step_by(joined.members.len()).collect();
+                    let shares = joined
+                        .members
+                        .iter()
+                        .enumerate()
+                        .map(|(place, one)| (one.member_id.clone(), share(place)));
+                    let step = Step::Sync(shares.collect());
+                    self.members[who] =
+                        Member { id: joined.member_id, epoch: joined.generation_id, owned: [].into(), step };
+                }
+                Response::Join(refused) => {
+                    // Only a member that has never been in a generation may be asked to begin anew.
+                    let is_new = self.members[who].epoch == 0;
+                    let id = match refused.error {
+                        Some(Error::MemberIdRequired) => refused.member_id,
+                        Some(Error::UnknownMemberId) if is_new => String::new(),
+                        other => panic!("{other:?}"),
+                    };
+                    self.members[who] = Member { id, step: Step::Join, ..Member::default() };
+                }
+                Response::Sync(synced) if synced.error.is_none() => {
+                    let member = &mut self.members[who];
+                    (member.owned, member.step) =
+                        (synced.assignment.iter().map(|one| i32::from(*one)).collect(), Step::Stable);
+                    let (member_id, generation_id) = (member.id.clone(), member.epoch);
+                    self.copy(
+                        who,
+                        Told::Assigned { member_id, generation_id, assignment: synced.assignment },
+                    );
+                }
+                Response::Sync(refused) => {
+                    let may = [Error::RebalanceInProgress, Error::IllegalGeneration];
+                    assert!(may.contains(&refused.error.unwrap()), "{refused:?}");
+                    self.members[who].step = Step::Join;
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+
+    /// A member of the consumer protocol says what it has, and does at once what it is told.
+    fn beat(&mut self, who: usize, member_epoch: i32) {
+        let owned = self.members[who].owned.clone();
+        let mut request = consumer::HeartbeatRequest {
+            group_id: "g".to_owned(),
+            member_id: who.to_string(),
+            new_member_id: Uuid::nil(),
+            requires_member_id: true,
+            member_epoch,
+            instance_id: None,
+            rack_id: None,
+            rebalance_timeout_ms: (member_epoch == 0).then_some(60_000),
+            topics: (member_epoch == 0).then(|| ["a".to_owned()].into()),
+            regex: None,
+            viewer: None,
+            assignor: None,
+            owned: Some(Partitions::from_iter((!owned.is_empty()).then_some((TopicList::id("a"), owned)))),
+            client_id: who.to_string(),
+            client_host: String::new(),
+        };
+        request.owned.take_if(|_| self.is_terse);
+        let world = self.coordinator(self.is_cut);
+        world.act(|group, now_ms, effects| group.consumer_heartbeat(request.clone(), who, now_ms, effects));
+        let told = match settle(world).pop() {
+            Some((_, Response::ConsumerHeartbeat(Ok(told)))) => told,
+            other => panic!("{other:?}"),
+        };
+        self.copy(who, Told::Heartbeat(Box::new((request, told.clone()))));
+        let member = &mut self.members[who];
+        (member.epoch, member.step) = (told.member_epoch, Step::Stable);
+        if let Some(assignment) = told.assignment {
+            member.owned = assignment.into_values().flatten().collect();
+        }
+        let owned: Vec<i32> = self.members.iter().flat_map(|member| member.owned.iter().copied()).collect();
+        assert_eq!(owned.len(), BTreeSet::from_iter(&owned).len(), "two owners: {:?}", self.members);
+    }
+
+    fn leave(&mut self, who: usize) {
+        if self.members[who].step != Step::Stable {
+            return;
+        }
+        if self.is_classic {
+            let member_id = self.members[who].id.clone();
+            let leaving = vec![LeavingMember { member_id: member_id.clone(), group_instance_id: None }];
+            self.source.act(|group, now_ms, effects| group.leave("g", leaving, now_ms, effects)).unwrap();
+            self.copy(who, Told::Gone(vec![member_id]));
+            self.hear_answers();
+        } else {
+            self.beat(who, LEAVING);
+        }
+        self.members[who] = Member::default();
+    }
+
+    /// Requests that wait at the source are asked here, and the member that is connected there is left behind.
+    fn cut(&mut self) {
+        self.is_cut = true;
+        self.members[CONNECTED_HERE] = Member::default();
+        for member in &mut self.members {
+            if let Step::Waits(step) = member.step.clone() {
+                member.step = *step;
+            }
+        }
+    }
+
+    fn calm_down(&mut self) {
+        let present: Vec<usize> = (0..4).filter(|who| self.members[*who].step != Step::Away).collect();
+        for _ in 0..20 {
+            present.iter().for_each(|who| self.act(*who));
+        }
+        let mut owned: Vec<i32> =
+            self.members.iter().flat_map(|member| member.owned.iter().copied()).collect();
+        owned.sort_unstable();
+        assert!(present.is_empty() || owned == Vec::from_iter(0..PARTITIONS), "{:?}", self.members);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 300, failure_persistence: None, rng_seed: RngSeed::Fixed(32), ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn members_go_on_whenever_the_cut_comes(is_classic: bool, ops in prop::collection::vec((0..12_u8, 0..4_usize), 1..80)) {
+        let mut group = Mirrored::new(is_classic);
+        for (op, who) in ops {
+            match op {
+                0 => group.leave(who),
+                1 => group.here.move_coordinator(0),
+                // Longer than any session: a copy has none.
+                2 => group.here.advance_to(group.here.now_ms + 100_000),
+                _ => group.act(who),
+            }
+        }
+        group.cut();
+        group.calm_down();
+    }
+}
+
+#[test]
+fn a_group_that_is_all_here_keeps_what_it_has() {
+    for is_classic in [true, false] {
+        let mut group = Mirrored::new(is_classic);
+        (0..CONNECTED_HERE).for_each(|who| group.act(who));
+        group.calm_down();
+        let before = group.members.clone();
+        group.here.move_coordinator(0);
+        group.cut();
+        group.calm_down();
+        for (before, after) in before.iter().zip(&group.members) {
+            assert_eq!(before.owned, after.owned);
+            assert!(!is_classic || before.epoch == after.epoch, "no rebalance");
+        }
+    }
+}
+
+#[test]
+fn a_heartbeat_that_was_given_up_during_the_cut_may_be_repeated() {
+    let mut group = Mirrored::new(false);
+    group.act(0);
+    group.cut();
+    group.is_terse = true;
+    let epoch = group.members[0].epoch;
+    for _ in 0..2 {
+        group.beat(0, epoch);
+        assert!(group.members[0].epoch > epoch && group.members[0].owned.len() == 6);
+    }
+}
+
+#[test]
+fn an_offset_of_the_source_replaces_only_what_was_here_when_it_was_asked_for() {
+    let mut here = world();
+    let mut copy = |offset: Option<i64>, replaces| {
+        let value = offset.map(|offset| OffsetValue {
+            offset,
+            leader_epoch: -1,
+            metadata: String::new(),
+            commit_timestamp_ms: 0,
+            expire_timestamp_ms: None,
+            topic_id: None,
+        });
+        let changes = vec![OffsetChange { topic: "a".into(), partition: 0, replaces, value }];
+        here.act(|here, now_ms, effects| here.copy_offsets("g", changes, 0, now_ms, effects));
+        let answer = settle(&mut here).pop().unwrap().1;
+        let offset = here.coordinator.committed("g").next().map(|(.., at)| at.value.offset);
+        (answer, offset)
+    };
+    let (done, overtaken) = (Response::Copied(Ok(())), Response::Copied(Err(Error::UnstableOffsetCommit)));
+    assert_eq!(copy(Some(5), None), (done.clone(), Some(5)));
+    assert_eq!(copy(Some(3), None), (overtaken.clone(), Some(5)));
+    assert_eq!(copy(Some(7), Some(0)), (done.clone(), Some(7)));
+    assert_eq!(copy(None, Some(0)), (overtaken, Some(7)));
+    assert_eq!(copy(None, Some(1)), (done, None));
+    assert!(here.coordinator.is_empty());
+}

@@ -1,0 +1,230 @@
+//! Which committed offsets of the source are taken over, and which go back to it.
+//!
+//! What comes from the source has neither a leader epoch nor a topic id. The source's epochs mean nothing here, and a topic
+//! id tells an offset that was committed to this cluster's own coordinator.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
+
+use milena_coordinators::groups::{
+    OffsetChange,
+    log::OffsetValue,
+    offsets::{CommittedOffset, FetchedOffset},
+};
+
+/// An offset that stands still is written again after this time. Else it could expire here right after the cut, while it has
+/// members at the source that keep it alive.
+const RENEWAL_MS: i64 = 12 * 3_600_000;
+
+/// Topic and partition.
+pub type Place = (Arc<str>, i32);
+/// The offsets of a group here, before the source was asked.
+pub type Known = BTreeMap<Place, CommittedOffset>;
+/// The source's answer for all offsets of a group.
+pub type Theirs = BTreeMap<Place, FetchedOffset>;
+
+/// Compares groups with the source's, time after time.
+#[derive(Debug, Default)]
+pub struct OffsetFollower {
+    /// Records of groups that the source contradicted the last time, and this time.
+    doubted: [HashSet<(String, i64)>; 2],
+}
+
+impl OffsetFollower {
+    /// The next comparison of all groups begins.
+    pub fn begin(&mut self) {
+        let [last, now] = &mut self.doubted;
+        *last = std::mem::take(now);
+    }
+
+    /// All that is different at the source. At the cut all of it is taken over.
+    pub fn differences(known: &Known, theirs: &Theirs, time_of_day_ms: i64) -> Vec<OffsetChange> {
+        let change = |place: &Place, value| {
+            let replaces = known.get(place).map(|known| known.record_offset);
+            OffsetChange { topic: place.0.clone(), partition: place.1, replaces, value }
+        };
+        let is_gone = |place| theirs.get(place).is_none_or(|there| there.error.is_none() && there.offset < 0);
+        let mut changes: Vec<_> =
+            known.keys().filter(|place| is_gone(*place)).map(|place| change(place, None)).collect();
+        for (place, there) in theirs.iter().filter(|(_, there)| there.error.is_none() && there.offset >= 0) {
+            let is_same = known.get(place).is_some_and(|CommittedOffset { value, .. }| {
+                (value.offset, &value.metadata, value.topic_id) == (there.offset, &there.metadata, None)
+                    && time_of_day_ms.saturating_sub(value.commit_timestamp_ms) < RENEWAL_MS
+            });
+            if !is_same {
+                let value = OffsetValue {
+                    offset: there.offset,
+                    leader_epoch: -1,
+                    metadata: there.metadata.clone(),
+                    commit_timestamp_ms: time_of_day_ms,
+                    expire_timestamp_ms: None,
+                    topic_id: None,
+                };
+                changes.push(change(place, Some(value)));
+            }
+        }
+        changes
+    }
+
+    /// Before the cut: keeps of the differences what is safe to go on from if the source is lost now.
+    ///
+    /// An offset goes no further than the log here (`end`), or records that are written after such a cut would be skipped. It
+    /// goes back only when the source says so twice: a transaction that ended there may not have reached its groups yet.
+    pub fn keep_safe(
+        &mut self,
+        group_id: &str,
+        known: &Known,
+        changes: &mut Vec<OffsetChange>,
+        end: &dyn Fn(&Place) -> Option<i64>,
+    ) {
+        let [last, now] = &mut self.doubted;
+        changes.retain_mut(|change| {
+            let place = (change.topic.clone(), change.partition);
+            let here = known.get(&place);
+            match (&mut change.value, here) {
+                (Some(there), _) if here.is_none_or(|here| there.offset >= here.value.offset) => {
+                    let (Some(end), here) = (end(&place), here.map(|here| here.value.offset)) else {
+                        return false;
+                    };
+                    let reached = there.offset.min(end).max(here.unwrap_or(0));
+                    let is_news = reached == there.offset || Some(reached) != here;
+                    there.offset = reached;
+                    is_news
+                }
+                _ => here.is_some_and(|here| {
+                    let record = (group_id.to_owned(), here.record_offset);
+                    let is_confirmed = last.contains(&record);
+                    now.insert(record);
+                    is_confirmed
+                }),
+            }
+        });
+    }
+}
+
+/// For the way back: what was committed here and is different at the source. A mere copy may be older than the source's.
+pub fn offsets_to_return<'a>(
+    known: &'a Known,
+    theirs: &'a Theirs,
+) -> impl Iterator<Item = (&'a Place, &'a OffsetValue)> {
+    let own =
+        known.iter().map(|(place, known)| (place, &known.value)).filter(|(_, own)| own.topic_id.is_some());
+    own.filter(|(place, own)| {
+        theirs.get(*place).is_none_or(|there| (there.offset, &there.metadata) != (own.offset, &own.metadata))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_coordinators::groups::Error;
+    use proptest::{prelude::*, test_runner::RngSeed};
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn place() -> Place {
+        ("a".into(), 0)
+    }
+
+    fn source(offset: Option<i64>) -> Theirs {
+        let fetched = |offset| FetchedOffset {
+            partition: 0,
+            offset,
+            leader_epoch: 9,
+            metadata: String::new(),
+            error: None,
+        };
+        offset.map(|offset| (place(), fetched(offset))).into_iter().collect()
+    }
+
+    /// One offset here, and its follower.
+    #[derive(Default)]
+    struct Here {
+        known: Known,
+        records: i64,
+        follower: OffsetFollower,
+    }
+
+    impl Here {
+        fn offset(&self) -> Option<i64> {
+            self.known.get(&place()).map(|known| known.value.offset)
+        }
+
+        fn follow(&mut self, theirs: &Theirs, end: i64, now_ms: i64) {
+            self.follower.begin();
+            let mut changes = OffsetFollower::differences(&self.known, theirs, now_ms);
+            self.follower.keep_safe("g", &self.known, &mut changes, &|_| Some(end));
+            for change in changes {
+                self.records += 1;
+                let committed = |value| CommittedOffset { value, record_offset: self.records, reached_ms: 0 };
+                self.known = change.value.map(|value| (place(), committed(value))).into_iter().collect();
+            }
+        }
+    }
+
+    #[test]
+    fn one_stale_answer_takes_nothing_back_and_a_reset_follows() {
+        for back in [Some(5), None] {
+            let mut here = Here::default();
+            for there in [Some(10), back, Some(10), back] {
+                here.follow(&source(there), 100, 0);
+                assert_eq!(here.offset(), Some(10));
+            }
+            here.follow(&source(back), 100, 0);
+            assert_eq!(here.offset(), back);
+        }
+    }
+
+    #[test]
+    fn an_offset_that_the_source_cannot_tell_stays() {
+        let mut here = Here::default();
+        here.follow(&source(Some(10)), 100, 0);
+        let mut unstable = source(Some(-1));
+        unstable.values_mut().for_each(|there| there.error = Some(Error::UnstableOffsetCommit));
+        assert_eq!(OffsetFollower::differences(&here.known, &unstable, 0), []);
+    }
+
+    #[test]
+    fn an_idle_offset_is_renewed_before_it_can_expire() {
+        let mut here = Here::default();
+        for (now_ms, records) in [(0, 1), (RENEWAL_MS - 1, 1), (RENEWAL_MS, 2)] {
+            here.follow(&source(Some(10)), 100, now_ms);
+            assert_eq!(here.records, records);
+        }
+    }
+
+    #[test]
+    fn only_what_was_committed_here_goes_back() {
+        let mut here = Here::default();
+        here.follow(&source(Some(10)), 100, 0);
+        assert_eq!(offsets_to_return(&here.known, &source(Some(20))).count(), 0);
+        here.known.values_mut().for_each(|known| known.value.topic_id = Some(Uuid::max()));
+        assert_eq!(offsets_to_return(&here.known, &source(Some(20))).count(), 1);
+        assert_eq!(offsets_to_return(&here.known, &source(Some(10))).count(), 0);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), ..ProptestConfig::default() })]
+
+        #[test]
+        fn offsets_stay_within_the_log_and_come_to_rest(
+            steps in prop::collection::vec((prop::option::weighted(0.9, 0..100_i64), 0..10_i64), 1..30),
+        ) {
+            let (mut here, mut end) = (Here::default(), 0);
+            for (there, fetched) in &steps {
+                end += fetched;
+                here.follow(&source(*there), end, 0);
+                prop_assert!(here.offset().is_none_or(|offset| offset <= end));
+                prop_assert!(here.known.values().all(|known| known.value.leader_epoch == -1));
+            }
+            let there = steps[steps.len() - 1].0;
+            here.follow(&source(there), end, 0);
+            prop_assert_eq!(here.offset(), there.map(|there| there.min(end)));
+            let records = here.records;
+            here.follow(&source(there), end, 0);
+            prop_assert_eq!(here.records, records);
+        }
+    }
+}

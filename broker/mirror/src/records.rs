@@ -1,0 +1,17 @@
+//! The way of records: whether a log here is the beginning of the source's, what is stored, and when the cut may come.
+
+mod compare;
+mod cursor;
+mod fault;
+mod lag;
+mod ready;
+mod rewrite;
+#[cfg(test)]
+mod tests;
+
+pub use compare::{OwnLog, is_stored};
+pub use cursor::{Answer, Cursor, Step, Taken};
+pub use fault::{Fault, Faults};
+pub use lag::LagClock;
+pub use ready::{Ends, Fingerprint, Readiness, Sighting};
+pub use rewrite::rewrite;

@@ -1,0 +1,128 @@
+//! How far a partition is behind its source. Times are milliseconds of a clock that nobody sets.
+
+use milena_crds::mirror::Lag;
+
+/// What the source had when, and how far the log has come.
+#[derive(Clone, Copy, Debug)]
+pub struct LagClock {
+    position: i64,
+    /// None until the source has answered.
+    source_end: Option<i64>,
+    /// The log has all that the source had then. Until that is known: when its newest record was made.
+    had_all_at: i64,
+    is_estimate: bool,
+    /// An end of the source that the log has not reached yet, and when that was heard.
+    goal: (i64, i64),
+    moved_at: i64,
+}
+
+impl LagClock {
+    /// For a log that ends at `position`.
+    pub fn new(position: i64, now: i64) -> LagClock {
+        let goal = (i64::MAX, now);
+        LagClock { position, source_end: None, had_all_at: now, is_estimate: true, goal, moved_at: now }
+    }
+
+    /// The source ends at `source_end`, and the log at `position`. `heard_before`: the source's last answer that left this
+    /// partition as it was. `record_age`: of the newest record that came.
+    pub fn on_answer(
+        &mut self,
+        position: i64,
+        source_end: i64,
+        record_age: Option<i64>,
+        heard_before: i64,
+        now: i64,
+    ) {
+        if position != self.position || self.records() == 0 {
+            self.moved_at = now;
+        }
+        if position >= source_end {
+            self.had_all(now, source_end, now);
+        } else if self.source_end.is_some() && self.records() == 0 {
+            self.had_all(heard_before.max(self.had_all_at), source_end, now);
+        } else if position >= self.goal.0 {
+            self.had_all(self.goal.1, source_end, now);
+        } else if self.is_estimate {
+            if self.source_end.is_none() {
+                self.goal = (source_end, now);
+            }
+            if let Some(age) = record_age {
+                self.had_all_at = now.saturating_sub(age).min(self.goal.1);
+            }
+        }
+        (self.position, self.source_end) = (position, Some(source_end));
+    }
+
+    fn had_all(&mut self, at: i64, source_end: i64, now: i64) {
+        (self.had_all_at, self.is_estimate, self.goal) = (at, false, (source_end, now));
+    }
+
+    /// The source, which was heard last at `heard`, is not listened to any more.
+    pub fn on_break(&mut self, heard: i64) {
+        self.had_all_at = self.had_all_at(Some(heard));
+    }
+
+    fn had_all_at(&self, heard: Option<i64>) -> i64 {
+        let has_all = self.source_end.is_some() && self.records() == 0;
+        heard.filter(|_| has_all).map_or(self.had_all_at, |heard| heard.max(self.had_all_at))
+    }
+
+    /// The source's high watermark, if it was heard.
+    pub fn source_end(&self) -> Option<i64> {
+        self.source_end
+    }
+
+    fn records(&self) -> i64 {
+        self.source_end.map_or(0, |end| end.saturating_sub(self.position).max(0))
+    }
+
+    /// `heard`: the source's last answer, where the partition follows it; an idle partition is not named in answers.
+    pub fn lag(&self, heard: Option<i64>, now: i64) -> Lag {
+        Lag { records: self.records(), seconds: now.saturating_sub(self.had_all_at(heard)).max(0) / 1000 }
+    }
+
+    /// Whether the log is known to have had all within so many seconds.
+    pub fn is_within(&self, seconds: i64, heard: i64, now: i64) -> bool {
+        !self.is_estimate && self.lag(Some(heard), now).seconds < seconds
+    }
+
+    /// Since when the log is behind without getting on.
+    pub fn stuck_since(&self) -> Option<i64> {
+        (self.records() > 0).then_some(self.moved_at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lag(clock: &LagClock, heard: Option<i64>, now: i64) -> (i64, i64) {
+        let Lag { records, seconds } = clock.lag(heard, now);
+        (records, seconds)
+    }
+
+    #[test]
+    fn a_first_copy_is_as_far_behind_as_its_newest_record_is_old() {
+        let mut clock = LagClock::new(0, 0);
+        clock.on_answer(10, 100, Some(3_600_000), 0, 1_000);
+        assert_eq!(lag(&clock, Some(1_000), 1_000), (90, 3_600));
+        assert!(!clock.is_within(i64::MAX, 1_000, 1_000));
+        // Whatever timestamps say, it has all that the source had at the first answer.
+        clock.on_answer(100, 120, Some(3_600_000), 4_000, 5_000);
+        assert_eq!(lag(&clock, Some(5_000), 5_000), (20, 4));
+        assert!(clock.is_within(10, 5_000, 5_000));
+    }
+
+    #[test]
+    fn an_idle_partition_is_behind_once_the_source_is_not_heard() {
+        let mut clock = LagClock::new(5, 0);
+        clock.on_answer(5, 5, None, 0, 0);
+        assert_eq!(lag(&clock, Some(60_000), 60_400), (0, 0));
+        clock.on_answer(6, 9, None, 60_000, 60_500);
+        assert_eq!(lag(&clock, Some(62_000), 62_000), (3, 2));
+        assert_eq!(clock.stuck_since(), Some(60_500));
+        clock.on_answer(9, 9, None, 62_000, 62_500);
+        clock.on_break(70_000);
+        assert_eq!(lag(&clock, None, 100_000), (0, 30));
+    }
+}

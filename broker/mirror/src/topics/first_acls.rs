@@ -1,0 +1,111 @@
+//! DescribeAcls in its first version, the only one before Kafka 2.0. The crate of schemas begins with the second.
+
+use anyhow::{Result, ensure};
+use kafka_protocol::{
+    messages::{
+        DescribeAclsRequest, DescribeAclsResponse,
+        describe_acls_response::{AclDescription, DescribeAclsResource},
+    },
+    protocol::{
+        Decodable, Encodable, HeaderVersion, Message, Request, StrBytes, VersionRange,
+        buf::{ByteBuf, ByteBufMut},
+    },
+};
+
+const FIRST_VERSION: VersionRange = VersionRange { min: 0, max: 0 };
+/// Any kind of resource; no name, principal or host; any operation and permission.
+const ANY_RULE: [u8; 9] = [1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 1];
+
+/// Asks for every rule.
+#[derive(Debug)]
+pub struct AllRules;
+
+/// The answer, as later versions have it: every name is a literal one.
+#[derive(Debug)]
+pub struct Rules(pub DescribeAclsResponse);
+
+impl Request for AllRules {
+    const KEY: i16 = DescribeAclsRequest::KEY;
+    type Response = Rules;
+}
+
+impl Message for AllRules {
+    const VERSIONS: VersionRange = FIRST_VERSION;
+    const DEPRECATED_VERSIONS: Option<VersionRange> = None;
+}
+
+impl Message for Rules {
+    const VERSIONS: VersionRange = FIRST_VERSION;
+    const DEPRECATED_VERSIONS: Option<VersionRange> = None;
+}
+
+impl HeaderVersion for AllRules {
+    fn header_version(_: i16) -> i16 {
+        1
+    }
+}
+
+impl HeaderVersion for Rules {
+    fn header_version(_: i16) -> i16 {
+        0
+    }
+}
+
+impl Encodable for AllRules {
+    fn encode<B: ByteBufMut>(&self, out: &mut B, _: i16) -> Result<()> {
+        out.put_slice(&ANY_RULE);
+        Ok(())
+    }
+
+    fn compute_size(&self, _: i16) -> Result<usize> {
+        Ok(ANY_RULE.len())
+    }
+}
+
+impl Decodable for AllRules {
+    fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> Result<AllRules> {
+        ensure!(*bytes.try_get_bytes(ANY_RULE.len())? == ANY_RULE, "not every rule is asked for");
+        Ok(AllRules)
+    }
+}
+
+/// A client never needs it; the trait of requests asks for it.
+impl Encodable for Rules {
+    fn encode<B: ByteBufMut>(&self, out: &mut B, version: i16) -> Result<()> {
+        self.0.encode(out, version)
+    }
+
+    fn compute_size(&self, version: i16) -> Result<usize> {
+        self.0.compute_size(version)
+    }
+}
+
+impl Decodable for Rules {
+    fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> Result<Rules> {
+        let mut response = DescribeAclsResponse::default()
+            .with_throttle_time_ms(bytes.try_get_i32()?)
+            .with_error_code(bytes.try_get_i16()?)
+            .with_error_message(Some(string(bytes)?));
+        for _ in 0..bytes.try_get_i32()? {
+            let mut resource = DescribeAclsResource::default()
+                .with_resource_type(bytes.try_get_i8()?)
+                .with_resource_name(string(bytes)?);
+            for _ in 0..bytes.try_get_i32()? {
+                let rule = AclDescription::default()
+                    .with_principal(string(bytes)?)
+                    .with_host(string(bytes)?)
+                    .with_operation(bytes.try_get_i8()?)
+                    .with_permission_type(bytes.try_get_i8()?);
+                resource.acls.push(rule);
+            }
+            response.resources.push(resource);
+        }
+        Ok(Rules(response))
+    }
+}
+
+/// Empty where it is null.
+fn string(bytes: &mut impl ByteBuf) -> Result<StrBytes> {
+    let length = usize::try_from(bytes.try_get_i16()?).unwrap_or(0);
+    Ok(StrBytes::from_utf8(bytes.try_get_bytes(length)?)?)
+}

@@ -1,0 +1,137 @@
+//! Settings of a mirrored topic: those that hold at the source, wherever they come from there.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use milena_control::ConfigChanges;
+use milena_crds::settings::{Config, Setting, effective, topic_setting};
+
+const MIN_IN_SYNC: &str = "min.insync.replicas";
+/// How DescribeConfigs says that the topic itself has a setting.
+const SET_ON_TOPIC: i8 = 1;
+/// Kafka 3.6 has put two settings in the place of this one.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_BOUNDS: [&str; 2] = ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
+
+/// What holds for a topic at the source, by name.
+#[derive(Clone, Debug, Default)]
+pub struct SourceSettings(pub BTreeMap<String, SourceSetting>);
+
+/// One setting there.
+#[derive(Clone, Debug)]
+pub struct SourceSetting {
+    /// Its value.
+    pub value: String,
+    /// Whether the topic itself has it, and not its brokers.
+    pub is_own: bool,
+}
+
+/// What a topic here goes by where it sets nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct Defaults<'a> {
+    /// What is set for brokers.
+    pub brokers: &'a Config,
+    /// `min.insync.replicas` of a topic with so many replicas.
+    pub min_in_sync: usize,
+    /// How many it has.
+    pub replicas: usize,
+}
+
+/// Whether a setting names brokers or the storage of one cluster, and so means nothing in the other.
+fn is_of_one_cluster(name: &str) -> bool {
+    name.ends_with(".throttled.replicas")
+        || name.starts_with("remote.")
+        || name.starts_with("local.retention.")
+}
+
+/// The settings of a topic whose settings at the source may not be read: they delete nothing.
+#[must_use]
+pub fn cautious() -> Config {
+    let all = [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+    all.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect()
+}
+
+impl SourceSettings {
+    /// Reads an answer to DescribeConfigs.
+    #[must_use]
+    pub fn of(configs: &[DescribeConfigsResourceResult]) -> SourceSettings {
+        let read = |config: &DescribeConfigsResourceResult| {
+            let (value, is_own) = (config.value.as_ref()?.to_string(), config.config_source == SET_ON_TOPIC);
+            Some((config.name.to_string(), SourceSetting { value, is_own }))
+        };
+        SourceSettings(configs.iter().filter_map(read).collect())
+    }
+
+    /// Those that the topic itself has.
+    #[must_use]
+    pub fn own(&self) -> Config {
+        let own = self.0.iter().filter(|(_, setting)| setting.is_own);
+        own.map(|(name, setting)| (name.clone(), setting.value.as_str().into())).collect()
+    }
+
+    /// Each under the name that it has here.
+    fn renamed(&self) -> impl Iterator<Item = (&str, &SourceSetting)> {
+        let old = self.0.get(TIMESTAMP_DIFFERENCE);
+        let bounds = TIMESTAMP_BOUNDS.into_iter().filter(|name| !self.0.contains_key(*name));
+        let all = self.0.iter().map(|(name, setting)| (name.as_str(), setting));
+        all.filter(|(name, _)| *name != TIMESTAMP_DIFFERENCE)
+            .chain(bounds.filter_map(move |it| Some((it, old?))))
+    }
+
+    /// What has to change in a topic's settings here for the same to hold, and the settings that cannot follow.
+    #[must_use]
+    pub fn changes_here(&self, ours: &Config, defaults: Defaults<'_>) -> (ConfigChanges, Vec<String>) {
+        let (mut changes, mut lacking, nothing) = (ConfigChanges::new(), Vec::new(), Config::new());
+        for (name, SourceSetting { value, is_own }) in self.renamed() {
+            let known = topic_setting(name).filter(|_| !is_of_one_cluster(name));
+            let Some(row) = known.filter(|row| row.check(value).is_ok()) else {
+                // Defaults of what we lack are many, and nobody has asked for them.
+                if (*is_own || known.is_some()) && !name.ends_with(".throttled.replicas") {
+                    lacking.push(format!("{name}={value}"));
+                }
+                continue;
+            };
+            let (value, inherited) = match name {
+                MIN_IN_SYNC => {
+                    let wanted = value.trim().parse().unwrap_or(1).min(defaults.replicas.max(1));
+                    (wanted.to_string(), defaults.min_in_sync.to_string())
+                }
+                _ => (row.kind.canonical(value), effective(row, &nothing, defaults.brokers).into_owned()),
+            };
+            let wanted = (*is_own || !row.kind.same(&value, &inherited)).then_some(value);
+            if !is_same(row, ours.get(name).map(|value| value.as_str()), wanted.as_deref()) {
+                changes.insert(name.to_owned(), wanted);
+            }
+        }
+        (changes, lacking)
+    }
+
+    /// What has to change at the source for it to have what the topic here sets. Its replicas are its own affair.
+    #[must_use]
+    pub fn changes_there(&self, ours: &Config) -> ConfigChanges {
+        let change = |(name, there): (&String, &SourceSetting)| {
+            let row = topic_setting(name).filter(|_| !is_of_one_cluster(name) && name != MIN_IN_SYNC)?;
+            let wanted = ours.get(name).map(|value| value.as_str());
+            let differs = match wanted {
+                Some(value) => !row.kind.same(value, &there.value),
+                // A value that we do not take was never here.
+                None => there.is_own && row.check(&there.value).is_ok(),
+            };
+            differs.then(|| (name.clone(), wanted.map(str::to_owned)))
+        };
+        self.0.iter().filter_map(change).collect()
+    }
+
+    /// Whether the source shows changes that it was asked for.
+    #[must_use]
+    pub fn shows(&self, changes: &ConfigChanges) -> bool {
+        changes.iter().all(|(name, wanted)| {
+            let own = self.0.get(name).filter(|setting| setting.is_own).map(|setting| setting.value.as_str());
+            topic_setting(name).is_none_or(|row| is_same(row, own, wanted.as_deref()))
+        })
+    }
+}
+
+fn is_same(row: &Setting, one: Option<&str>, other: Option<&str>) -> bool {
+    one.zip(other).map_or(one == other, |(one, other)| row.kind.same(one, other))
+}

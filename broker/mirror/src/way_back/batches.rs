@@ -1,0 +1,134 @@
+//! From batches of our log to batches that a client may produce.
+
+use bytes::Bytes;
+use milena_records::{
+    Batch, BatchBuilder, BatchHeader, Batches, HEADER_LEN, NO_PARTITION_LEADER_EPOCH, RecordsError,
+    TRANSACTIONAL_BIT, TimestampType, increment_sequence,
+};
+
+use super::{Kind, Piece, Run};
+
+/// What the records of one batch may take in memory.
+pub(super) const MAX_RECORDS_BYTES: usize = 100 << 20;
+
+/// A producer, and the sequence of its next record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Producer {
+    /// Producer id.
+    pub id: i64,
+    /// Producer epoch.
+    pub epoch: i16,
+    /// The sequence.
+    pub sequence: i32,
+}
+
+impl Producer {
+    pub(super) const NONE: Producer = Producer { id: -1, epoch: -1, sequence: -1 };
+}
+
+/// A batch on its way to the source.
+#[derive(Clone, Debug)]
+pub struct Outgoing {
+    /// With the offset that it has to get.
+    pub(super) header: BatchHeader,
+    records: Bytes,
+}
+
+impl Outgoing {
+    pub(super) fn new(run: &Run<'_>, producer: Producer) -> Result<Outgoing, RecordsError> {
+        // The checksum is made anew: damage must not pass as good.
+        run.batch.verify_crc()?;
+        let stored = &run.batch.header;
+        let is_as_produced = run.is_whole()
+            && !stored.is_message()
+            && !stored.attributes.has_delete_horizon()
+            && stored.timestamp_type() == TimestampType::CreateTime;
+        let bytes = if is_as_produced { Bytes::copy_from_slice(run.batch.bytes) } else { rebuild(run)? };
+        let header = BatchHeader::parse(&bytes)?;
+        let header = BatchHeader { attributes: header.attributes.without(TRANSACTIONAL_BIT), ..header };
+        Ok(Outgoing { header, records: bytes.slice(HEADER_LEN..) }.of(producer))
+    }
+
+    fn of(mut self, producer: Producer) -> Outgoing {
+        let header = &mut self.header;
+        (header.producer_id, header.producer_epoch) = (producer.id, producer.epoch);
+        header.base_sequence = producer.sequence;
+        self
+    }
+
+    /// The same records in a transaction of that producer.
+    #[must_use]
+    pub fn in_transaction_of(mut self, producer: Producer) -> Outgoing {
+        self.header.attributes = self.header.attributes.with(TRANSACTIONAL_BIT);
+        self.of(producer)
+    }
+
+    /// The offset that its first record has to get.
+    #[must_use]
+    pub fn offset(&self) -> i64 {
+        self.header.base_offset
+    }
+
+    /// Its producer, with the sequence that follows.
+    #[must_use]
+    pub fn next_producer(&self) -> Producer {
+        let sequence = increment_sequence(self.header.last_sequence(), 1);
+        Producer { id: self.header.producer_id, epoch: self.header.producer_epoch, sequence }
+    }
+
+    /// The batch as a Produce request carries it.
+    #[must_use]
+    pub fn to_bytes(&self) -> Bytes {
+        let header =
+            BatchHeader { base_offset: 0, partition_leader_epoch: NO_PARTITION_LEADER_EPOCH, ..self.header };
+        [&header.with_crc_of(&self.records).to_bytes(), &*self.records].concat().into()
+    }
+}
+
+fn rebuild(run: &Run<'_>) -> Result<Bytes, RecordsError> {
+    let mut batch = BatchBuilder::new(run.offsets.start).compression(run.batch.header.compression()?);
+    for record in &run.batch.records(MAX_RECORDS_BYTES)? {
+        let record = record?;
+        if run.offsets.contains(&record.offset) {
+            batch.append(record.timestamp, record.key, record.value, &record.headers.collect::<Vec<_>>())?;
+        }
+    }
+    batch.build()
+}
+
+/// The runs of a piece from an offset on.
+pub(super) fn runs(piece: Piece<'_>, from: i64) -> impl Iterator<Item = Result<Run<'_>, RecordsError>> {
+    Batches::new(piece.batches).flat_map(move |batch| match batch.and_then(|it| runs_of(it, piece, from)) {
+        Ok(runs) => runs.into_iter().map(Ok).collect(),
+        Err(error) => vec![Err(error)],
+    })
+}
+
+fn runs_of<'a>(batch: Batch<'a>, piece: Piece<'_>, from: i64) -> Result<Vec<Run<'a>>, RecordsError> {
+    let header = &batch.header;
+    let mut aborted = piece.aborted.iter().filter(|(id, _)| *id == header.producer_id);
+    let kind = if header.is_control() {
+        Kind::Marker
+    } else if header.is_transactional() && aborted.any(|(_, offsets)| offsets.contains(&header.base_offset)) {
+        Kind::Aborted
+    } else {
+        Kind::Visible
+    };
+    let wanted = from.max(header.base_offset)..header.next_offset().min(piece.end);
+    if wanted.is_empty() {
+        return Ok(Vec::new());
+    }
+    if i64::from(header.record_count) == header.next_offset() - header.base_offset {
+        return Ok(vec![Run { batch, offsets: wanted, kind }]);
+    }
+    let mut runs: Vec<Run<'a>> = Vec::new();
+    for record in &batch.records(MAX_RECORDS_BYTES)? {
+        let offset = record?.offset;
+        match runs.last_mut() {
+            _ if !wanted.contains(&offset) => {}
+            Some(run) if run.offsets.end == offset => run.offsets.end += 1,
+            _ => runs.push(Run { batch, offsets: offset..offset + 1, kind }),
+        }
+    }
+    Ok(runs)
+}

@@ -1,0 +1,221 @@
+//! A replica whose older records are in the bucket. Its log on disk, and all that replicas say to each other, know nothing of that:
+//! the log begins later, and followers and new replicas begin where it does. Only the leader reads the bucket.
+
+mod read;
+
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use milena_archive::{
+    manifest::Manifest,
+    tier::{ArchivedLog, Backlog, LocalLog, Origin},
+};
+use milena_storage::{Log, LogReader};
+use tracing::{debug, warn};
+
+use super::{Partition, exchanges::FollowerSlot};
+use crate::clock;
+
+/// A file beside the log: it was made empty for a partition that may have records in the bucket.
+const NOTE: &str = "begins-in-bucket";
+
+/// What a replica knows of the bucket.
+pub(super) struct Tiers {
+    log: Arc<ArchivedLog>,
+    /// The log is empty, and the bucket may have records at its offsets: it serves nothing until the manifest or a leader has told
+    /// where it begins (rule 20).
+    is_held: AtomicBool,
+}
+
+impl Partition {
+    /// A replica of a broker that has a bucket. `is_new`: its log has just been made.
+    #[must_use]
+    pub fn with_bucket(mut self, log: Arc<ArchivedLog>, is_new: bool) -> Partition {
+        let (reader, state) = (self.reader(), self.state());
+        let note = reader.dir().join(NOTE);
+        // The first replicas of a new topic wait for no bucket.
+        let is_late =
+            is_new && self.config().tier.enabled && (state.leader_epoch > 0 || !state.isr.contains(&self.me));
+        if is_late && let Err(error) = fs::File::create(&note) {
+            warn!(partition = %self.name(), %error, "the next start will not know that this log may begin in the bucket");
+        }
+        let is_held = reader.log_end_offset() == 0 && (is_late || note.exists());
+        self.tiers = Some(Box::new(Tiers { log, is_held: AtomicBool::new(is_held) }));
+        self
+    }
+
+    pub(super) fn listen_to_bucket(self: &Arc<Self>) {
+        let Some(archived) = self.archived() else { return };
+        let replica = Arc::downgrade(self);
+        archived.on_news(move || replica.upgrade().iter().for_each(|replica| replica.watchers.mark()));
+    }
+
+    /// Its part in the bucket, where the broker has one.
+    pub fn archived(&self) -> Option<&Arc<ArchivedLog>> {
+        self.tiers.as_ref().map(|tiers| &tiers.log)
+    }
+
+    /// Has the partition begin with the records of another cluster, if nothing was written to it yet.
+    pub fn begin_with(&self, origin: Origin) {
+        let Some(tiers) = &self.tiers else { return };
+        self.with_log(|log| {
+            if log.log_end_offset() == 0 {
+                tiers.log.set_origin(origin);
+                tiers.is_held.store(true, Ordering::Release);
+            }
+        });
+    }
+
+    /// Whether it waits to hear where its log begins.
+    pub fn is_held(&self) -> bool {
+        self.tiers.as_ref().is_some_and(|tiers| tiers.is_held.load(Ordering::Acquire))
+    }
+
+    /// The log begins where it has to. Answers whether that is news.
+    pub(super) fn release_hold(&self, log: &Log) -> bool {
+        let Some(tiers) = self.tiers.as_ref().filter(|_| self.is_held()) else { return false };
+        // One that stays costs the next start a look at the bucket.
+        let _ = fs::remove_file(log.dir().join(NOTE));
+        tiers.is_held.swap(false, Ordering::AcqRel)
+    }
+
+    /// Whether the topic is tiered, and this broker has a bucket.
+    pub fn is_tiered(&self) -> bool {
+        self.tiers.is_some() && self.config.load().tier.enabled
+    }
+
+    /// Whether records leave the disk only when the leader says so, which it does once the bucket has them (rule 18).
+    pub fn copies_to_bucket(&self) -> bool {
+        self.tiers.is_some() && self.config.load().tier.copies()
+    }
+
+    /// Whether compaction on disk has to keep tombstones: what they delete may be in the bucket.
+    pub fn keeps_tombstones(&self) -> bool {
+        self.is_tiered() || self.manifest().is_some_and(|manifest| !manifest.segments.is_empty())
+    }
+
+    /// The manifest, where this broker has read it since it leads. To be looked at after the start of the log on disk, which it
+    /// then reaches.
+    pub fn manifest(&self) -> Option<Arc<Manifest>> {
+        let (epoch, manifest) = self.archived()?.manifest()?;
+        self.leadership.covers(epoch).then_some(manifest)
+    }
+
+    /// The first offset of the partition, whose log on disk begins at `local_start`; none where only a manifest would tell.
+    pub(super) fn log_start_with(&self, local_start: i64) -> Option<i64> {
+        let Some(archived) = self.archived() else { return Some(local_start) };
+        // Before the manifest, which takes its place.
+        let wanted = archived.wanted_start();
+        match self.manifest() {
+            Some(manifest) if manifest.segments.is_empty() => Some(local_start.max(manifest.start)),
+            Some(manifest) => Some(wanted.max(manifest.start)),
+            None => (local_start == 0 || !self.is_tiered()).then_some(local_start),
+        }
+    }
+
+    /// Has the bucket let go of the records below `offset`, too, and answers where the partition begins then.
+    pub(super) fn delete_in_bucket(&self, offset: i64) -> Option<i64> {
+        let archived = self.archived()?;
+        let start = self.log_start_with(self.reader().log_start_offset()).unwrap_or(0).max(offset);
+        archived.delete_records(start);
+        Some(start)
+    }
+
+    /// Below this offset no leader will find records in the bucket.
+    pub(super) fn start_in_manifest(&self) -> i64 {
+        match self.manifest() {
+            Some(manifest) if !manifest.segments.is_empty() => manifest.start,
+            // Where none is written yet, an earlier leader may still write one.
+            Some(manifest) if self.is_tiered() && manifest.sequence > 0 => manifest.start,
+            _ if self.is_tiered() => 0,
+            _ => i64::MAX,
+        }
+    }
+
+    /// The sealed segments that wait for the bucket, where this broker leads.
+    pub fn backlog(&self) -> Backlog {
+        let reader = self.reader();
+        let copied_to = self.manifest().map_or(0, |manifest| manifest.end()).max(reader.log_start_offset());
+        let active = reader.active_segment();
+        if !self.is_leader() || !self.copies_to_bucket() || copied_to >= active.base_offset {
+            return Backlog::default();
+        }
+        let waiting = reader.sealed_segments(copied_to, i64::MIN).unwrap_or_default();
+        Backlog::of(&waiting, active.bytes, &self.config.load().tier, clock::now_ms())
+    }
+
+    /// Seals the segment that is appended to, if that is still the one at `base_offset`.
+    pub fn seal_segment(&self, base_offset: i64) {
+        let seal = |log: &mut Log| match log.reader().active_segment().base_offset == base_offset {
+            true => log.roll(clock::now_ms()),
+            false => Ok(()),
+        };
+        if let Some(Err(error)) = self.with_log(seal) {
+            debug!(partition = %self.name(), %error, "the segment stays open");
+        }
+    }
+}
+
+impl LocalLog for Partition {
+    fn reader(&self) -> Arc<LogReader> {
+        Partition::reader(self)
+    }
+
+    fn leads_in(&self, leader_epoch: i32) -> bool {
+        Partition::leads_in(self, leader_epoch)
+    }
+
+    fn stable_end(&self) -> i64 {
+        Partition::reader(self).last_stable_offset(self.high_watermark())
+    }
+
+    fn producers_at(&self, offset: i64) -> Vec<u8> {
+        self.with_log(|log| log.producers_at(offset)).unwrap_or_default()
+    }
+
+    fn drop_below(&self, leader_epoch: i32, offset: i64) {
+        let drop = |log: &mut Log| {
+            // A mirror compares its last batch on disk with the source's.
+            let most = self.high_watermark() - i64::from(self.is_mirrored());
+            Partition::leads_in(self, leader_epoch).then(|| log.delete_records(offset.min(most).max(0)))
+        };
+        match self.with_log(drop).flatten() {
+            Some(Ok(_)) => self.exchanges.each(FollowerSlot::queue),
+            Some(Err(error)) => debug!(partition = %self.name(), %error, "copied segments stay on disk"),
+            None => {}
+        }
+    }
+
+    fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool {
+        let go_on = |log: &mut Log| {
+            if !Partition::leads_in(self, leader_epoch) || log.log_end_offset() != log_end {
+                return false;
+            }
+            let begun = log.truncate_fully_and_start_at(offset, clock::now_ms());
+            if let Err(error) = begun.and_then(|()| log.assign_epoch(leader_epoch)) {
+                self.storage_error(&error);
+                return false;
+            }
+            let mut replica = self.replica.lock();
+            self.durable_end.store(offset, Ordering::Release);
+            self.high_watermark.store(offset, Ordering::Release);
+            replica.leader_mut().into_iter().for_each(|leader| leader.go_on_from(offset));
+            true
+        };
+        let went_on = self.with_log(go_on).unwrap_or(false);
+        self.announce_change();
+        went_on
+    }
+
+    fn note_start_known(&self, leader_epoch: i32) {
+        let release = |log: &mut Log| Partition::leads_in(self, leader_epoch) && self.release_hold(log);
+        if self.is_held() && self.with_log(release) == Some(true) {
+            self.announce_change();
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! What consumers ask of a replica that has records in two places. Records leave the disk at any moment, so whatever was looked for
+//! there counts only if the log still begins as early afterwards.
+
+use kafka_protocol::ResponseError;
+use milena_archive::tier::{Located, TierError, Wanted};
+use milena_protocol::Records;
+use milena_storage::FileSlice;
+
+use crate::{
+    FetchFrom, Fetched, FoundOffset, Partition, PartitionError, Reach, ReadLimits,
+    read::{ALWAYS_IN_MEMORY, left_in_file},
+    stalls::watched,
+};
+
+impl Partition {
+    /// The first offset of the partition, for a fetch from `offset`; -1 where it is not known.
+    pub(crate) fn start_for_fetch(&self, offset: i64) -> Result<i64, PartitionError> {
+        let local_start = self.reader().log_start_offset();
+        match self.log_start_with(local_start) {
+            Some(start) => Ok(start),
+            None if offset < local_start && !self.is_leader() => Err(self.not_leader()),
+            None => Ok(-1),
+        }
+    }
+
+    /// Fetches by `from_disk`, or what the cache has of the bucket. While that is nothing the fetch waits as for an append.
+    pub(crate) fn fetch_from_tiers(
+        &self,
+        mut from: FetchFrom,
+        limits: ReadLimits,
+        from_disk: impl Fn(FetchFrom) -> Result<Fetched, PartitionError>,
+    ) -> Result<Fetched, PartitionError> {
+        let Some(archived) = self.archived() else { return from_disk(from) };
+        loop {
+            let local_start = self.reader().log_start_offset();
+            if from.offset >= local_start {
+                let found = from_disk(from);
+                let found = found
+                    .and_then(|found| Ok(Fetched { aborted: self.aborted_on_disk(from, &found)?, ..found }));
+                if from.offset >= self.reader().log_start_offset() {
+                    return found;
+                }
+                continue;
+            }
+            let found = self.check_fetch(from)?;
+            let may_read = found.diverging.is_none() && (limits.max_bytes > 0 || limits.whole_batch);
+            let found = Fetched { is_from_bucket: may_read, ..found };
+            let Some(manifest) = self.manifest().filter(|_| may_read) else { return Ok(found) };
+            if from.offset < manifest.start {
+                // Retention was faster than this fetch, which the next check tells.
+                continue;
+            }
+            let ReadLimits { max_bytes, whole_batch, .. } = limits;
+            let wanted = Wanted { offset: from.offset, up_to: found.end, max_bytes, whole_batch };
+            match watched(|| archived.locate(&manifest, wanted)).map_err(|error| self.tier_error(&error))? {
+                Located::Later => return Ok(found),
+                Located::Beyond => from.offset = local_start,
+                Located::Records(slice, aborted) => {
+                    self.traffic.count_fetched(slice.len);
+                    let aborted = if from.reach == Reach::LastStableOffset { aborted } else { Vec::new() };
+                    return Ok(Fetched { records: self.cached(slice, limits)?, aborted, ..found });
+                }
+            }
+        }
+    }
+
+    /// Batches of the cache. They stay in their file unless they are few, or have to be converted.
+    fn cached(&self, slice: FileSlice, limits: ReadLimits) -> Result<Records, PartitionError> {
+        if slice.len > ALWAYS_IN_MEMORY && limits.in_memory < usize::MAX {
+            return Ok(left_in_file(slice));
+        }
+        let unreadable =
+            || self.error(ResponseError::KafkaStorageError, "the cache of old records cannot be read");
+        watched(|| slice.read()).ok().flatten().map(Records::Memory).ok_or_else(unreadable)
+    }
+
+    fn tier_error(&self, error: &TierError) -> PartitionError {
+        let code = match error {
+            TierError::Damaged { .. } => ResponseError::CorruptMessage,
+            // Clients try again after this one.
+            _ => ResponseError::KafkaStorageError,
+        };
+        self.error(code, error.to_string())
+    }
+
+    /// Whether an answer about old records needs a manifest that this leader has not read yet.
+    pub fn awaits_manifest(&self) -> bool {
+        self.is_leader()
+            && (self.is_held() || self.log_start_with(self.reader().log_start_offset()).is_none())
+    }
+
+    /// Where the partition begins, and where its log on disk does.
+    fn starts(&self) -> Result<(i64, i64), PartitionError> {
+        let local_start = self.reader().log_start_offset();
+        match self.log_start_with(local_start) {
+            Some(start) => Ok((start, local_start)),
+            None => Err(self.manifest_unknown()),
+        }
+    }
+
+    fn manifest_unknown(&self) -> PartitionError {
+        self.error(
+            ResponseError::OffsetNotAvailable,
+            "the bucket has not told yet what it has of this partition",
+        )
+    }
+
+    /// An offset, with the leader epoch that wrote it.
+    fn found_at(&self, offset: i64) -> FoundOffset {
+        let reader = self.reader();
+        let leader_epoch = match offset < reader.log_start_offset() {
+            true => self.manifest().and_then(|manifest| manifest.epoch_at(offset)),
+            false => reader.epoch_at(offset),
+        };
+        FoundOffset { offset, timestamp: -1, leader_epoch: leader_epoch.unwrap_or(-1) }
+    }
+
+    /// The log start offset.
+    ///
+    /// # Errors
+    /// OFFSET_NOT_AVAILABLE until the manifest is read: a consumer that began later would miss records.
+    pub fn earliest_offset(&self) -> Result<FoundOffset, PartitionError> {
+        match self.starts() {
+            Ok((start, _)) => Ok(self.found_at(start)),
+            // A follower that is asked for what it has itself.
+            Err(_) if !self.is_leader() => Ok(self.earliest_local_offset()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The last offset in the bucket (KIP-1005).
+    ///
+    /// # Errors
+    /// As [`Partition::earliest_offset`].
+    pub fn latest_tiered_offset(&self) -> Result<FoundOffset, PartitionError> {
+        self.starts()?;
+        let last = self.manifest().and_then(|manifest| manifest.segments.last().map(|last| last.end - 1));
+        Ok(last.map_or(FoundOffset::NONE, |last| self.found_at(last)))
+    }
+
+    /// The first offset that is yet to be copied to the bucket (KIP-1023).
+    ///
+    /// # Errors
+    /// As [`Partition::earliest_offset`].
+    pub fn earliest_pending_offset(&self) -> Result<FoundOffset, PartitionError> {
+        if !self.is_tiered() {
+            return Ok(FoundOffset::NONE);
+        }
+        let (_, local_start) = self.starts()?;
+        Ok(self.found_at(self.manifest().map_or(0, |manifest| manifest.end()).max(local_start)))
+    }
+
+    /// Where a leader epoch ended that the log on disk has nothing of.
+    pub(crate) fn epoch_end_in_bucket(&self, epoch: i32) -> Option<(i32, i64)> {
+        let manifest = self.manifest().filter(|_| epoch >= 0)?;
+        manifest.epoch_end(epoch).filter(|(_, end)| *end <= self.reader().log_start_offset())
+    }
+
+    /// As [`Partition::offset_for_time`], in the bucket first.
+    ///
+    /// # Errors
+    /// The same; the bucket does not answer, or what it has is damaged.
+    pub async fn search_time(&self, reach: Reach, time_ms: i64) -> Result<FoundOffset, PartitionError> {
+        loop {
+            let (start, local_start) = self.starts()?;
+            if let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) {
+                let found = archived.offset_for_time(&manifest, start..local_start, time_ms).await;
+                if let Some(found) = found.map_err(|error| self.tier_error(&error))? {
+                    return self.readable(reach, self.tells_latest(reach)?, Some(found));
+                }
+            }
+            let found = self.offset_for_time(reach, time_ms);
+            if self.archived().is_none() || self.reader().log_start_offset() == local_start {
+                return found;
+            }
+        }
+    }
+
+    /// As [`Partition::max_timestamp_offset`], in the bucket, too.
+    ///
+    /// # Errors
+    /// As [`Partition::search_time`].
+    pub async fn search_max_timestamp(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
+        // What leaves the disk after this look is in the manifest that is looked at next.
+        let on_disk = self.max_timestamp_offset(reach)?;
+        let (start, local_start) = self.starts()?;
+        let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) else { return Ok(on_disk) };
+        let found = archived.newest_record(&manifest, start..local_start, on_disk.timestamp.max(0)).await;
+        match found.map_err(|error| self.tier_error(&error))? {
+            Some(found) => self.readable(reach, self.tells_latest(reach)?, Some(found)),
+            None => Ok(on_disk),
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Batches that a KafkaMirror has the say on: they go to its source, or wait for the cut or the way back. A client's next
+//! request is not read before each has gone its way, which keeps their order.
+
+use std::{borrow::Cow, time::Duration};
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use milena_coordinators::Guard;
+use milena_records::{
+    BatchHeader, MAGIC_V2, ProduceRules, RecordsError, magic_of, up_convert, validate_produce,
+};
+use milena_replicas::{PartitionError, ProduceVersion, clock::now_ms};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{Appended, Outcome, append, find, transactions};
+use crate::{
+    coordinators::{Codes, Coordinators, join},
+    mirrors::{Admission, Mirrors, Outgoing, Passage, Relay, Terms},
+};
+
+/// Every request has so long, for producers that want no answer name no time; and no batch waits longer for the source.
+const SHORT_WAIT: Duration = Duration::from_secs(5);
+/// What waits is looked at after these times, and at each change of the view.
+const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+/// What an old message set may decompress to.
+const MAX_IN_MEMORY: usize = 100 << 20;
+
+/// The way that a batch takes now.
+enum Way {
+    Here(Guard),
+    Source(Passage),
+}
+
+impl Appended {
+    /// Whether [`Appended::divert`] has work to do.
+    pub fn is_diverted(&self) -> bool {
+        self.is_diverted
+    }
+
+    /// Ends once each batch is appended, refused or on its way to the source.
+    pub async fn divert(&mut self, relay: &mut Relay, mirrors: &Mirrors, coordinators: &Coordinators) {
+        let begun = Instant::now();
+        self.deadline = self.deadline.max(begun + SHORT_WAIT);
+        let id = String::from_utf8_lossy(&self.request.transactional_id).into_owned();
+        let terms =
+            Terms { transactional_id: &id, version: self.call.head.api_version, deadline: self.deadline };
+        let (mut changes, mut pause) = (self.call.node.view_changes(), LOOKS.0);
+        let (mut waiting, mut unheld_since) = (self.diverted_batches(), begun);
+        while !waiting.is_empty() {
+            changes.mark_unchanged();
+            let left = self.dispatch(waiting, relay, mirrors, coordinators, &terms).await;
+            let now = Instant::now();
+            if left.iter().any(|(_, admission)| matches!(admission, Admission::Hold)) {
+                unheld_since = now;
+            }
+            waiting = Vec::new();
+            for (batch, admission) in left {
+                let error = |code, message: Cow<'static, str>| {
+                    PartitionError::new(batch.replica.index, code, message)
+                };
+                let error = match admission {
+                    Admission::Refuse(refusal) => {
+                        PartitionError { partition: batch.replica.index, ..refusal }
+                    }
+                    Admission::Wait(reason) if now >= unheld_since + SHORT_WAIT => {
+                        error(ResponseError::NotEnoughReplicas, reason)
+                    }
+                    _ if now >= self.deadline => error(
+                        ResponseError::RequestTimedOut,
+                        "writes wait while a KafkaMirror changes sides".into(),
+                    ),
+                    _ => {
+                        waiting.push(batch);
+                        continue;
+                    }
+                };
+                self.set_outcome(batch.place, Err(error));
+            }
+            if !waiting.is_empty() {
+                let _ = timeout(pause, changes.changed()).await;
+                pause = (pause * 2).min(LOOKS.1);
+            }
+        }
+    }
+
+    fn set_outcome(&mut self, place: usize, outcome: Outcome) {
+        if let Some(known) = self.outcomes.0.get_mut(place) {
+            *known = outcome;
+        }
+    }
+
+    /// Those that are proper records.
+    fn diverted_batches(&mut self) -> Vec<Outgoing> {
+        let (view, version) = (self.call.node.view(), ProduceVersion(self.call.head.api_version));
+        let (mut batches, mut topics) = (Vec::new(), self.request.topics());
+        let mut outcomes = self.outcomes.0.iter_mut().enumerate();
+        while let Some(topic) = topics.topic() {
+            while let Some(partition) = topics.partition() {
+                let Some((place, Err(error))) = outcomes.next() else { continue };
+                let found = error.is_diverted.then(|| find(&self.call, &view, &topic).ok()).flatten();
+                let Some(replica) = found.and_then(|topic| view.replica(topic, partition.index).ok()) else {
+                    continue;
+                };
+                match checked(partition.records, version) {
+                    Ok((records, header)) => batches.push(Outgoing { place, replica, records, header }),
+                    Err(fault) => *error = PartitionError::records(partition.index, &fault),
+                }
+            }
+        }
+        batches
+    }
+
+    /// Appends or sends what may go now. The others come back, with the reason.
+    async fn dispatch(
+        &mut self,
+        batches: Vec<Outgoing>,
+        relay: &mut Relay,
+        mirrors: &Mirrors,
+        coordinators: &Coordinators,
+        terms: &Terms<'_>,
+    ) -> Vec<(Outgoing, Admission)> {
+        let (mut left, mut going, mut asking) = (Vec::new(), Vec::new(), transactions::Asking::default());
+        for batch in batches {
+            let replica = &batch.replica;
+            if replica.is_mirrored() && replica.is_leader() {
+                match relay.admit(mirrors, &batch, terms) {
+                    Admission::Go(passage) => {
+                        asking.note_passed_on(&self.call, replica, &batch.header);
+                        going.push((batch, Way::Source(passage)));
+                    }
+                    otherwise => left.push((batch, otherwise)),
+                }
+            } else if replica.is_leader() && replica.holds(&batch.header) {
+                left.push((batch, Admission::Hold));
+            } else {
+                let guard = asking.note(&self.call, &self.request, replica, &batch.header);
+                going.push((batch, Way::Here(guard)));
+            }
+        }
+        let refused = match asking.membership(&self.call, &self.request) {
+            Some(asked) => join(coordinators, &asked).await,
+            None => Codes::default(),
+        };
+        let mut requests: Vec<Vec<(Outgoing, Passage)>> = Vec::new();
+        for (batch, way) in going {
+            match (
+                transactions::refusal_of(&self.call, &refused, &batch.replica.topic, batch.replica.index),
+                way,
+            ) {
+                // The coordinator holds new transactions, or has not heard of the cut yet.
+                (Some(error), _) if error.code == ResponseError::NotEnoughReplicas => {
+                    left.push((batch, Admission::Hold))
+                }
+                (Some(error), _) => left.push((batch, Admission::Refuse(error))),
+                (None, Way::Here(guard)) => {
+                    match append(
+                        &self.call,
+                        batch.replica.clone(),
+                        batch.records.clone(),
+                        self.request.acks,
+                        guard,
+                    ) {
+                        Err(error) if error.is_diverted => left.push((batch, Admission::Hold)),
+                        outcome => self.set_outcome(batch.place, outcome),
+                    }
+                }
+                (None, Way::Source(passage)) => {
+                    match requests
+                        .iter_mut()
+                        .find(|request| request.iter().all(|(_, other)| other.goes_with(&passage)))
+                    {
+                        Some(request) => request.push((batch, passage)),
+                        None => requests.push(vec![(batch, passage)]),
+                    }
+                }
+            }
+        }
+        for request in requests {
+            let batches: Vec<Outgoing> = request.iter().map(|(batch, _)| batch.clone()).collect();
+            match relay.send(request, terms).await {
+                Ok(passed) => {
+                    self.passed.push(passed);
+                    for Outgoing { place, replica, .. } in batches {
+                        let message = "the mirror's source has not taken the records in time";
+                        self.set_outcome(
+                            place,
+                            Err(PartitionError::new(replica.index, ResponseError::RequestTimedOut, message)),
+                        );
+                    }
+                }
+                Err(instead) => left.extend(batches.into_iter().map(|batch| (batch, instead.clone()))),
+            }
+        }
+        left
+    }
+
+    /// Waits for what was passed on. Dropped before its end, it has lost nothing.
+    pub(super) async fn come_back(&mut self) {
+        while let Some(passed) = self.passed.last_mut() {
+            if let Ok(Ok(outcomes)) = timeout_at(self.deadline, passed).await {
+                outcomes.into_iter().for_each(|(place, outcome)| self.set_outcome(place, outcome));
+            }
+            self.passed.pop();
+        }
+    }
+}
+
+/// One batch that any broker can read. What a topic's settings allow is for the side to say that appends it.
+fn checked(records: Bytes, version: ProduceVersion) -> Result<(Bytes, BatchHeader), RecordsError> {
+    let records = match magic_of(&records) {
+        Some(magic) if magic < MAGIC_V2 && version.takes_message_sets() => {
+            up_convert(&records, MAX_IN_MEMORY)?
+        }
+        _ => records,
+    };
+    let rules = ProduceRules {
+        max_message_bytes: usize::MAX,
+        allow_zstd: version.takes_zstd(),
+        timestamp_after_max_ms: i64::MAX,
+        ..ProduceRules::defaults(now_ms())
+    };
+    let header = validate_produce(&records, &rules)?.header;
+    Ok((records, header))
+}

@@ -1,0 +1,237 @@
+//! This broker's object storage: its cluster's claim to a prefix, the catalog that it writes there, and a beginning from
+//! another cluster's. A broker without a bucket has none of it.
+
+mod args;
+mod catalog;
+mod claim;
+mod condition;
+mod metrics;
+mod offsets;
+mod restore;
+pub mod tiering;
+
+use std::{
+    sync::{Arc, OnceLock, atomic::AtomicBool},
+    time::Duration,
+};
+
+use milena_archive::{
+    bucket::{Bucket, BucketError, Gate, Scheme},
+    catalog::{Claim, delete_copy},
+    tier::Archive,
+};
+use milena_control::cluster::ClusterImage;
+use parking_lot::Mutex;
+use tokio::{
+    join,
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
+use uuid::Uuid;
+
+pub use args::ObjectStorageArgs;
+pub use metrics::metrics_text;
+
+use crate::{broker::Broker, node::Node};
+
+/// What the bucket has refused is tried again after so long.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// A broker that stops spends no more on a last moment.
+const LAST_MOMENT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A cluster's bucket as one broker has it.
+pub struct Storage {
+    /// Writes to it pass only while the prefix is this cluster's.
+    pub bucket: Bucket,
+    /// The same without that gate, for the claim itself.
+    ungated: Bucket,
+    gate: Gate,
+    /// Whether the bucket has been reached, and found to be this cluster's.
+    was_open: AtomicBool,
+    args: ObjectStorageArgs,
+    /// The name of the KafkaCluster; empty without Kubernetes.
+    cluster: String,
+    /// This cluster's claim, once it is known.
+    claimed: watch::Sender<Option<Arc<Claimed>>>,
+    /// Why the prefix is not claimed, or the restore does not get on.
+    obstacle: Mutex<Option<String>>,
+    /// Why this broker, whose turn it is, has not written the last moment.
+    missed_moment: Mutex<Option<String>>,
+    outlook: Mutex<condition::Outlook>,
+    /// What tiered partitions share.
+    archive: OnceLock<Arc<Archive>>,
+}
+
+/// A claim, with the bucket that it names as its origin.
+struct Claimed {
+    claim: Claim,
+    origin: Option<Bucket>,
+}
+
+/// The topic of another cluster whose records a topic begins with.
+pub struct OriginTopic {
+    /// That cluster's prefix; writes to it are refused.
+    pub bucket: Bucket,
+    /// The topic's id there.
+    pub id: Uuid,
+    /// How many partitions it has there.
+    pub partitions: i32,
+    /// Up to when records are taken; none: all that there are.
+    pub moment_ms: Option<i64>,
+}
+
+impl Storage {
+    /// Whose records a topic begins with. None for one that was deleted and made anew.
+    pub fn origin_of(&self, name: &str, id: Uuid) -> Option<OriginTopic> {
+        let claimed = self.claimed.borrow().clone()?;
+        let beginning = claimed.claim.beginning.as_ref()?;
+        let topic = beginning
+            .topics
+            .get(name)
+            .filter(|topic| topic.tiered && topic.id.is_none_or(|own| own == id))?;
+        Some(OriginTopic {
+            bucket: claimed.origin.clone()?,
+            id: topic.origin_id,
+            partitions: topic.partitions,
+            moment_ms: beginning.until_ms,
+        })
+    }
+
+    /// Whether clients have to wait until topics and offsets are in place.
+    pub fn is_restoring(&self) -> bool {
+        self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_restoring())
+    }
+
+    /// Whether the cluster began as a copy, and is still said to be one.
+    pub fn is_copy(&self) -> bool {
+        self.args.copy_of.is_some()
+            && self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_copy())
+    }
+
+    /// Deletes what a copy wrote, after its broker has stopped.
+    pub async fn delete_copy(&self) {
+        let Some(claimed) = self.claimed.borrow().clone() else { return };
+        self.gate.set(Err(BucketError::Denied("the copy is deleted".to_owned())));
+        let url = self.bucket.location();
+        match delete_copy(&self.ungated, Some(&claimed.claim)).await {
+            Ok(objects) => info!(%url, objects, "the copy is deleted, and so is what it wrote"),
+            Err(error) => warn!(%url, %error, "what the copy wrote stays: milena backup delete removes it"),
+        }
+    }
+
+    fn note_obstacle(&self, obstacle: Option<String>) {
+        if let Some(why) = obstacle.as_ref().filter(|why| self.obstacle.lock().as_ref() != Some(why)) {
+            warn!(url = %self.bucket.location(), "{why}");
+        }
+        *self.obstacle.lock() = obstacle;
+    }
+}
+
+/// Gives a broker its bucket, where one is named, before its logs are opened. Only a cluster that is yet to be made from another
+/// waits for the bucket; in Kubernetes, as `cluster` says, for as long as that takes.
+///
+/// # Errors
+/// What has to be changed.
+pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) -> Result<(), String> {
+    let Some(url) = &args.object_storage else { return Ok(()) };
+    if let Some(origin) = args.origin().filter(|origin| origin.overlaps(url)) {
+        return Err(format!(
+            "a cluster that begins from {origin} needs a prefix beside that one, and {url} is not"
+        ));
+    }
+    let remembered = claim::remembered(node, url);
+    // One that was there before and is missing now is a volume that is not mounted.
+    if url.scheme() == Scheme::File && remembered.is_none() {
+        std::fs::create_dir_all(url.root()).map_err(|error| format!("cannot make {url}: {error}"))?;
+    }
+    let ungated = Bucket::open(url, &args.options())?;
+    let (bucket, gate) = ungated.behind_gate();
+    let storage = node.object_storage.get_or_init(|| {
+        let (args, cluster) = (args.clone(), cluster.unwrap_or_default().to_owned());
+        let (was_open, claimed, obstacle, missed_moment, outlook, archive) = Default::default();
+        Arc::new(Storage {
+            bucket,
+            ungated,
+            gate,
+            was_open,
+            args,
+            cluster,
+            claimed,
+            obstacle,
+            missed_moment,
+            outlook,
+            archive,
+        })
+    });
+    let waits = match &remembered {
+        Some(claim) => claim.is_restoring(),
+        None => args.origin().is_some() && !claim::has_logs(node),
+    };
+    if let Some(claim) = remembered {
+        storage.take_claim(claim)?;
+    }
+    while waits && let Err(error) = claim::settle(storage, node).await {
+        if cluster.is_none() {
+            return Err(error.to_string());
+        }
+        storage.note_obstacle(Some(error.to_string()));
+        node.control.report_object_storage(format!("CannotBegin: {error}"));
+        sleep(RETRY_DELAY).await;
+    }
+    storage.note_obstacle(None);
+    match condition::ignored_origin(storage) {
+        Some(why) if cluster.is_none() => Err(why),
+        _ => Ok(()),
+    }
+}
+
+/// Keeps the claim and the catalog, restores, and tells the operator how that goes, until the stop.
+pub fn start(broker: &Arc<Broker>, mut stop: watch::Receiver<bool>) {
+    let Some(storage) = broker.node.object_storage.get().cloned() else { return };
+    tiering::start(&broker.node, stop.clone());
+    let broker = broker.clone();
+    tokio::spawn(async move {
+        let work = async {
+            restore::run(&storage, &broker).await;
+            join!(claim::keep(&storage, &broker.node), catalog::keep(&storage, &broker));
+        };
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => {}
+            () = work => {}
+            () = condition::report(&storage, &broker.node) => {}
+        }
+    });
+}
+
+/// Ends once clients may come, or the broker stops. A consumer that came before its group's offsets would begin elsewhere.
+pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
+    let Some(storage) = node.object_storage.get() else { return };
+    let mut claims = storage.claimed.subscribe();
+    tokio::select! {
+        _ = claims.wait_for(|claimed| claimed.as_ref().is_none_or(|claimed| !claimed.claim.is_restoring())) => {}
+        _ = stop.wait_for(|stop| *stop) => {}
+    }
+}
+
+/// Writes how the cluster is now, before a broker stops whose turn that is.
+pub async fn write_last_moment(broker: &Broker) {
+    let Some(storage) = broker.node.object_storage.get() else { return };
+    if storage.bucket.trouble().is_none() && !storage.is_restoring() && has_turn(&broker.node) {
+        let _ = timeout(LAST_MOMENT_TIMEOUT, catalog::write(storage, broker)).await;
+    }
+}
+
+/// Whether this is the broker that does what one does for all. Two that think so for a moment do it twice, and no harm.
+fn has_turn(node: &Node) -> bool {
+    let image = &node.view().image;
+    !image.from_memory && first_live_broker(image) == Some(node.id)
+}
+
+fn first_live_broker(image: &ClusterImage) -> Option<i32> {
+    image.brokers.iter().find(|(_, broker)| broker.alive).map(|(id, _)| *id)
+}
+
+fn now_ms() -> i64 {
+    k8s_openapi::jiff::Timestamp::now().as_millisecond()
+}

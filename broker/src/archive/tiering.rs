@@ -1,0 +1,81 @@
+//! Tiered storage on this broker: a keeper for each partition that it leads, and what all replicas need from time to time.
+
+mod deleted;
+mod keepers;
+mod metrics;
+
+use std::sync::Arc;
+
+use milena_archive::{
+    layout::PartitionFolder,
+    tier::{Archive, ArchivedLog, CHUNK_BYTES, Limits, Origin},
+};
+use milena_control::cluster::Topic;
+use milena_replicas::Partition;
+use tokio::{join, sync::watch};
+
+pub use metrics::{Status, metrics_text, status};
+
+use super::Storage;
+use crate::{memory, node::Node};
+
+/// Under a memory limit, copies to the bucket take this part of it, and so do reads from there.
+const MEMORY_PART: usize = 16;
+/// A copy holds a part of an upload and the chunk that follows it.
+const COPY_BYTES: usize = 3 * CHUNK_BYTES;
+
+/// What this broker's partitions share of its bucket, where it has one.
+fn archive(node: &Node) -> Option<&Arc<Archive>> {
+    let storage = node.object_storage.get()?;
+    Some(storage.archive.get_or_init(|| {
+        let config = node.config();
+        let memory = memory::budgets().limit().map_or(usize::MAX, |limit| limit / MEMORY_PART);
+        let limits = Limits {
+            copiers: config.remote_copiers.min(memory / COPY_BYTES).max(1),
+            readers: config.remote_readers.min(memory / CHUNK_BYTES).max(1),
+            cache_dirs: node.dirs.in_service().map(|dir| dir.path().to_owned()).collect(),
+        };
+        Archive::new(storage.bucket.clone(), limits)
+    }))
+}
+
+/// A replica that has just been opened, with its part in the bucket where there is one. `is_new`: its log was made for it.
+pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
+    // Coordinators read all of their logs when they begin, and must not wait for a bucket.
+    let Some(archive) = archive(node).filter(|_| !topic.is_internal()) else { return replica };
+    let folder = PartitionFolder { topic_id: topic.id, partition: replica.index };
+    let replica = replica.with_bucket(ArchivedLog::new(archive.clone(), folder), is_new);
+    if let Some(storage) = node.object_storage.get() {
+        find_origin(storage, &replica);
+    }
+    replica
+}
+
+/// Has an empty replica begin with the records of another cluster, where this one was made from that. Answers whether that is news.
+fn find_origin(storage: &Storage, replica: &Partition) -> bool {
+    if replica.reader().log_end_offset() > 0
+        || replica.archived().is_none_or(|archived| archived.has_origin())
+    {
+        return false;
+    }
+    let topic =
+        storage.origin_of(&replica.topic, replica.topic_id).filter(|topic| replica.index < topic.partitions);
+    let Some(topic) = topic else { return false };
+    replica.begin_with(Origin { bucket: topic.bucket, topic_id: topic.id, moment_ms: topic.moment_ms });
+    true
+}
+
+/// Keeps partitions in the bucket until the stop, where there is one.
+pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
+    let (Some(archive), Some(storage)) = (archive(node).cloned(), node.object_storage.get().cloned()) else {
+        return;
+    };
+    let node = node.clone();
+    tokio::spawn(async move {
+        let work = async { join!(keepers::run(&node, &storage, &archive), deleted::run(&node, &archive)) };
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => {}
+            _ = work => {}
+        }
+    });
+}

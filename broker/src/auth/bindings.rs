@@ -1,0 +1,78 @@
+//! Rules of access control lists as the protocol has them.
+
+use kafka_protocol::{ResponseError, messages::create_acls_request::AclCreation};
+use milena_auth::acl::{
+    AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, CLUSTER_NAME, Operations, number,
+    user_of_principal,
+};
+use milena_control::Refusal;
+
+/// What stands for any value in a filter.
+pub const ANY: i8 = 1;
+/// Kafka has rules about delegation tokens, too: resources and operations of which there are none here.
+pub const KINDS_OF_TOKENS: [i8; 2] = [6, 7];
+pub const OPERATIONS_OF_TOKENS: [i8; 2] = [13, 14];
+/// Patterns that are about the resource of a name.
+pub const MATCH: i8 = 2;
+
+/// Kafka's numbers of what rules are made of.
+pub const KINDS: [(i8, AclResourceType); 4] = [
+    (2, AclResourceType::Topic),
+    (3, AclResourceType::Group),
+    (4, AclResourceType::Cluster),
+    (5, AclResourceType::TransactionalId),
+];
+pub const PATTERNS: [(i8, AclPatternType); 2] = [(3, AclPatternType::Literal), (4, AclPatternType::Prefix)];
+pub const PERMISSIONS: [(i8, AclPermission); 2] = [(2, AclPermission::Deny), (3, AclPermission::Allow)];
+
+pub fn find<T: Copy>(table: &[(i8, T)], number: i8) -> Option<T> {
+    table.iter().find(|(known, _)| *known == number).map(|(_, value)| *value)
+}
+
+pub fn number_of<T: PartialEq>(table: &[(i8, T)], value: &T) -> i8 {
+    table.iter().find(|(_, known)| known == value).map_or(0, |(number, _)| *number)
+}
+
+pub fn operation(wanted: i8) -> Option<AclOperation> {
+    Operations::ALL.iter().find(|operation| operation_number(*operation) == wanted)
+}
+
+pub fn operation_number(operation: AclOperation) -> i8 {
+    i8::try_from(number(operation)).unwrap_or_default()
+}
+
+pub fn invalid(message: impl Into<String>) -> Refusal {
+    Refusal::new(ResponseError::InvalidRequest, message)
+}
+
+/// The rule that these numbers and names stand for.
+pub fn read(creation: &AclCreation) -> Result<Binding, Refusal> {
+    let unknown = |what: &str, number: i8| invalid(format!("Invalid {what} {number}"));
+    if KINDS_OF_TOKENS.contains(&creation.resource_type) {
+        return Err(invalid("There are no delegation tokens here, and no rules about them"));
+    }
+    let kind = find(&KINDS, creation.resource_type)
+        .ok_or_else(|| unknown("resource type", creation.resource_type))?;
+    let pattern = find(&PATTERNS, creation.resource_pattern_type)
+        .ok_or_else(|| unknown("patternType", creation.resource_pattern_type))?;
+    let user = user_of_principal(&creation.principal).filter(|user| !user.is_empty()).ok_or_else(|| {
+        invalid(format!("'{}' is no principal of a user, such as User:alice", &*creation.principal))
+    })?;
+    let name = creation.resource_name.to_string();
+    if name.is_empty() {
+        return Err(invalid("Invalid empty resource name"));
+    }
+    if kind == AclResourceType::Cluster && name != CLUSTER_NAME {
+        return Err(invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}")));
+    }
+    Ok(Binding {
+        kind,
+        name,
+        pattern,
+        user: user.to_owned(),
+        host: creation.host.to_string(),
+        operation: operation(creation.operation).ok_or_else(|| unknown("operation", creation.operation))?,
+        permission: find(&PERMISSIONS, creation.permission_type)
+            .ok_or_else(|| unknown("permissionType", creation.permission_type))?,
+    })
+}

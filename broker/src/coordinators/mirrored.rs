@@ -1,0 +1,145 @@
+//! Transactions in partitions of a mirror, whose markers come from the source.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use kafka_protocol::messages::ListTransactionsRequest;
+use milena_control::cluster::Topic;
+use milena_coordinators::transactions::{Add, Marker, Producer, State};
+use milena_crds::partition::PartitionKey;
+use milena_replicas::Partition;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::{Coordinators, TRANSACTIONS_TOPIC};
+
+/// How often a log is looked at while the source's marker is awaited.
+const MARKER_CHECK_INTERVAL: Duration = Duration::from_millis(2);
+/// How long another broker may take to list its transactions.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The states in which a coordinator will still send markers.
+const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
+
+/// Tells the source of a mirror of partitions that a produce request adds to a transaction.
+pub trait PartitionRelay: Send + Sync {
+    /// Kafka's error code; none, at once or later, where this cluster alone decides.
+    fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>>;
+}
+
+/// Waits until the source's marker has ended a producer's transaction in a mirrored partition, and is committed here. False
+/// once the partition follows the source no more: the marker has to be written after all.
+pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -> bool {
+    let mut marked_before = None;
+    while partition.state().mirror.is_some() {
+        let closed_end = || {
+            let found = partition.with_log(|log| {
+                // A marker that fences has the next epoch.
+                let mut epochs = [producer.epoch, producer.epoch.saturating_sub(1)].into_iter();
+                let is_open = epochs.any(|epoch| log.producers().has_open_transaction(producer.id, epoch));
+                (!is_open).then(|| log.producers().last_marker(producer.id).map_or(0, |offset| offset + 1))
+            });
+            found.flatten()
+        };
+        marked_before = marked_before.or_else(closed_end);
+        if marked_before.is_some_and(|end| partition.high_watermark() >= end) {
+            return true;
+        }
+        sleep(MARKER_CHECK_INTERVAL).await;
+    }
+    false
+}
+
+/// Transactions that a cut without the source has left open in logs, and that no coordinator here knows.
+#[derive(Default)]
+pub struct Orphans {
+    /// Partitions without any, each in a leader epoch.
+    clean: HashSet<(PartitionKey, i32)>,
+    /// Partition and first offset of those that were found the last time.
+    suspects: HashSet<(PartitionKey, i64)>,
+    /// Which brokers coordinated then.
+    coordinated_by: Option<Arc<Topic>>,
+}
+
+impl Orphans {
+    /// Aborts those in a mirror's partitions that this broker leads. A transaction has to be unknown twice, under the same
+    /// coordinators: one that has just been elected may not have loaded it yet.
+    pub async fn abort(&mut self, coordinators: &Coordinators, mirror: &str) {
+        let view = coordinators.node.view();
+        let mut open = Vec::new();
+        for partition in view.hosted.replicas() {
+            let (key, state) = (partition.key(), partition.state());
+            let is_cut =
+                |topic: &Arc<Topic>| topic.mirror.as_deref() == Some(mirror) && state.mirror.is_none();
+            let led = (key, state.leader_epoch);
+            if self.clean.contains(&led) || !view.image.topic_by_id(key.topic_id).is_some_and(is_cut) {
+                continue;
+            }
+            let Ok(producers) = partition.active_producers() else { continue };
+            self.clean.insert(led);
+            for one in producers {
+                let producer = Producer { id: one.producer_id, epoch: one.producer_epoch };
+                let marker =
+                    Marker { producer, coordinator_epoch: one.coordinator_epoch.max(0), is_commit: false };
+                open.extend(one.current_txn_first_offset.map(|first| (partition, led, first, marker)));
+            }
+        }
+        let suspects = std::mem::take(&mut self.suspects);
+        if open.is_empty() {
+            return;
+        }
+        // This task may be dropped while it asks.
+        open.iter().for_each(|(_, led, ..)| _ = self.clean.remove(led));
+        let topic = view.image.topic(TRANSACTIONS_TOPIC).cloned();
+        let is_settled = std::mem::replace(&mut self.coordinated_by, topic.clone()) == topic;
+        let Some(known) = open_producers(coordinators, topic.as_deref()).await else { return };
+        let mut unclean = HashSet::new();
+        for (partition, led, first, marker) in
+            open.iter().filter(|(.., marker)| !known.contains(&marker.producer.id))
+        {
+            unclean.insert(*led);
+            self.suspects.insert((led.0, *first));
+            let is_open = partition.active_producers().unwrap_or_default().iter().any(|one| {
+                (one.producer_id, one.current_txn_first_offset) == (marker.producer.id, Some(*first))
+            });
+            if is_settled
+                && is_open
+                && suspects.contains(&(led.0, *first))
+                && partition.write_marker(*marker).is_ok()
+            {
+                let (partition, producer) = (partition.name(), marker.producer.id);
+                warn!(
+                    partition,
+                    producer, first, "a transaction that was open at the lost source is aborted"
+                );
+            }
+        }
+        self.clean.extend(open.iter().map(|(_, led, ..)| *led).filter(|led| !unclean.contains(led)));
+    }
+}
+
+/// The producer ids with a transaction that a coordinator of this cluster will end; none unless all of them answer.
+async fn open_producers(coordinators: &Coordinators, topic: Option<&Topic>) -> Option<BTreeSet<i64>> {
+    let states = topic.into_iter().flat_map(|topic| &topic.partitions);
+    let leaders: BTreeSet<i32> = states.map(|state| state.as_ref()?.leader).collect::<Option<_>>()?;
+    let filters = OPEN_STATES.iter().map(|state| state.name().into()).collect();
+    let request = ListTransactionsRequest::default().with_state_filters(filters);
+    let mut open = BTreeSet::new();
+    for leader in leaders {
+        if leader == coordinators.node.id {
+            coordinators.transactions.loaded()?;
+            coordinators.transactions.act_on_each(&mut |here, _, _| {
+                let all = here.list().filter(|(_, transaction)| OPEN_STATES.contains(&transaction.state));
+                open.extend(all.map(|(_, transaction)| transaction.producer.id));
+            });
+        } else {
+            let answer = coordinators.peers.ask(leader, 0, &request, LIST_TIMEOUT).await.ok();
+            let listed = answer.filter(|answer| answer.error_code == 0)?.transaction_states;
+            open.extend(listed.iter().map(|one| one.producer_id.0));
+        }
+    }
+    Some(open)
+}

@@ -1,0 +1,79 @@
+//! How far mirrors are behind, and what goes to and from their sources.
+
+use milena_crds::mirror::Lag;
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
+    registry::Registry,
+};
+
+/// Of the partitions that this broker leads.
+#[derive(Default)]
+pub struct MirrorMetrics {
+    lag_records: Family<OfTopic, Gauge>,
+    lag_seconds: Family<OfTopic, Gauge>,
+    stopped: Family<OfTopic, Gauge>,
+    fetched: Family<OfMirror, Counter>,
+    passed_on: Family<OfMirror, Counter>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfMirror {
+    mirror: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfTopic {
+    mirror: String,
+    topic: String,
+}
+
+impl MirrorMetrics {
+    pub(super) fn register(registry: &mut Registry) -> MirrorMetrics {
+        let all = MirrorMetrics::default();
+        for (name, help, family) in [
+            (
+                "mirror_lag_records",
+                "Records that only the source has, of partitions led here",
+                &all.lag_records,
+            ),
+            ("mirror_lag_seconds", "How long ago they had all that the source had", &all.lag_seconds),
+            ("mirror_stopped_partitions", "Partitions led here that cannot follow the source", &all.stopped),
+        ] {
+            registry.register(name, help, family.clone());
+        }
+        for (name, help, family) in [
+            ("mirror_fetched_bytes", "Bytes of record batches fetched from the source", &all.fetched),
+            ("mirror_passed_on_bytes", "Bytes of producers' batches passed on to the source", &all.passed_on),
+        ] {
+            registry.register(name, help, family.clone());
+        }
+        all
+    }
+
+    /// Shows how a topic stands.
+    pub fn show(&self, mirror: &str, topic: &str, lag: Lag, stopped: i64) {
+        let labels = OfTopic { mirror: mirror.to_owned(), topic: topic.to_owned() };
+        self.lag_records.get_or_create(&labels).set(lag.records);
+        self.lag_seconds.get_or_create(&labels).set(lag.seconds);
+        self.stopped.get_or_create(&labels).set(stopped);
+    }
+
+    /// Shows it no more.
+    pub fn hide(&self, mirror: &str, topic: &str) {
+        let labels = OfTopic { mirror: mirror.to_owned(), topic: topic.to_owned() };
+        for family in [&self.lag_records, &self.lag_seconds, &self.stopped] {
+            family.remove(&labels);
+        }
+    }
+
+    /// Counts what comes from a mirror's source.
+    pub fn fetched_bytes(&self, mirror: &str) -> Counter {
+        self.fetched.get_or_create(&OfMirror { mirror: mirror.to_owned() }).clone()
+    }
+
+    /// Counts what goes there.
+    pub fn passed_on_bytes(&self, mirror: &str) -> Counter {
+        self.passed_on.get_or_create(&OfMirror { mirror: mirror.to_owned() }).clone()
+    }
+}

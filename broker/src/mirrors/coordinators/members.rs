@@ -1,0 +1,372 @@
+//! What members of groups ask, and what tools ask about groups.
+
+use std::time::Duration;
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+        DeleteGroupsRequest, DescribeGroupsRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
+        LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response,
+        describe_groups_response, leave_group_request::MemberIdentity, list_groups_response::ListedGroup,
+    },
+    protocol::StrBytes,
+};
+use milena_admin::Connection;
+use milena_control::cluster::ClusterImage;
+use milena_coordinators::groups::{
+    CopiedMember, Error, Response, Told,
+    classic::{JoinRequest, JoinResponse, JoinedMember, LeavingMember, LeftMember, State},
+    consumer::{self, Heartbeat, JOINING},
+    log::Partitions,
+};
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::{
+    Kind, NotPassed, Relay, UNAVAILABLE,
+    link::{Link, REBALANCE_TIMEOUT, check},
+    text,
+};
+
+/// Newer versions of JoinGroup have answers that an older client would not understand.
+const PLAIN_JOIN: i16 = 3;
+/// From these versions on requests name static members. At an older source they are ordinary ones.
+const STATIC_JOIN: i16 = 5;
+const STATIC_MEMBER: i16 = 3;
+/// All members of a generation are answered at once; those within this time share a record.
+const GATHERING: Duration = Duration::from_millis(5);
+
+impl Relay {
+    /// JoinGroup: the error code and the answer. `member` is the same request in this cluster's terms.
+    ///
+    /// # Errors
+    /// See [`NotPassed`], here and below.
+    pub async fn join(
+        &self,
+        version: i16,
+        asked: &JoinGroupRequest,
+        member: impl FnOnce() -> JoinRequest,
+    ) -> Result<(i16, JoinResponse), NotPassed> {
+        let link = self.route(Kind::Group, &asked.group_id).await?;
+        let mut call = link.call(Kind::Group, &asked.group_id).await?;
+        let (mut request, newest) = (asked.clone(), version.max(PLAIN_JOIN));
+        request.group_instance_id.take_if(|_| call.version::<JoinGroupRequest>(newest) < STATIC_JOIN);
+        if request.rebalance_timeout_ms < 0 {
+            request.rebalance_timeout_ms = request.session_timeout_ms;
+        }
+        call.patience = REBALANCE_TIMEOUT;
+        let answer = call.ask(&request, newest).await?;
+        let has_joined = call.check(answer.error_code).is_ok();
+        drop(call);
+        let members = answer.members.into_iter().map(|member| JoinedMember {
+            member_id: member.member_id.to_string(),
+            group_instance_id: member.group_instance_id.map(|id| id.to_string()),
+            metadata: member.metadata,
+        });
+        let response = JoinResponse {
+            error: None,
+            generation_id: answer.generation_id,
+            protocol_type: has_joined.then(|| asked.protocol_type.to_string()),
+            protocol_name: answer.protocol_name.filter(|_| has_joined).map(|name| name.to_string()),
+            leader: answer.leader.to_string(),
+            skip_assignment: answer.skip_assignment,
+            member_id: answer.member_id.to_string(),
+            members: members.collect(),
+        };
+        if has_joined {
+            link.copy_members(&asked.group_id, Told::Joined(Box::new((member(), response.clone())))).await?;
+        }
+        Ok((answer.error_code, response))
+    }
+
+    /// SyncGroup.
+    pub async fn sync(&self, asked: &SyncGroupRequest) -> Result<SyncGroupResponse, NotPassed> {
+        let link = self.route(Kind::Group, &asked.group_id).await?;
+        let mut call = link.call(Kind::Group, &asked.group_id).await?;
+        let mut request = asked.clone();
+        request.group_instance_id.take_if(|_| call.version::<SyncGroupRequest>(i16::MAX) < STATIC_MEMBER);
+        call.patience = REBALANCE_TIMEOUT;
+        // The newest version must name the protocol, which an older client has not.
+        let newest = if asked.protocol_type.is_some() { i16::MAX } else { STATIC_MEMBER };
+        let answer = call.ask(&request, newest).await?;
+        call.check(answer.error_code)?;
+        drop(call);
+        let (member_id, generation_id) = (asked.member_id.to_string(), asked.generation_id);
+        let told = Told::Assigned { member_id, generation_id, assignment: answer.assignment.clone() };
+        link.copy_members(&asked.group_id, told).await?;
+        Ok(answer.with_protocol_type(request.protocol_type).with_protocol_name(request.protocol_name))
+    }
+
+    /// Heartbeat.
+    pub async fn heartbeat(&self, asked: &HeartbeatRequest) -> Result<(), NotPassed> {
+        let link = self.route(Kind::Group, &asked.group_id).await?;
+        let mut call = link.call(Kind::Group, &asked.group_id).await?;
+        let mut request = asked.clone();
+        request.group_instance_id.take_if(|_| call.version::<HeartbeatRequest>(i16::MAX) < STATIC_MEMBER);
+        let answer = call.ask(&request, i16::MAX).await?;
+        call.check(answer.error_code)
+    }
+
+    /// LeaveGroup.
+    pub async fn leave(
+        &self,
+        group_id: &str,
+        members: &[LeavingMember],
+    ) -> Result<Vec<LeftMember>, NotPassed> {
+        let link = self.route(Kind::Group, group_id).await?;
+        let mut call = link.call(Kind::Group, group_id).await?;
+        let (connection, mut left) = (call.connection.clone(), Vec::new());
+        call.run(Box::pin(async {
+            for member in members {
+                let error = Error::from_code(leave(&connection, group_id, member).await?);
+                left.push(LeftMember { member: member.clone(), error });
+            }
+            Ok(())
+        }))
+        .await?;
+        let of_group = |error: &Error| !matches!(error, Error::UnknownMemberId | Error::FencedInstanceId);
+        call.check(left.iter().filter_map(|left| left.error).find(of_group).map_or(0, Error::code))?;
+        let gone = left.iter().filter(|left| left.error.is_none()).map(|left| left.member.member_id.clone());
+        link.copy_members(group_id, Told::Gone(gone.collect())).await?;
+        Ok(left)
+    }
+
+    /// ConsumerGroupHeartbeat. `member` is the same request in this cluster's terms.
+    pub async fn consumer_heartbeat(
+        &self,
+        version: i16,
+        asked: &ConsumerGroupHeartbeatRequest,
+        member: &consumer::HeartbeatRequest,
+    ) -> Result<ConsumerGroupHeartbeatResponse, NotPassed> {
+        let group_id = asked.group_id.as_str();
+        let link = self.route(Kind::Group, group_id).await?;
+        let mut call = link.call(Kind::Group, group_id).await?;
+        let (image, mut request) = (link.image(), asked.clone());
+        request.subscribed_topic_regex.take_if(|regex| regex.is_empty() && member.member_epoch == JOINING);
+        let needs = i16::from(request.subscribed_topic_regex.is_some());
+        if call.version::<ConsumerGroupHeartbeatRequest>(version) < needs {
+            let message = "this cluster mirrors one without the consumer protocol: set group.protocol=classic until the cut";
+            let refusal = ConsumerGroupHeartbeatResponse::default().with_error_message(Some(text(message)));
+            return Ok(refusal.with_error_code(ResponseError::UnsupportedVersion.code()));
+        }
+        let is_own = |name: &&String| image.topic(name).is_some() && link.topic(&image, name).is_none();
+        if let Some(topic) = member.topics.iter().flatten().find(is_own) {
+            let message = format!(
+                "the source cannot assign {topic}, which is not mirrored, to group {group_id}: \
+                 leave the group out of spec.groups, or use group.protocol=classic"
+            );
+            link.tell("GroupNeedsOwnTopic", message);
+        }
+        for topic in request.topic_partitions.iter_mut().flatten() {
+            topic.topic_id = image.topic_by_id(topic.topic_id).map_or(topic.topic_id, |own| own.source_id());
+        }
+        let mut answer = call.ask(&request, version).await?;
+        if call.check(answer.error_code).is_err() {
+            // After the way back the source may not have the group. Only this error lets a member join again.
+            if answer.error_code == Error::GroupIdNotFound.code() && member.member_epoch != JOINING {
+                answer.error_code = Error::UnknownMemberId.code();
+            }
+            return Ok(answer);
+        }
+        drop(call);
+        let mut assignment = answer.assignment.as_ref().map(|_| Partitions::new());
+        for topic in answer.assignment.iter_mut().flat_map(|all| &mut all.topic_partitions) {
+            topic.topic_id = link.own_topic_id(&image, topic.topic_id);
+            assignment.get_or_insert_default().entry(topic.topic_id).or_default().extend(&topic.partitions);
+        }
+        let member_id = answer.member_id.as_ref().filter(|id| !id.is_empty()).unwrap_or(&asked.member_id);
+        let (member_id, member_epoch) = (member_id.to_string(), answer.member_epoch);
+        let told = Heartbeat { member_id, member_epoch, interval_ms: 0, assignment };
+        link.copy_members(group_id, Told::Heartbeat(Box::new((member.clone(), told)))).await?;
+        Ok(answer)
+    }
+
+    /// DescribeGroups, one group. This cluster describes one that the source lacks, and any while it is away.
+    pub async fn describe(
+        &self,
+        group_id: &GroupId,
+    ) -> Result<describe_groups_response::DescribedGroup, NotPassed> {
+        let link = self.route(Kind::Group, group_id).await?;
+        let mut call = link.call(Kind::Group, group_id).await.map_err(here_if_away)?;
+        let request = DescribeGroupsRequest::default().with_groups(vec![group_id.clone()]);
+        let mut group = call.ask(&request, i16::MAX).await?.groups.pop().ok_or(UNAVAILABLE)?;
+        if group.error_code == Error::GroupIdNotFound.code() || *group.group_state == *State::Dead.name() {
+            return Err(NotPassed::Here);
+        }
+        call.check(group.error_code)?;
+        let copied = link.copied_members(group_id).await;
+        for member in &mut group.members {
+            name_client(&copied, &member.member_id, &mut member.client_id, &mut member.client_host);
+        }
+        Ok(group.with_error_message(None))
+    }
+
+    /// ConsumerGroupDescribe, in the same way.
+    pub async fn describe_consumer(
+        &self,
+        group_id: &GroupId,
+    ) -> Result<consumer_group_describe_response::DescribedGroup, NotPassed> {
+        let link = self.route(Kind::Group, group_id).await?;
+        let mut call = link.call(Kind::Group, group_id).await.map_err(here_if_away)?;
+        if call.version::<ConsumerGroupDescribeRequest>(i16::MAX) < 0 {
+            return Err(NotPassed::Here);
+        }
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id.clone()]);
+        let mut group = call.ask(&request, i16::MAX).await?.groups.pop().ok_or(UNAVAILABLE)?;
+        if lacks_consumer_group(group.error_code) {
+            return Err(NotPassed::Here);
+        }
+        call.check(group.error_code)?;
+        let (image, copied) = (link.image(), link.copied_members(group_id).await);
+        for member in &mut group.members {
+            name_client(&copied, &member.member_id, &mut member.client_id, &mut member.client_host);
+            let topics = [&mut member.assignment, &mut member.target_assignment];
+            for topic in topics.into_iter().flat_map(|all| &mut all.topic_partitions) {
+                topic.topic_id = link.topic(&image, &topic.topic_name).map_or(topic.topic_id, |own| own.id);
+            }
+        }
+        Ok(group)
+    }
+
+    /// DeleteGroups, one group. This cluster deletes its own part afterwards.
+    pub async fn delete_group(&self, group_id: &str) -> Result<(), NotPassed> {
+        let link = self.route(Kind::Group, group_id).await?;
+        let mut call = link.call(Kind::Group, group_id).await?;
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![text(group_id).into()]);
+        let code = call.ask(&request, i16::MAX).await?.results.pop().ok_or(UNAVAILABLE)?.error_code;
+        if code == Error::GroupIdNotFound.code() {
+            return Err(NotPassed::Here);
+        }
+        call.check(code)?;
+        link.listed.lock().remove(group_id);
+        let copied = link.copied_members(group_id).await;
+        link.copy_members(group_id, Told::Gone(copied.into_iter().map(|member| member.member_id).collect()))
+            .await
+    }
+
+    /// Puts the sources' groups among this broker's own. Their states are those at the source, where all members are.
+    pub fn list_with_sources(&self, groups: &mut Vec<ListedGroup>) {
+        let links: Vec<_> = self.links.lock().values().filter_map(std::sync::Weak::upgrade).collect();
+        for link in links.iter().filter(|link| link.stage().takes_copies()) {
+            let mut listed = link.listed.lock().clone();
+            for group in groups.iter_mut() {
+                if let Some(theirs) = listed.remove(group.group_id.as_str()) {
+                    take_over_listing(group, theirs);
+                }
+            }
+            for theirs in listed.into_values() {
+                let mut group = ListedGroup::default().with_group_id(theirs.group_id.clone());
+                (group.group_state, group.group_type) = (text(State::Empty.name()), text("classic"));
+                take_over_listing(&mut group, theirs);
+                groups.push(group);
+            }
+        }
+    }
+}
+
+/// An old source tells neither state nor type.
+fn take_over_listing(group: &mut ListedGroup, theirs: ListedGroup) {
+    for (own, theirs) in [
+        (&mut group.protocol_type, theirs.protocol_type),
+        (&mut group.group_state, theirs.group_state),
+        (&mut group.group_type, theirs.group_type),
+    ] {
+        if !theirs.is_empty() {
+            *own = theirs;
+        }
+    }
+}
+
+/// Whether ConsumerGroupDescribe says so; Kafka 3 announces the API and refuses it.
+pub fn lacks_consumer_group(code: i16) -> bool {
+    code == Error::GroupIdNotFound.code() || code == Error::UnsupportedVersion.code()
+}
+
+fn here_if_away(why: NotPassed) -> NotPassed {
+    if why == UNAVAILABLE { NotPassed::Here } else { why }
+}
+
+/// The source takes every member that is connected here for the mirror.
+fn name_client(copied: &[CopiedMember], member_id: &str, client_id: &mut StrBytes, host: &mut StrBytes) {
+    if let Some(member) = copied.iter().find(|member| member.member_id == member_id) {
+        (*client_id, *host) = (text(&member.client_id), text(&member.client_host));
+    }
+}
+
+/// Takes one member out of a classic group of the source. The answer is the error code.
+pub async fn leave(
+    connection: &Connection,
+    group_id: &str,
+    member: &LeavingMember,
+) -> milena_admin::Result<i16> {
+    let mut request = LeaveGroupRequest::default().with_group_id(text(group_id).into());
+    if connection.version::<LeaveGroupRequest>(i16::MAX)? < STATIC_MEMBER {
+        request.member_id = text(&member.member_id);
+    } else {
+        let identity = MemberIdentity::default().with_member_id(text(&member.member_id));
+        request.members.push(identity.with_group_instance_id(member.group_instance_id.as_deref().map(text)));
+    }
+    let answer = connection.ask(&request, i16::MAX).await?;
+    let own = answer.members.first().map_or(0, |member| member.error_code);
+    Ok(if answer.error_code == 0 { own } else { answer.error_code })
+}
+
+/// The same for a group of the consumer protocol.
+pub async fn leave_consumer_group(
+    connection: &Connection,
+    group_id: &str,
+    member_id: &str,
+) -> milena_admin::Result<()> {
+    let request = ConsumerGroupHeartbeatRequest::default().with_group_id(text(group_id).into());
+    let request = request.with_member_id(text(member_id)).with_member_epoch(consumer::LEAVING);
+    check(connection.ask(&request, i16::MAX).await?.error_code, group_id)
+}
+
+impl Link {
+    /// Writes what the source has told a member to the group's log here.
+    pub async fn copy_members(&self, group_id: &str, told: Told) -> Result<(), NotPassed> {
+        let gathers = matches!(told, Told::Joined(_) | Told::Assigned { .. });
+        self.change_group(
+            group_id,
+            Box::new(move |coordinator, token, now_ms, effects| {
+                match coordinator.copy_members(group_id, told, now_ms, effects) {
+                    Ok(()) if !gathers => coordinator.write_copy(group_id, token, now_ms, effects),
+                    noted => effects.replies.push((token, Response::Copied(noted))),
+                }
+            }),
+        )
+        .await?;
+        if gathers {
+            sleep(GATHERING).await;
+            self.change_group(
+                group_id,
+                Box::new(|coordinator, token, now_ms, effects| match coordinator.is_copy(group_id) {
+                    true => coordinator.write_copy(group_id, token, now_ms, effects),
+                    // The coordinator was loaded anew meanwhile.
+                    false => effects.replies.push((token, Response::Copied(Err(Error::NotCoordinator)))),
+                }),
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn copied_members(&self, group_id: &str) -> Vec<CopiedMember> {
+        let groups = &self.relay.coordinators.groups;
+        groups
+            .with(group_id, |coordinator, _, _| coordinator.copied_members(group_id))
+            .await
+            .unwrap_or_default()
+    }
+
+    /// The id that a topic of the source has here. Only a few have another.
+    fn own_topic_id(&self, image: &ClusterImage, source_id: Uuid) -> Uuid {
+        if image.topic_by_id(source_id).is_some() {
+            return source_id;
+        }
+        let mut mirrored =
+            image.topics.values().filter(|topic| topic.mirror.as_ref() == Some(&self.mirror.name));
+        mirrored.find(|topic| topic.source_id() == source_id).map_or(source_id, |topic| topic.id)
+    }
+}

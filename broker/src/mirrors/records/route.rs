@@ -1,0 +1,198 @@
+//! Which broker of the source leads each partition, and whether that is still the cluster and the topic that it was.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use kafka_protocol::messages::{
+    MetadataResponse,
+    metadata_response::{MetadataResponsePartition, MetadataResponseTopic},
+};
+use milena_admin::{Cluster, Topics};
+use milena_mirror::records::Fault;
+use milena_replicas::{Partition, View};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use uuid::Uuid;
+
+use super::{
+    Mirror, duration, fault_of, fault_of_code,
+    link::Link,
+    slot::{Route, Slot},
+    steady_ms,
+};
+
+/// Where nothing fails, leaders are asked for after so many milliseconds.
+const METADATA_MAX_AGE_MS: i64 = 60_000;
+/// A broker that does not tell within that time is left for another.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+/// Between two questions.
+const METADATA_BACKOFF: Duration = Duration::from_millis(25);
+
+/// Gives slots to links for as long as the mirror lives.
+pub(super) async fn route_slots(mirror: Arc<Mirror>) {
+    let (records, mut plans) = (&mirror.records, mirror.plan_changes());
+    let (mut links, mut client, mut asked_all_at) = (Links::default(), mirror.plan().client.clone(), 0);
+    loop {
+        let (mut slots, plan) = (records.slots(), plans.borrow_and_update().clone());
+        if plan.client != client {
+            (links, client) = (Links::default(), plan.client.clone());
+            for slot in &slots {
+                let mut status = slot.status.lock();
+                status.unroute();
+                status.retry_at = 0;
+            }
+        }
+        let now = steady_ms();
+        let asks_all = records.leaders_doubted.swap(false, Ordering::AcqRel)
+            || now >= asked_all_at + METADATA_MAX_AGE_MS;
+        if asks_all {
+            asked_all_at = now;
+        }
+        let mut next = asked_all_at + METADATA_MAX_AGE_MS;
+        slots.retain(|slot| match &*slot.status.lock() {
+            status if status.route.is_some() => asks_all,
+            status => {
+                next = next.min(status.retry_at);
+                status.retry_at <= now
+            }
+        });
+        if !slots.is_empty() {
+            links.route(&mirror, &slots).await;
+            sleep(METADATA_BACKOFF).await;
+            continue;
+        }
+        tokio::select! {
+            () = records.unrouted.notified() => {}
+            Ok(()) = plans.changed() => {}
+            () = sleep(duration(next - now)) => {}
+        }
+    }
+}
+
+/// One for each broker of the source that has led something; they end with this.
+#[derive(Default)]
+struct Links {
+    by_broker: HashMap<i32, Arc<Link>>,
+    tasks: JoinSet<()>,
+}
+
+impl Links {
+    async fn route(&mut self, mirror: &Arc<Mirror>, slots: &[Arc<Slot>]) {
+        let found = SourceTopics::ask(mirror, slots.iter().map(|slot| &*slot.replica)).await;
+        let view = mirror.node.view();
+        for slot in slots {
+            let place = match &found {
+                Ok(found) => found.place(&view, &slot.replica).map(|place| (&found.cluster, place)),
+                Err(fault) => Err(fault.clone()),
+            };
+            match place {
+                Ok((cluster, place)) => assign(slot, self.link(mirror, cluster, place.leader), place),
+                Err(fault) => {
+                    let (ticket, has_route) = {
+                        let status = slot.status.lock();
+                        (status.ticket, status.route.is_some())
+                    };
+                    // A leader that answers is believed more than a broker that does not know of it.
+                    if !has_route || !fault.may_pass() {
+                        slot.fail(ticket, fault);
+                    }
+                }
+            }
+        }
+        mirror.records.links.store(self.by_broker.len(), Ordering::Relaxed);
+    }
+
+    fn link(&mut self, mirror: &Arc<Mirror>, cluster: &Cluster, broker: i32) -> &Arc<Link> {
+        self.by_broker.entry(broker).or_insert_with(|| Link::start(mirror, cluster, broker, &mut self.tasks))
+    }
+}
+
+fn assign(slot: &Arc<Slot>, link: &Arc<Link>, place: Place) {
+    let mut status = slot.status.lock();
+    let stays = |route: &Route| {
+        let is_same = Arc::ptr_eq(&route.link, link) && route.leader_epoch == place.leader_epoch;
+        route.topic_id == place.topic_id && (is_same || route.leader_epoch > place.leader_epoch)
+    };
+    if status.is_closed || status.route.as_ref().is_some_and(stays) {
+        return;
+    }
+    status.unroute();
+    status.route =
+        Some(Route { link: link.clone(), leader_epoch: place.leader_epoch, topic_id: place.topic_id });
+    link.add(slot.clone(), status.ticket, place);
+}
+
+/// A partition at the source.
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    pub leader: i32,
+    pub leader_epoch: i32,
+    pub topic_id: Uuid,
+}
+
+/// What the source says of some topics.
+pub(super) struct SourceTopics {
+    pub cluster: Cluster,
+    cluster_id: Option<String>,
+    /// With partitions by their numbers.
+    topics: HashMap<String, MetadataResponseTopic>,
+}
+
+impl SourceTopics {
+    /// Asks for the topics of these replicas.
+    pub async fn ask(
+        mirror: &Mirror,
+        replicas: impl Iterator<Item = &Partition>,
+    ) -> Result<SourceTopics, Fault> {
+        let names: Vec<&str> =
+            replicas.map(|replica| &*replica.topic).collect::<BTreeSet<_>>().into_iter().collect();
+        let cluster = mirror.source().await.map_err(|error| fault_of(&error))?;
+        let Ok(answer) = timeout(METADATA_TIMEOUT, cluster.metadata(&Topics::Named(&names))).await else {
+            cluster.leave_entrance();
+            return Err(Fault::Unreachable(format!(
+                "the source names no leaders within {METADATA_TIMEOUT:?}"
+            )));
+        };
+        let MetadataResponse { cluster_id, topics, .. } = answer.map_err(|error| fault_of(&error))?;
+        let topics = topics.into_iter().filter_map(|mut topic| {
+            topic.partitions.sort_by_key(|partition| partition.partition_index);
+            Some((topic.name.as_ref()?.to_string(), topic))
+        });
+        Ok(SourceTopics {
+            cluster,
+            cluster_id: cluster_id.map(|id| id.to_string()),
+            topics: topics.collect(),
+        })
+    }
+
+    /// Where a replica's partition is led.
+    pub fn place(&self, view: &View, replica: &Partition) -> Result<Place, Fault> {
+        let origin = view.image.topic_by_id(replica.topic_id).and_then(|topic| topic.origin.as_ref());
+        if let Some((origin, now)) = origin.zip(self.cluster_id.as_ref())
+            && !origin.cluster.is_empty()
+            && *origin.cluster != **now
+        {
+            return Err(Fault::OtherCluster { before: origin.cluster.to_string(), now: now.clone() });
+        }
+        let topic = self.topics.get(&*replica.topic).ok_or(Fault::Missing)?;
+        fault_of_code(topic.error_code).map_or(Ok(()), Err)?;
+        if origin
+            .and_then(|origin| origin.id)
+            .is_some_and(|id| !topic.topic_id.is_nil() && id != topic.topic_id)
+        {
+            return Err(Fault::OtherTopic);
+        }
+        let at = topic.partitions.binary_search_by_key(&replica.index, |partition| partition.partition_index);
+        let MetadataResponsePartition { leader_id, leader_epoch, .. } =
+            at.ok().and_then(|at| topic.partitions.get(at)).ok_or(Fault::Missing)?;
+        if leader_id.0 < 0 {
+            return Err(Fault::Unreachable("the partition has no leader at the source".to_owned()));
+        }
+        Ok(Place { leader: leader_id.0, leader_epoch: *leader_epoch, topic_id: topic.topic_id })
+    }
+}

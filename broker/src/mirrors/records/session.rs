@@ -1,0 +1,163 @@
+//! The partitions that are fetched from one broker of the source, as a fetch session (KIP-227): a request names those that
+//! have moved, and an idle one costs nothing. A source without sessions is told all of them each time.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use kafka_protocol::messages::{
+    FetchRequest, FetchResponse,
+    fetch_request::{FetchPartition, FetchTopic, ForgottenTopic},
+    fetch_response::FetchableTopicResponse,
+};
+use milena_mirror::records::Cursor;
+use uuid::Uuid;
+
+use super::{route::Place, slot::Slot, topic_name};
+
+/// Versions of Fetch: the first with sessions, the last with names, and the first with topic ids.
+const WITH_SESSIONS: i16 = 7;
+pub(super) const BY_NAME: i16 = 12;
+const BY_ID: i16 = 13;
+
+/// Topic and number.
+pub(super) type Key = (Arc<str>, i32);
+
+/// A partition that is fetched.
+pub(super) struct Entry {
+    pub slot: Arc<Slot>,
+    pub ticket: u64,
+    pub place: Place,
+    pub cursor: Cursor,
+    /// The last request that brought records. Those that have waited longest are named first, for answers are limited.
+    served: u64,
+}
+
+/// What is fetched, and what the source knows of it.
+#[derive(Default)]
+pub(super) struct Session {
+    entries: BTreeMap<Key, Entry>,
+    names: HashMap<Uuid, Arc<str>>,
+    has_topic_without_id: bool,
+    id: i32,
+    /// 0: the next request names all, and begins a session.
+    epoch: i32,
+    moved: BTreeSet<Key>,
+    forgotten: BTreeMap<Key, Uuid>,
+    requests: u64,
+}
+
+impl Session {
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Fetches a partition from now on.
+    pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: Place, cursor: Cursor) {
+        let key = (slot.replica.topic.clone(), slot.replica.index);
+        let is_first_without_id = place.topic_id.is_nil() && !self.has_topic_without_id;
+        // Of a partition that it knows the source says nothing while nothing changes, and a check needs an answer.
+        if is_first_without_id || self.forgotten.contains_key(&key) || self.entries.contains_key(&key) {
+            self.epoch = 0;
+        }
+        self.has_topic_without_id |= place.topic_id.is_nil();
+        self.names.insert(place.topic_id, key.0.clone());
+        self.moved.insert(key.clone());
+        self.entries.insert(key, Entry { slot, ticket, place, cursor, served: 0 });
+    }
+
+    /// Fetches it no more.
+    pub fn remove(&mut self, key: &Key) -> Option<Entry> {
+        let entry = self.entries.remove(key)?;
+        self.forgotten.insert(key.clone(), entry.place.topic_id);
+        Some(entry)
+    }
+
+    pub fn entries(&mut self) -> impl Iterator<Item = (&Key, &mut Entry)> {
+        self.entries.iter_mut()
+    }
+
+    /// The key that a topic of an answer has, with the number 0.
+    pub fn topic_of(&self, topic: &FetchableTopicResponse) -> Option<Key> {
+        let name = if topic.topic_id.is_nil() {
+            topic.topic.as_str().into()
+        } else {
+            self.names.get(&topic.topic_id)?.clone()
+        };
+        Some((name, 0))
+    }
+
+    pub fn entry(&mut self, key: &Key) -> Option<&mut Entry> {
+        self.entries.get_mut(key)
+    }
+
+    /// The partition has another offset to fetch.
+    pub fn note_moved(&mut self, key: &Key) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.served = self.requests;
+            self.moved.insert(key.clone());
+        }
+    }
+
+    /// The newest version to ask in.
+    pub fn newest_version(&self) -> i16 {
+        if self.has_topic_without_id { BY_NAME } else { BY_ID }
+    }
+
+    /// The next request, without its limits.
+    pub fn request(&mut self, version: i16, partition_max_bytes: i32) -> FetchRequest {
+        self.requests += 1;
+        let (moved, forgotten) = (std::mem::take(&mut self.moved), std::mem::take(&mut self.forgotten));
+        let mut request = FetchRequest::default();
+        let mut named: Vec<(&Key, &Entry)> = if self.epoch == 0 {
+            self.entries.iter().collect()
+        } else {
+            request.forgotten_topics_data = forgotten_topics(forgotten);
+            moved.iter().filter_map(|key| self.entries.get_key_value(key)).collect()
+        };
+        named.sort_by_key(|(_, entry)| entry.served);
+        for same_topic in named.chunk_by(|(one, _), (other, _)| one.0 == other.0) {
+            let Some(((name, _), first)) = same_topic.first() else { continue };
+            let partitions = same_topic.iter().map(|((_, index), entry)| {
+                FetchPartition::default()
+                    .with_partition(*index)
+                    .with_current_leader_epoch(entry.place.leader_epoch)
+                    .with_fetch_offset(entry.cursor.next_offset())
+                    .with_partition_max_bytes(partition_max_bytes)
+            });
+            let topic =
+                FetchTopic::default().with_topic(topic_name(name)).with_topic_id(first.place.topic_id);
+            request.topics.push(topic.with_partitions(partitions.collect()));
+        }
+        if version >= WITH_SESSIONS {
+            (request.session_id, request.session_epoch) = (self.id, self.epoch);
+        }
+        request
+    }
+
+    /// Takes note of what an answer says of the session.
+    pub fn on_answer(&mut self, answer: &FetchResponse) {
+        self.id = if answer.error_code == 0 { answer.session_id } else { 0 };
+        self.epoch = if self.id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
+    }
+
+    /// Whether a topic that is made anew could be taken for the old one.
+    pub fn goes_by_names(version: i16) -> bool {
+        version < BY_ID
+    }
+}
+
+fn forgotten_topics(forgotten: BTreeMap<Key, Uuid>) -> Vec<ForgottenTopic> {
+    let mut topics: Vec<ForgottenTopic> = Vec::new();
+    for ((name, index), id) in forgotten {
+        match topics.last_mut().filter(|last| last.topic.as_str() == &*name) {
+            Some(last) => last.partitions.push(index),
+            None => {
+                let topic = ForgottenTopic::default().with_topic(topic_name(&name)).with_topic_id(id);
+                topics.push(topic.with_partitions(vec![index]));
+            }
+        }
+    }
+    topics
+}

@@ -1,0 +1,170 @@
+//! What the source is asked about topics, and asked to do with them.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use kafka_protocol::{
+    messages::{
+        AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest,
+        IncrementalAlterConfigsRequest, MetadataRequest, TopicName, alter_configs_request as replace,
+        create_partitions_request::CreatePartitionsTopic, create_topics_request::CreatableTopic,
+        describe_configs_request::DescribeConfigsResource, incremental_alter_configs_request as edit,
+        metadata_request::MetadataRequestTopic,
+    },
+    protocol::StrBytes,
+};
+use milena_admin::{Cluster, Error, Kafka, Result, Topics};
+use milena_control::ConfigChanges;
+use milena_mirror::topics::{Listing, settings::SourceSettings};
+
+/// A read-only setting of a topic, by which a Milena tells with which cluster it keeps the topic in step.
+pub const PEER_SETTING: &str = "milena.mirror.source";
+/// The resource type of topics.
+const TOPIC: i8 = 2;
+/// How long the source may take to make or delete a topic; less than a connection waits for an answer.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// As the protocol has it.
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+/// As the protocol has it.
+pub fn topic_name(name: &str) -> TopicName {
+    TopicName(text(name))
+}
+
+/// What the source is given for a change.
+pub fn change_timeout_ms() -> i32 {
+    i32::try_from(CHANGE_TIMEOUT.as_millis()).unwrap_or(i32::MAX)
+}
+
+/// An answer's error code as an error.
+pub fn check(code: i16, message: Option<&str>, what: &str) -> Result<()> {
+    Kafka::new(code, message).map_or(Ok(()), |error| Err(Error::Refused { what: what.to_owned(), error }))
+}
+
+/// The one answer to a request about one thing.
+pub fn only<T>(answers: impl IntoIterator<Item = T>) -> Result<T> {
+    answers.into_iter().next().ok_or_else(|| Error::Missing("answer of the source".to_owned()))
+}
+
+/// All topics that the mirror's login may see.
+pub async fn list_topics(source: &Cluster) -> Result<Listing> {
+    Ok(Listing::of(&source.metadata(&Topics::All).await?))
+}
+
+/// Metadata of these topics alone.
+pub fn metadata_of<'a>(names: impl IntoIterator<Item = &'a str>, may_create: bool) -> MetadataRequest {
+    let topics =
+        names.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
+    MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(may_create)
+}
+
+/// The settings of each topic, or why they are not told; with `key` that one alone.
+pub async fn describe_settings(
+    source: &Cluster,
+    names: &[&str],
+    key: Option<&'static str>,
+) -> Result<BTreeMap<String, Result<SourceSettings>>> {
+    if names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let resource = |name: &&str| {
+        DescribeConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(text(name))
+            .with_configuration_keys(key.map(|key| vec![StrBytes::from_static_str(key)]))
+    };
+    let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
+    let results = match source.ask_any(&request, i16::MAX).await {
+        Ok(response) => response.results,
+        // Event Hubs, for one, has no such request.
+        Err(error @ Error::Unsupported { .. }) => {
+            return Ok(names.iter().map(|name| ((*name).to_owned(), Err(error.clone()))).collect());
+        }
+        Err(error) => return Err(error),
+    };
+    let described = results.into_iter().map(|result| {
+        let checked = check(result.error_code, result.error_message.as_deref(), &result.resource_name);
+        (result.resource_name.to_string(), checked.map(|()| SourceSettings::of(&result.configs)))
+    });
+    Ok(described.collect())
+}
+
+/// The settings of one topic.
+pub async fn settings_of(source: &Cluster, name: &str) -> Result<SourceSettings> {
+    only(describe_settings(source, &[name], None).await?.into_values())?
+}
+
+/// Whether the source is a Milena that keeps a topic in step with this cluster: records would go round in a circle.
+pub async fn mirrors_us(source: &Cluster, name: &str, our_id: &str) -> Result<bool> {
+    let told = describe_settings(source, &[name], Some(PEER_SETTING)).await?;
+    let mut peers = told.values().flatten().filter_map(|settings| settings.0.get(PEER_SETTING));
+    Ok(peers.any(|peer| peer.value.contains(our_id)))
+}
+
+/// Changes settings of a topic that has `now`.
+pub async fn alter_settings(
+    source: &Cluster,
+    name: &str,
+    (now, changes): (&SourceSettings, &ConfigChanges),
+    validate_only: bool,
+) -> Result<()> {
+    let controller = source.controller().await?;
+    if controller.version::<IncrementalAlterConfigsRequest>(i16::MAX).is_ok() {
+        let change = |(name, value): (&String, &Option<String>)| {
+            edit::AlterableConfig::default()
+                .with_name(text(name))
+                .with_config_operation(i8::from(value.is_none()))
+                .with_value(value.as_deref().map(text))
+        };
+        let resource = edit::AlterConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(text(name))
+            .with_configs(changes.iter().map(change).collect());
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![resource])
+            .with_validate_only(validate_only);
+        let answer = only(controller.ask(&request, i16::MAX).await?.responses)?;
+        return check(answer.error_code, answer.error_message.as_deref(), name);
+    }
+    // Before Kafka 2.3 what is not named goes back to its default.
+    let mut all: ConfigChanges =
+        now.own().into_iter().map(|(name, value)| (name, Some(value.to_string()))).collect();
+    all.extend(changes.clone());
+    let set = |(name, value): (&String, &Option<String>)| {
+        Some(
+            replace::AlterableConfig::default().with_name(text(name)).with_value(Some(text(value.as_ref()?))),
+        )
+    };
+    let resource = replace::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(name))
+        .with_configs(all.iter().filter_map(set).collect());
+    let request =
+        AlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(validate_only);
+    let answer = only(controller.ask(&request, i16::MAX).await?.responses)?;
+    check(answer.error_code, answer.error_message.as_deref(), name)
+}
+
+/// Makes a topic.
+pub async fn create_topic(source: &Cluster, topic: CreatableTopic, validate_only: bool) -> Result<()> {
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(change_timeout_ms())
+        .with_validate_only(validate_only);
+    let answer = only(source.ask_controller(&request, i16::MAX).await?.topics)?;
+    check(answer.error_code, answer.error_message.as_deref(), &answer.name)
+}
+
+/// Raises a topic's number of partitions.
+pub async fn grow_topic(source: &Cluster, name: &str, count: i32, validate_only: bool) -> Result<()> {
+    let topic =
+        CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
+    let request = CreatePartitionsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(change_timeout_ms())
+        .with_validate_only(validate_only);
+    let answer = only(source.ask_controller(&request, i16::MAX).await?.results)?;
+    check(answer.error_code, answer.error_message.as_deref(), name)
+}

@@ -1,0 +1,127 @@
+//! The way back: after the cut each leader writes what is decided here to the source, at the same offsets.
+
+mod link;
+pub(super) mod topics;
+mod transaction;
+mod writer;
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use milena_crds::mirror::{Lag, MirrorPlan, PartReport, Phase, ReadyPartition};
+use milena_mirror::topics::{is_taken_by, shorten, stopping};
+use milena_replicas::View;
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::sleep,
+};
+use uuid::Uuid;
+
+use super::Mirror;
+use link::Link;
+use writer::Writer;
+
+const PART: &str = "way back";
+/// Between two reports, and looks at what this broker leads.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+/// The same while writes are held.
+const REPORT_INTERVAL_RETURNING: Duration = Duration::from_millis(10);
+
+/// Starts the task that runs the writers while the plan asks for them.
+pub(super) fn start(mirror: &Arc<Mirror>, tasks: &mut JoinSet<()>) {
+    mirror.expect_part(PART);
+    tasks.spawn(run(mirror.clone()));
+}
+
+async fn run(mirror: Arc<Mirror>) {
+    let mut plans = mirror.plan_changes();
+    let mut writers = None;
+    loop {
+        let plan = plans.borrow_and_update().clone();
+        if !plan.keep_source_in_step || !matches!(plan.phase, Phase::Here | Phase::Returning) {
+            writers = None;
+            mirror.note(PART, &plan, PartReport::default());
+            // The sender lives as long as the mirror.
+            let _ = plans.changed().await;
+            continue;
+        }
+        let writers = writers.get_or_insert_with(|| Writers::new(&mirror));
+        writers.follow_view(&plan, mirror.node.view());
+        mirror.note(PART, &plan, writers.report(&plan));
+        tokio::select! {
+            Ok(()) = plans.changed() => {}
+            () = sleep(if plan.phase == Phase::Returning { REPORT_INTERVAL_RETURNING } else { REPORT_INTERVAL }) => {}
+        }
+    }
+}
+
+/// One writer for each partition of the mirror that this broker leads. They end with it.
+struct Writers {
+    link: Arc<Link>,
+    tasks: JoinSet<()>,
+    /// By topic id and partition.
+    running: HashMap<(Uuid, i32), (Arc<Writer>, AbortHandle)>,
+    seen: Option<(Arc<View>, Arc<MirrorPlan>)>,
+}
+
+impl Writers {
+    fn new(mirror: &Arc<Mirror>) -> Writers {
+        Writers {
+            link: Arc::new(Link::new(mirror.clone())),
+            tasks: JoinSet::new(),
+            running: HashMap::new(),
+            seen: None,
+        }
+    }
+
+    fn follow_view(&mut self, plan: &Arc<MirrorPlan>, view: Arc<View>) {
+        while self.tasks.try_join_next().is_some() {}
+        if self.seen.as_ref().is_some_and(|seen| Arc::ptr_eq(&seen.0, &view) && Arc::ptr_eq(&seen.1, plan)) {
+            return;
+        }
+        let mut before = std::mem::take(&mut self.running);
+        let topics = view.image.topics.values();
+        for topic in
+            topics.filter(|it| it.mirror.as_deref() == Some(&plan.name) && is_taken_by(plan, &it.name))
+        {
+            let replicas = view.hosted.topic(topic.id).into_iter().flat_map(|hosted| hosted.open.values());
+            for replica in replicas.filter(|it| it.is_leader() && it.state().mirror.is_none()) {
+                let key = (topic.id, replica.index);
+                let goes_on = before.get(&key).is_some_and(|(writer, _)| writer.is_for(topic, replica));
+                let running = goes_on.then(|| before.remove(&key)).flatten().unwrap_or_else(|| {
+                    let writer = Arc::new(Writer::new(self.link.clone(), topic.clone(), replica.clone()));
+                    (writer.clone(), self.tasks.spawn(writer.run()))
+                });
+                self.running.insert(key, running);
+            }
+        }
+        before.values().for_each(|(_, task)| task.abort());
+        self.seen = Some((view, plan.clone()));
+    }
+
+    fn report(&self, plan: &MirrorPlan) -> PartReport {
+        let mut report = PartReport::default();
+        for ((id, index), (writer, _)) in &self.running {
+            let (standing, replica) = (writer.standing(), &writer.replica);
+            let records = standing.end.map_or(0, |end| (replica.high_watermark() - end).max(0));
+            let seconds = i64::try_from(standing.in_step.elapsed().as_secs()).unwrap_or(i64::MAX);
+            let lag = Lag { records, seconds: if records > 0 { seconds } else { 0 } };
+            report.lag.entry(replica.topic.to_string()).or_default().add(lag);
+            if let Some(why) = standing.trouble {
+                let message = format!("the source's partition {} is not kept in step: {why}", replica.name());
+                report.troubles.push(stopping("SourceNotInStep", message));
+            } else if plan.phase == Phase::Returning && standing.ready_in == Some(plan.round) {
+                report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
+            }
+        }
+        // No round is to begin, and to hold clients, before each partition is compared.
+        if self.running.values().any(|(writer, _)| writer.standing().end.is_none()) {
+            report.waits_for.push("the first comparison of partitions with the source's".to_owned());
+        }
+        // The controller may not know yet that a new topic is the mirror's.
+        if plan.phase == Phase::Returning && report.ready.len() < self.running.len() {
+            report.waits_for.push("records that the source has to get".to_owned());
+        }
+        report.troubles = shorten(report.troubles);
+        report
+    }
+}

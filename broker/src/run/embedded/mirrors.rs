@@ -1,0 +1,145 @@
+//! KafkaMirrors without Kubernetes: their files are followed as they change, and this process asks its brokers for reports.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
+
+use milena_control::embedded::{
+    Embedded,
+    manifest::{self, Manifest},
+};
+use tokio::{
+    task::{JoinSet, block_in_place},
+    time::{sleep, timeout},
+};
+use tracing::warn;
+
+use super::fleet::Probes;
+use crate::reports::mirror_reports;
+
+/// Files are looked at so often, and read once they have stayed the same for as long: an editor may be half way.
+const FILE_LOOK: Duration = Duration::from_millis(100);
+/// The same while none of them holds a mirror.
+const IDLE_FILE_LOOK: Duration = Duration::from_secs(1);
+/// A mirror is deleted once it has been out of the files for so long.
+const DELETION_DELAY: Duration = Duration::from_secs(2);
+/// Longest time between two reports, which cost next to nothing here.
+const LONGEST_LOOK: Duration = Duration::from_millis(500);
+
+/// Starts what mirrors need. Dropping the answer ends it.
+pub fn start(embedded: &Arc<Embedded>, brokers: Arc<Probes>, files: Vec<AppliedFile>) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(take_steps(embedded.clone(), brokers));
+    if !files.is_empty() {
+        tasks.spawn(follow_files(embedded.clone(), files));
+    }
+    tasks
+}
+
+async fn take_steps(embedded: Arc<Embedded>, brokers: Arc<Probes>) {
+    loop {
+        let reports =
+            brokers.running().iter().map(|broker| (broker.node.id, mirror_reports(broker))).collect();
+        let next = embedded.step_mirrors(&reports).unwrap_or_else(|error| {
+            warn!(%error, "mirrors stay as they are; trying again");
+            Some(LONGEST_LOOK)
+        });
+        match next {
+            Some(next) => drop(timeout(next.min(LONGEST_LOOK), embedded.until_mirrors_change()).await),
+            None => embedded.until_mirrors_change().await,
+        }
+    }
+}
+
+/// When a file was changed, and its length. None where it is missing, or a pipe, which can be read only once.
+type Stamp = Option<(SystemTime, u64)>;
+
+/// A file of `--apply`.
+pub struct AppliedFile {
+    path: PathBuf,
+    /// When it was read, and when it was looked at last.
+    read: Stamp,
+    seen: Stamp,
+    /// Its KafkaMirrors and Secrets.
+    followed: Vec<Manifest>,
+}
+
+impl AppliedFile {
+    /// Reads a file; the answer has all its objects.
+    ///
+    /// # Errors
+    /// The first thing that is wrong with it.
+    pub fn read(path: &Path) -> Result<(AppliedFile, Vec<Manifest>), String> {
+        let stamp = stamp(path);
+        let all = manifest::read(path).map_err(|error| error.to_string())?;
+        let followed = all.iter().filter(|one| matches!(one, Manifest::Mirror(_) | Manifest::Secret(_)));
+        let file = AppliedFile {
+            path: path.to_owned(),
+            read: stamp,
+            seen: stamp,
+            followed: followed.cloned().collect(),
+        };
+        Ok((file, all))
+    }
+
+    /// Reads it again where it has changed, and answers whether it did. One that is wrong says what it said before.
+    fn refresh(&mut self) -> bool {
+        let now = stamp(&self.path);
+        let is_at_rest = std::mem::replace(&mut self.seen, now) == now;
+        if now.is_none() || now == self.read || !is_at_rest {
+            return false;
+        }
+        self.read = now;
+        match block_in_place(|| AppliedFile::read(&self.path)) {
+            Ok((file, _)) if stamp(&self.path) == now => {
+                *self = file;
+                return true;
+            }
+            Ok(_) => {}
+            Err(error) => warn!("{error}; mirrors stay as they are"),
+        }
+        false
+    }
+}
+
+fn stamp(path: &Path) -> Stamp {
+    let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
+    Some((metadata.modified().ok()?, metadata.len()))
+}
+
+fn mirror_names(files: &[AppliedFile]) -> BTreeSet<String> {
+    let name = |manifest: &Manifest| match manifest {
+        Manifest::Mirror(mirror) => mirror.metadata.name.clone(),
+        _ => None,
+    };
+    files.iter().flat_map(|file| &file.followed).filter_map(name).collect()
+}
+
+async fn follow_files(embedded: Arc<Embedded>, mut files: Vec<AppliedFile>) {
+    let (mut applied, mut changed) = (mirror_names(&files), Instant::now());
+    loop {
+        sleep(if applied.is_empty() { IDLE_FILE_LOOK } else { FILE_LOOK }).await;
+        if files.iter_mut().map(AppliedFile::refresh).filter(|is_new| *is_new).count() > 0 {
+            changed = Instant::now();
+            let manifests: Vec<Manifest> = files.iter().flat_map(|file| file.followed.clone()).collect();
+            if let Err(error) = block_in_place(|| super::apply(&embedded, &manifests)) {
+                warn!("{error}; mirrors stay as they are");
+            }
+            applied.extend(mirror_names(&files));
+        }
+        if changed.elapsed() >= DELETION_DELAY {
+            let stay = mirror_names(&files);
+            for name in applied.difference(&stay) {
+                match embedded.delete_mirror(name) {
+                    Ok(()) => super::tell(&format!("kafkamirror/{name} deleted")),
+                    Err(error) => warn!(mirror = name, %error, "the mirror is not deleted"),
+                }
+            }
+            applied = stay;
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Which names a mirror takes.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Names, in which `*` stands for any text. A leading `!` leaves out what the others take.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct Patterns(pub Vec<String>);
+
+impl Patterns {
+    /// Takes every name.
+    #[must_use]
+    pub fn all() -> Self {
+        Self(vec!["*".to_owned()])
+    }
+
+    /// Whether a name is taken. Patterns that only leave out take all other names.
+    #[must_use]
+    pub fn matches(&self, name: &str) -> bool {
+        let mut left_out = self.0.iter().filter_map(|pattern| pattern.strip_prefix('!'));
+        let mut taken = self.0.iter().filter(|pattern| !pattern.starts_with('!')).peekable();
+        let is_taken = match taken.peek() {
+            Some(_) => taken.any(|pattern| fits(pattern, name)),
+            None => !self.0.is_empty(),
+        };
+        is_taken && !left_out.any(|pattern| fits(pattern, name))
+    }
+
+    /// A name that these patterns and the others both take, with `~` for any text.
+    #[must_use]
+    pub fn common_name(&self, other: &Self) -> Option<String> {
+        let (ours, theirs) = (self.taking(), other.taking());
+        let pairs = ours.iter().flat_map(|one| theirs.iter().map(move |other| (*one, *other)));
+        pairs
+            .map(|(one, other)| name_for_both(one, other))
+            .find(|name| self.matches(name) && other.matches(name))
+    }
+
+    /// The patterns that take names.
+    fn taking(&self) -> Vec<&str> {
+        let taking = self.0.iter().map(String::as_str).filter(|pattern| !pattern.starts_with('!'));
+        let taking: Vec<&str> = taking.map(|pattern| if pattern == ".*" { "*" } else { pattern }).collect();
+        if taking.is_empty() { vec!["*"] } else { taking }
+    }
+}
+
+/// The most general name that fits both patterns, if any name does.
+fn name_for_both(one: &str, other: &str) -> String {
+    fn parts(pattern: &str) -> Option<(&str, &str, &str)> {
+        let (start, rest) = pattern.split_once('*')?;
+        let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+        Some((start, middle, end))
+    }
+    match (parts(one), parts(other)) {
+        (None, _) => one.to_owned(),
+        (_, None) => other.to_owned(),
+        (Some(one), Some(other)) => {
+            let start = if one.0.len() > other.0.len() { one.0 } else { other.0 };
+            let end = if one.2.len() > other.2.len() { one.2 } else { other.2 };
+            let middle = [one.1, other.1].into_iter().filter(|middle| !middle.is_empty());
+            let middle: String = middle.map(|middle| format!("{}~", middle.replace('*', "~"))).collect();
+            format!("{start}~{middle}{end}")
+        }
+    }
+}
+
+fn fits(pattern: &str, name: &str) -> bool {
+    // MirrorMaker's way to say "all".
+    if pattern == ".*" {
+        return true;
+    }
+    let Some((front, last)) = pattern.rsplit_once('*') else { return pattern == name };
+    let mut pieces = front.split('*');
+    let between =
+        name.strip_prefix(pieces.next().unwrap_or_default()).and_then(|rest| rest.strip_suffix(last));
+    between.is_some_and(|text| pieces.try_fold(text, |rest, piece| Some(rest.split_once(piece)?.1)).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_found_that_two_mirrors_would_take() {
+        let patterns = |text: &str| Patterns(text.split_whitespace().map(str::to_owned).collect());
+        for (one, other, common) in [
+            ("*", ".*", Some("~")),
+            ("*", "", None),
+            ("orders", "* !orders", None),
+            ("orders shop", "!orders", Some("shop")),
+            ("a-*", "b-*", None),
+            ("a-*", "*-v1", Some("a-~-v1")),
+            ("a-*", "* !a-*", None),
+            ("a-* !a-1", "*x*", Some("a-~x~")),
+        ] {
+            assert_eq!(patterns(one).common_name(&patterns(other)).as_deref(), common, "{one} | {other}");
+        }
+    }
+
+    #[test]
+    fn names_are_taken_and_left_out() {
+        let cases: [(&[&str], &str, bool); 12] = [
+            (&["*"], "", true),
+            (&[".*"], "orders", true),
+            (&[], "orders", false),
+            (&["orders"], "orders.v1", false),
+            (&["orders.*"], "orders.v1", true),
+            (&["orders.*"], "orders-v1", false),
+            (&["a*a"], "a", false),
+            (&["a*b*c"], "a-c-b-c", true),
+            (&["a*b*c"], "a-c", false),
+            (&["!tmp-*", "*"], "tmp-1", false),
+            (&["!tmp-*"], "orders", true),
+            (&["*ö"], "größö", true),
+        ];
+        for (patterns, name, taken) in cases {
+            let patterns = Patterns(patterns.iter().map(|pattern| (*pattern).to_owned()).collect());
+            assert_eq!(patterns.matches(name), taken, "{patterns:?} {name}");
+        }
+    }
+}

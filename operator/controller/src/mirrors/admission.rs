@@ -1,0 +1,102 @@
+//! Whether a KafkaMirror may begin, and what of its spec reaches the brokers.
+
+use milena_crds::mirror::{MirrorPlan, MirrorRecord, MirrorRecords, Phase};
+
+use super::scene::Scene;
+use super::{Obstacle, WantedMirror, name_of};
+
+/// The mirror's record with what its spec says now, and why that is refused. One that has begun goes on as it was then.
+pub(super) fn admit(
+    mirror: &WantedMirror,
+    scene: &Scene<'_>,
+    records: &MirrorRecords,
+) -> (Option<MirrorRecord>, Option<Obstacle>) {
+    let (spec, name) = (&mirror.object.spec, name_of(&mirror.object));
+    let known = records.get(name);
+    let refuse = |reason, message: String| {
+        let goes_on = if known.is_some() { ". The mirror goes on as it was" } else { "" };
+        (known.cloned(), Some(Obstacle::new(reason, message + goes_on)))
+    };
+    if !scene.has_cluster {
+        let message = format!("there is no KafkaCluster {} in this namespace: create it", spec.cluster);
+        return (known.cloned(), Some(Obstacle::new("ClusterNotFound", message)));
+    }
+    let client = match &mirror.client {
+        Ok(client) => client.clone(),
+        Err(why) => return refuse("InvalidSource", why.clone()),
+    };
+    if let Some(id) = scene.too_old.first() {
+        let message =
+            format!("broker {id} runs a release that cannot serve mirrored partitions: upgrade the brokers");
+        return refuse("BrokersTooOld", message);
+    }
+    if known.is_none() && !scene.has_brokers() {
+        return refuse("WaitingForBrokers", "no broker runs".to_owned());
+    }
+    if known.is_none_or(|known| known.plan.topics != spec.topics) {
+        let claims = |other: &MirrorPlan| Some((other.name.clone(), other.topics.common_name(&spec.topics)?));
+        if let Some((other, topic)) = others_before_their_cut(name, records).find_map(claims) {
+            let topic = topic.replace('~', "*");
+            let message = format!(
+                "the KafkaMirror {other} takes the topics \"{topic}\" already: change spec.topics so that no topic fits both. A \
+                 leading ! leaves names out"
+            );
+            return refuse("TopicsClaimedTwice", message);
+        }
+    }
+    let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, scene));
+    record.plan = MirrorPlan {
+        name: name.to_owned(),
+        uid: mirror.object.metadata.uid.clone().unwrap_or_default(),
+        client,
+        topics: spec.topics.clone(),
+        groups: spec.groups.clone(),
+        transactional_ids: spec.transactional_ids.clone(),
+        bytes_per_second: spec.bytes_per_second,
+        keep_source_in_step: spec.keep_source_in_step,
+        ..record.plan
+    };
+    (Some(record), None)
+}
+
+/// The record may have been lost, or the KafkaMirror made again: topics that were cut never follow for that.
+fn first_record(mirror: &WantedMirror, scene: &Scene<'_>) -> MirrorRecord {
+    let status = mirror.object.status.as_ref();
+    let was_cut = match scene.partitions.is_empty() {
+        true => status.is_some_and(|status| status.phase == Phase::Here),
+        false => scene.following().next().is_none(),
+    };
+    // Above the rounds in which brokers may still be.
+    let round = scene.reports().map(|report| report.round.saturating_add(1)).max().unwrap_or_default();
+    let may_be_missing =
+        status.filter(|_| was_cut).map(|status| status.may_be_missing.clone()).unwrap_or_default();
+    let (phase, without_source) =
+        (if was_cut { Phase::Here } else { Phase::Following }, !may_be_missing.is_empty());
+    let plan = MirrorPlan { phase, round, without_source, ..MirrorPlan::default() };
+    MirrorRecord { plan, decided: false, may_be_missing }
+}
+
+/// Where another mirror takes the same groups or transactional ids. That is only told: most have `*` for both.
+pub(super) fn shared_groups(name: &str, records: &MirrorRecords) -> Option<Obstacle> {
+    let own = &records.get(name).filter(|record| record.plan.phase != Phase::Here)?.plan;
+    let shares = |other: &&MirrorPlan| {
+        other.groups.common_name(&own.groups).is_some()
+            || other.transactional_ids.common_name(&own.transactional_ids).is_some()
+    };
+    let other = &others_before_their_cut(name, records).find(shares)?.name;
+    let message = format!(
+        "the KafkaMirror {other} takes some of the same groups or transactional ids, and each can follow one source only: \
+         tell them apart in spec.groups and spec.transactionalIds"
+    );
+    Some(Obstacle::new("GroupsClaimedTwice", message))
+}
+
+fn others_before_their_cut<'a>(
+    name: &'a str,
+    records: &'a MirrorRecords,
+) -> impl Iterator<Item = &'a MirrorPlan> {
+    records
+        .values()
+        .map(|record| &record.plan)
+        .filter(move |plan| plan.name != name && plan.phase != Phase::Here)
+}

@@ -1,0 +1,55 @@
+//! Which records a cut without the source may leave there.
+
+use std::collections::{BTreeMap, HashMap};
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use milena_crds::mirror::MissingRecords;
+
+use super::scene::Scene;
+use super::status::furthest_behind;
+
+/// Most bytes of offsets in all: the list lies in a Secret, and in the status.
+const MAX_OFFSETS_TEXT: usize = 64 * 1024;
+
+/// The topics that are furthest behind, with the offsets that their leaders have reported in this round.
+pub(super) fn list(scene: &Scene<'_>, round: i64, now: Timestamp) -> Vec<MissingRecords> {
+    let reported = scene.reports().filter(|report| report.round == round).flat_map(|report| &report.ends);
+    let ends: HashMap<_, _> = reported.map(|(id, partition, end)| ((*id, *partition), *end)).collect();
+    let mut by_topic: BTreeMap<&str, BTreeMap<i32, Option<&i64>>> = BTreeMap::new();
+    for one in &scene.partitions {
+        let end = ends.get(&(one.key.topic_id, one.key.partition));
+        by_topic.entry(one.topic).or_default().insert(one.key.partition, end);
+    }
+    let mut room = MAX_OFFSETS_TEXT;
+    let mut all = Vec::new();
+    for (topic, lag) in furthest_behind(scene) {
+        let offset = |(partition, end): (&i32, &Option<&i64>)| match end {
+            Some(end) => format!("{partition}:{end}"),
+            None => format!("{partition}:unknown"),
+        };
+        let offsets = by_topic.get(topic).into_iter().flatten().map(offset).collect::<Vec<_>>().join(",");
+        let from_offsets = if offsets.len() <= room { offsets } else { String::new() };
+        room = room.saturating_sub(from_offsets.len());
+        // Seconds are rounded down, and the report is a moment old.
+        let since = lag.and_then(|lag| {
+            Timestamp::from_second(now.as_second().saturating_sub(lag.seconds).saturating_sub(2))
+                .ok()
+                .map(Time)
+        });
+        let records = lag.map_or(0, |lag| lag.records);
+        all.push(MissingRecords { topic: topic.to_owned(), records, since, from_offsets });
+    }
+    all
+}
+
+/// The same in a sentence.
+pub(super) fn summary(all: &[MissingRecords]) -> String {
+    let known = all.iter().fold(0_i64, |sum, topic| sum.saturating_add(topic.records));
+    let since = all.iter().map(|topic| topic.since.as_ref().map(|time| time.0)).min().flatten();
+    let later = since.map_or_else(|| "more".to_owned(), |since| format!("whatever it took after {since}"));
+    format!(
+        "the cut was made without the source: {known} records are known to be missing, and {later} may be. \
+         status.mayBeMissing has the offsets"
+    )
+}

@@ -1,0 +1,331 @@
+//! The phases of one mirror.
+//!
+//! ```text
+//! Following → Draining → Holding → decided: `mirror=` goes → Here → Returning → decided: `mirror=` comes → Following
+//! ```
+//!
+//! Until it is decided, a round may be given up. Clocks decide only that.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_crds::mirror::{Lag, MirrorRecord, Phase, Serving};
+use milena_crds::{KafkaMirror, names};
+
+use super::scene::Scene;
+use super::{CALM_LOOK, MirrorNote, Now, Obstacle, Switch, missing};
+
+/// Brokers are asked so often while clients wait; in a phase that lasts, a tenth of its age apart.
+pub(super) const QUICK_LOOK: Duration = Duration::from_millis(10);
+/// And so often while a round waits to begin, which is the longest within one, too.
+const WAITING_LOOK: Duration = Duration::from_millis(200);
+/// Statuses are not written in a round that is younger.
+const HURRY: Duration = Duration::from_secs(1);
+/// A phase of the first round may take so long, and one of each further round so much longer.
+const PHASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Clients give a request up after 30 s, and a broker may hold one for a whole phase.
+const LONGEST_PHASE: Duration = Duration::from_secs(25);
+/// The pause after the first round that is given up; it doubles up to the longest.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// A cut without the source waits so long for brokers to say what they have.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// So many records are fetched in a moment.
+const FEW_RECORDS: i64 = 1_000;
+/// So are many more, by a mirror that had them all a moment ago.
+const MANY_RECORDS: i64 = 1_000_000;
+const FEW_SECONDS: i64 = 2;
+
+/// The waits of one mirror.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Phase, round and wish as they were seen last, and since when they are so.
+    seen: Option<(Phase, i64, Serving)>,
+    since: Duration,
+    round_begun: Duration,
+    /// Rounds that were given up for this wish.
+    failures: u32,
+    /// Why the last one was, and when the next may begin.
+    given_up: Option<(Obstacle, Duration)>,
+}
+
+/// What a step has found for one mirror.
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) switches: Vec<Switch>,
+    pub(super) obstacle: Option<Obstacle>,
+    pub(super) next_look: Duration,
+    pub(super) is_hurried: bool,
+}
+
+/// One step of one mirror.
+pub(super) struct Round<'a> {
+    pub(super) object: &'a KafkaMirror,
+    pub(super) scene: &'a Scene<'a>,
+    pub(super) record: &'a mut MirrorRecord,
+    pub(super) progress: &'a mut Progress,
+    pub(super) now: Now,
+    pub(super) notes: &'a mut Vec<MirrorNote>,
+}
+
+/// Whether the rest would be fetched in a moment.
+pub(super) fn is_caught_up(lag: Lag) -> bool {
+    lag.records <= FEW_RECORDS || lag.records <= MANY_RECORDS && lag.seconds <= FEW_SECONDS
+}
+
+impl Round<'_> {
+    /// Changes the record where the next phase is due.
+    pub(super) fn advance(mut self) -> Outcome {
+        self.start_waits();
+        let obstacle = match (self.record.plan.phase, self.record.decided, self.object.spec.serving) {
+            (Phase::Following, _, Serving::Source) => self.unhealthy(),
+            (Phase::Following, _, Serving::Here) => self.begin_cut(),
+            (Phase::Holding, true, _) => self.finish_cut(),
+            (Phase::Draining | Phase::Holding, _, Serving::Source) => self.enter(Phase::Following),
+            (Phase::Draining | Phase::Holding, _, Serving::Here) => self.continue_cut(),
+            (Phase::Here, _, Serving::Here) => self.scene.stopping_trouble(&self.record.plan),
+            (Phase::Here, _, Serving::Source) => self.begin_return(),
+            (Phase::Returning, true, _) => self.finish_return(),
+            (Phase::Returning, false, Serving::Here) => self.enter(Phase::Here),
+            (Phase::Returning, false, Serving::Source) => self.continue_return(),
+        };
+        self.start_waits();
+        let (switches, is_in_round) = (self.switches(), self.is_in_round());
+        let next_look = match &obstacle {
+            _ if is_in_round => (self.age() / 10).clamp(QUICK_LOOK, WAITING_LOOK),
+            Some(_) if self.age() < LONGEST_PAUSE => WAITING_LOOK,
+            _ if !switches.is_empty() => WAITING_LOOK,
+            _ => CALM_LOOK,
+        };
+        let is_hurried = is_in_round && self.now.monotonic.saturating_sub(self.progress.round_begun) < HURRY;
+        Outcome { switches, obstacle, next_look, is_hurried }
+    }
+
+    fn is_in_round(&self) -> bool {
+        !matches!(self.record.plan.phase, Phase::Following | Phase::Here)
+    }
+
+    /// Notes when a phase, a round or a wish is first seen.
+    fn start_waits(&mut self) {
+        let (plan, wish, now) = (&self.record.plan, self.object.spec.serving, self.now.monotonic);
+        let before = self.progress.seen.replace((plan.phase, plan.round, wish));
+        if before != self.progress.seen {
+            self.progress.since = now;
+        }
+        if before.is_none_or(|(_, round, _)| round != plan.round) {
+            self.progress.round_begun = now;
+        }
+        if before.is_none_or(|(.., before)| before != wish) {
+            (self.progress.failures, self.progress.given_up) = (0, None);
+        }
+    }
+
+    fn age(&self) -> Duration {
+        self.now.monotonic.saturating_sub(self.progress.since)
+    }
+
+    /// The partitions that are not on the side on which the record wants them.
+    fn switches(&self) -> Vec<Switch> {
+        let (plan, scene) = (&self.record.plan, self.scene);
+        let name = Arc::from(plan.name.as_str());
+        match (plan.phase, self.record.decided) {
+            (Phase::Holding, true) | (Phase::Here, _) => {
+                scene.following().map(|one| one.switch(None)).collect()
+            }
+            // A broker of an earlier release could not read the state.
+            _ if !scene.too_old.is_empty() => Vec::new(),
+            (Phase::Returning, false) => Vec::new(),
+            // A leader that is new since the decision may have taken records before it saw the plan.
+            (Phase::Returning, true) => {
+                let ready = scene.ready(plan);
+                scene
+                    .not_following()
+                    .filter(|one| ready.has(one))
+                    .map(|one| one.switch(Some(&name)))
+                    .collect()
+            }
+            _ => scene.not_following().map(|one| one.switch(Some(&name))).collect(),
+        }
+    }
+
+    fn unhealthy(&self) -> Option<Obstacle> {
+        let (plan, scene) = (&self.record.plan, self.scene);
+        scene
+            .stopping_trouble(plan)
+            .or_else(|| scene.unheard_broker(plan))
+            .or_else(|| scene.offline_partition(false))
+    }
+
+    /// Why a round would only make clients wait.
+    fn why_no_round(&self, with_coordinators: bool) -> Option<Obstacle> {
+        let pause = self.progress.given_up.as_ref().filter(|(_, until)| self.now.monotonic < *until);
+        let awaited = || {
+            let behind = (!is_caught_up(self.scene.lag()))
+                .then_some("the change begins once the mirror has nearly caught up");
+            Some(Obstacle::new("CatchingUp", behind.or_else(|| self.scene.awaited())?))
+        };
+        self.unhealthy()
+            .or_else(|| self.scene.offline_partition(with_coordinators))
+            .or_else(|| pause.map(|(why, _)| why.clone()))
+            .or_else(awaited)
+    }
+
+    fn may_do_without_source(&self) -> bool {
+        let annotations = self.object.metadata.annotations.as_ref();
+        annotations.and_then(|all| all.get(names::CUT_WITHOUT_SOURCE)).is_some_and(|value| value == "true")
+    }
+
+    /// An ordinary round is tried first where it may succeed: an annotation that was forgotten loses nothing then.
+    fn begin_cut(&mut self) -> Option<Obstacle> {
+        let Some(obstacle) = self.why_no_round(true) else { return self.begin_round(Phase::Draining) };
+        let is_heard = self.scene.unheard_broker(&self.record.plan).is_none() || self.age() >= REPORT_TIMEOUT;
+        if self.may_do_without_source() && is_heard {
+            return self.begin_cut_without_source();
+        }
+        Some(obstacle)
+    }
+
+    fn begin_cut_without_source(&mut self) -> Option<Obstacle> {
+        self.record.plan.without_source = true;
+        self.begin_round(Phase::Holding)
+    }
+
+    fn continue_cut(&mut self) -> Option<Obstacle> {
+        if self.record.plan.without_source {
+            return self.continue_cut_without_source();
+        }
+        let plan = &self.record.plan;
+        let unflagged = || {
+            self.scene.not_following().next().map(|one| format!("topic {} does not follow yet", one.topic))
+        };
+        let unfinished = self.scene.unfinished(plan).or_else(unflagged);
+        match (self.why_give_up(unfinished.as_deref()), unfinished) {
+            (Some(_), _) if self.may_do_without_source() => self.begin_cut_without_source(),
+            (Some(why), _) => {
+                self.give_up(Phase::Following, "CutGivenUp", &format!("{why}. The source serves on"))
+            }
+            (None, Some(unfinished)) => Some(Obstacle::new("Cutting", unfinished)),
+            (None, None) if plan.phase == Phase::Draining => self.enter(Phase::Holding),
+            (None, None) => self.decide(),
+        }
+    }
+
+    fn continue_cut_without_source(&mut self) -> Option<Obstacle> {
+        if !self.may_do_without_source() {
+            return self.enter(Phase::Following);
+        }
+        if !self.scene.have_all_seen(&self.record.plan) && self.age() < REPORT_TIMEOUT {
+            return self.under_way();
+        }
+        self.record.may_be_missing = missing::list(self.scene, self.record.plan.round, self.now.wall);
+        self.decide()
+    }
+
+    fn finish_cut(&mut self) -> Option<Obstacle> {
+        if self.scene.following().next().is_some() {
+            return self.under_way();
+        }
+        if self.record.plan.without_source {
+            self.note(true, "CutWithoutSource", missing::summary(&self.record.may_be_missing));
+        } else {
+            self.note(false, "CutDone", format!("this cluster serves {}", self.extent()));
+        }
+        self.enter(Phase::Here)
+    }
+
+    fn begin_return(&mut self) -> Option<Obstacle> {
+        if !self.record.plan.keep_source_in_step {
+            if self.scene.partitions.is_empty() {
+                return self.enter(Phase::Following);
+            }
+            let message = "this cluster serves the mirror's topics, and the source lacks what was written here: set \
+                           keepSourceInStep: true to bring it there first. To mirror anew, delete the topics here";
+            return Some(Obstacle::new("SourceNotInStep", message));
+        }
+        self.why_no_round(false).or_else(|| self.begin_round(Phase::Returning))
+    }
+
+    fn continue_return(&mut self) -> Option<Obstacle> {
+        let unfinished = self.scene.unfinished(&self.record.plan);
+        match (self.why_give_up(unfinished.as_deref()), unfinished) {
+            (Some(why), _) => {
+                self.give_up(Phase::Here, "ReturnGivenUp", &format!("{why}. This cluster serves on"))
+            }
+            (None, Some(unfinished)) => Some(Obstacle::new("Returning", unfinished)),
+            (None, None) => self.decide(),
+        }
+    }
+
+    fn finish_return(&mut self) -> Option<Obstacle> {
+        if self.scene.not_following().next().is_none() {
+            self.note(false, "ReturnDone", format!("the source serves {}", self.extent()));
+            return self.enter(Phase::Following);
+        }
+        // The source went away half way.
+        if self.object.spec.serving == Serving::Here && self.may_do_without_source() {
+            return self.begin_cut_without_source();
+        }
+        self.scene.stopping_trouble(&self.record.plan).or_else(|| self.under_way())
+    }
+
+    fn why_give_up(&self, unfinished: Option<&str>) -> Option<String> {
+        let timeout =
+            PHASE_TIMEOUT.saturating_mul(self.progress.failures.saturating_add(1)).min(LONGEST_PHASE);
+        let overdue = unfinished.filter(|_| self.age() >= timeout);
+        let overdue = overdue.map(|unfinished| format!("after {} s, {unfinished}", timeout.as_secs()));
+        let trouble = self.scene.stopping_trouble(&self.record.plan);
+        trouble.map(|trouble| trouble.message.trim_end_matches('.').to_owned()).or(overdue)
+    }
+
+    fn give_up(&mut self, back_to: Phase, reason: &str, why: &str) -> Option<Obstacle> {
+        let pause =
+            FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.progress.failures)).min(LONGEST_PAUSE);
+        let obstacle =
+            Obstacle::new(reason, format!("{why}, and another attempt follows in {} s", pause.as_secs()));
+        self.note(true, reason, obstacle.message.clone());
+        self.enter(back_to);
+        self.progress.failures = self.progress.failures.saturating_add(1);
+        self.progress.given_up = Some((obstacle.clone(), self.now.monotonic.saturating_add(pause)));
+        Some(obstacle)
+    }
+
+    fn begin_round(&mut self, phase: Phase) -> Option<Obstacle> {
+        self.record.plan.round = self.record.plan.round.saturating_add(1);
+        self.enter(phase)
+    }
+
+    fn enter(&mut self, phase: Phase) -> Option<Obstacle> {
+        (self.record.plan.phase, self.record.decided) = (phase, false);
+        if phase == Phase::Following {
+            self.record.plan.without_source = false;
+            self.record.may_be_missing.clear();
+        }
+        self.under_way()
+    }
+
+    fn decide(&mut self) -> Option<Obstacle> {
+        self.record.decided = true;
+        self.under_way()
+    }
+
+    /// Says that the wish is not met yet, unless it is.
+    fn under_way(&self) -> Option<Obstacle> {
+        match (self.record.plan.phase, self.object.spec.serving) {
+            (Phase::Following, Serving::Source) | (Phase::Here, Serving::Here) => None,
+            (Phase::Here | Phase::Returning, _) => {
+                Some(Obstacle::new("Returning", "the source is about to serve"))
+            }
+            _ => Some(Obstacle::new("Cutting", "this cluster is about to serve")),
+        }
+    }
+
+    fn extent(&self) -> String {
+        let took = self.now.monotonic.saturating_sub(self.progress.round_begun).as_millis();
+        format!("{} partitions; the round took {took} ms", self.scene.partitions.len())
+    }
+
+    fn note(&mut self, warning: bool, reason: &str, message: String) {
+        let mirror = self.record.plan.name.clone();
+        self.notes.push(MirrorNote { mirror, warning, reason: reason.to_owned(), message });
+    }
+}

@@ -1,0 +1,237 @@
+//! What one step sees of one mirror: its partitions, the brokers, and what they report.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_crds::mirror::{Lag, MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Trouble};
+use milena_crds::partition::{PartitionKey, PartitionState};
+
+use super::{Obstacle, Reports, Switch};
+use crate::broker::Liveness;
+use crate::controller::Controller;
+
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// A partition, as far as a round depends on it.
+pub(super) struct Partition<'a> {
+    pub(super) key: PartitionKey,
+    pub(super) topic: &'a str,
+    /// None also where it is held after a restore.
+    leader: Option<i32>,
+    leader_epoch: i32,
+    partition_epoch: i32,
+    /// Whether its state names this mirror.
+    follows: bool,
+}
+
+impl Partition<'_> {
+    pub(super) fn switch(&self, mirror: Option<&Arc<str>>) -> Switch {
+        Switch { key: self.key, partition_epoch: self.partition_epoch, mirror: mirror.cloned() }
+    }
+
+    fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.key.partition)
+    }
+}
+
+/// One mirror at one moment.
+pub(super) struct Scene<'a> {
+    /// Those of the mirror's topics.
+    pub(super) partitions: Vec<Partition<'a>>,
+    /// Those of the coordinators' topics.
+    coordinators: Vec<Partition<'a>>,
+    /// Brokers that are not known to be dead, with what they report.
+    brokers: BTreeMap<i32, Option<&'a MirrorReport>>,
+    /// Brokers of an earlier release.
+    pub(super) too_old: Vec<i32>,
+    pub(super) has_cluster: bool,
+}
+
+/// What is ready in one phase of one round, by the broker that says so.
+pub(super) struct Ready(BTreeSet<(i32, ReadyPartition)>);
+
+impl Ready {
+    /// Whether the partition's leader says so, in the leader epoch of now.
+    pub(super) fn has(&self, partition: &Partition<'_>) -> bool {
+        let ready = ReadyPartition(partition.key.topic_id, partition.key.partition, partition.leader_epoch);
+        partition.leader.is_some_and(|leader| self.0.contains(&(leader, ready)))
+    }
+}
+
+impl<'a> Scene<'a> {
+    pub(super) fn of(
+        controller: &'a Controller,
+        name: &str,
+        records: &MirrorRecords,
+        reports: &'a Reports,
+    ) -> Self {
+        let live = controller.brokers.iter().filter(|(_, broker)| broker.liveness != Liveness::Dead);
+        let report = |id: &i32| reports.get(id)?.iter().find(|report| report.name == name);
+        // One that is down comes back as it was.
+        let counts =
+            |id: i32| controller.is_alive(id) || controller.cluster.iter().any(|cluster| cluster.wants(id));
+        let too_old =
+            controller.brokers.iter().filter(|(id, broker)| !broker.follows_mirrors && counts(**id));
+        let mut scene = Self {
+            partitions: Vec::new(),
+            coordinators: Vec::new(),
+            brokers: live.map(|(id, _)| (*id, report(id))).collect(),
+            too_old: too_old.map(|(id, _)| *id).collect(),
+            has_cluster: controller.cluster.is_some(),
+        };
+        scene.find_partitions(controller, name, records);
+        scene
+    }
+
+    /// A partition is the mirror's where its state says so, or its topic does and no other mirror has it. So a KafkaTopic that
+    /// loses its annotation stays in the cut.
+    fn find_partitions(&mut self, controller: &'a Controller, name: &str, records: &MirrorRecords) {
+        let flag = format!(" mirror={name}");
+        let declared = controller.cluster.as_ref().and_then(|cluster| cluster.restored.as_ref());
+        for object in controller.chunks.objects().values() {
+            let held: BTreeSet<&String> =
+                object.not_settled(declared.map(|declared| declared.id.as_str())).collect();
+            for (key_text, text) in &object.partitions {
+                let Ok(key) = key_text.parse::<PartitionKey>() else { continue };
+                let Some(owner) = controller.object_of(key) else { continue };
+                let (topic, follows) = (owner.topic_name(), text.ends_with(&flag));
+                let list = match topic {
+                    OFFSETS_TOPIC | TRANSACTIONS_TOPIC => &mut self.coordinators,
+                    _ if follows || owner.mirror() == Some(name) => &mut self.partitions,
+                    _ => continue,
+                };
+                let Ok(state) = text.parse::<PartitionState>() else { continue };
+                if !follows && state.mirror.as_deref().is_some_and(|other| records.contains_key(other)) {
+                    continue;
+                }
+                let leader = state.leader.filter(|_| !held.contains(key_text));
+                let PartitionState { leader_epoch, partition_epoch, .. } = state;
+                list.push(Partition { key, topic, leader, leader_epoch, partition_epoch, follows });
+            }
+        }
+    }
+
+    /// The partitions for which the source decides.
+    pub(super) fn following(&self) -> impl Iterator<Item = &Partition<'a>> {
+        self.partitions.iter().filter(|partition| partition.follows)
+    }
+
+    /// The others.
+    pub(super) fn not_following(&self) -> impl Iterator<Item = &Partition<'a>> {
+        self.partitions.iter().filter(|partition| !partition.follows)
+    }
+
+    pub(super) fn has_brokers(&self) -> bool {
+        !self.brokers.is_empty()
+    }
+
+    pub(super) fn reports(&self) -> impl Iterator<Item = &'a MirrorReport> {
+        self.brokers.values().flatten().copied()
+    }
+
+    /// Whether every broker has the plan of this round, although its tasks may be stuck.
+    pub(super) fn have_all_seen(&self, plan: &MirrorPlan) -> bool {
+        self.brokers.values().all(|report| report.is_some_and(|report| report.round == plan.round))
+    }
+
+    /// What is wrong. Once this cluster serves, what a broker found before is over.
+    pub(super) fn troubles(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a Trouble> {
+        let counts = move |report: &&MirrorReport| plan.phase != Phase::Here || is_current(report, plan);
+        self.reports().filter(counts).flat_map(|report| &report.found.troubles)
+    }
+
+    /// The first trouble by which a round would lose or falsify something.
+    pub(super) fn stopping_trouble(&self, plan: &MirrorPlan) -> Option<Obstacle> {
+        let trouble = self.troubles(plan).find(|trouble| trouble.stops_cut)?;
+        Some(Obstacle::new(&trouble.reason, trouble.message.as_str()))
+    }
+
+    /// A broker that has not acted on this plan yet. Every one counts: it may lead in a moment (rule 15).
+    pub(super) fn unheard_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
+        let mut brokers = self.brokers.iter();
+        let message = match brokers.find(|(_, report)| !report.is_some_and(|report| is_current(report, plan)))
+        {
+            Some((id, _)) => format!("broker {id} has not reported on the mirror yet"),
+            None if self.brokers.is_empty() => "no broker runs".to_owned(),
+            None => return None,
+        };
+        Some(Obstacle::new("WaitingForBrokers", message))
+    }
+
+    /// What a broker says that the next phase has to wait for.
+    pub(super) fn awaited(&self) -> Option<&'a str> {
+        self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str)
+    }
+
+    /// A partition that no broker could report ready.
+    pub(super) fn offline_partition(&self, with_coordinators: bool) -> Option<Obstacle> {
+        let mut all = self.partitions.iter().chain(self.coordinators.iter().filter(|_| with_coordinators));
+        let offline = all.find(|partition| partition.leader.is_none())?;
+        let message = format!("partition {} has no leader: its KafkaTopic says why", offline.name());
+        Some(Obstacle::new("PartitionsOffline", message))
+    }
+
+    pub(super) fn ready(&self, plan: &MirrorPlan) -> Ready {
+        let current = |(id, report): (&i32, &Option<&'a MirrorReport>)| {
+            report.filter(|report| is_current(report, plan)).map(|report| (*id, report))
+        };
+        let reports = self.brokers.iter().filter_map(current);
+        Ready(
+            reports
+                .flat_map(|(id, report)| report.found.ready.iter().map(move |ready| (id, *ready)))
+                .collect(),
+        )
+    }
+
+    /// What the end of the plan's phase waits for, in words.
+    pub(super) fn unfinished(&self, plan: &MirrorPlan) -> Option<String> {
+        if let Some(unheard) = self.unheard_broker(plan) {
+            return Some(unheard.message);
+        }
+        if let Some(awaited) = self.awaited() {
+            return Some(awaited.to_owned());
+        }
+        let ready = self.ready(plan);
+        let mirrored = self.partitions.iter().filter(|_| plan.phase != Phase::Draining);
+        let coordinators = self.coordinators.iter().filter(|partition| match plan.phase {
+            Phase::Draining => partition.topic == TRANSACTIONS_TOPIC,
+            phase => phase == Phase::Holding,
+        });
+        let mut waiting = mirrored.chain(coordinators).filter(|partition| !ready.has(partition));
+        let first = waiting.next()?;
+        let what = match (plan.phase, first.topic) {
+            (Phase::Draining, _) => "has a transaction that is still open",
+            (_, OFFSETS_TOPIC) => "has not taken over its groups",
+            (_, TRANSACTIONS_TOPIC) => "has not taken over its transactional ids",
+            (Phase::Returning, _) => "has records that the source lacks, or an open transaction",
+            _ => "lacks records of the source, or has an open transaction",
+        };
+        Some(match waiting.count() {
+            0 => format!("partition {} {what}", first.name()),
+            more => format!("partition {} {what}; {more} more are not ready", first.name()),
+        })
+    }
+
+    /// How far each of the mirror's topics is behind; none where no broker says.
+    pub(super) fn lag_by_topic(&self) -> BTreeMap<&'a str, Option<Lag>> {
+        let mut all: BTreeMap<&str, Option<Lag>> =
+            self.partitions.iter().map(|one| (one.topic, None)).collect();
+        for (topic, lag) in self.reports().flat_map(|report| &report.found.lag) {
+            if let Some(sum) = all.get_mut(topic.as_str()) {
+                sum.get_or_insert_default().add(*lag);
+            }
+        }
+        all
+    }
+
+    pub(super) fn lag(&self) -> Lag {
+        let mut sum = Lag::default();
+        self.lag_by_topic().into_values().flatten().for_each(|lag| sum.add(lag));
+        sum
+    }
+}
+
+fn is_current(report: &MirrorReport, plan: &MirrorPlan) -> bool {
+    (report.phase, report.round) == (Some(plan.phase), plan.round)
+}

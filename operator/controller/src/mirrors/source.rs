@@ -1,0 +1,163 @@
+//! From `spec.source` and the Secrets that it names to the settings of a Kafka client.
+
+use std::collections::BTreeMap;
+
+use milena_crds::mirror::{ClientProperties, MirrorSource};
+
+/// What a Secret holds, by key.
+pub type SecretData = BTreeMap<String, Vec<u8>>;
+
+/// Keys of a Secret that are a setting each.
+const SETTINGS: [(&str, &str); 8] = [
+    ("ca.crt", "ssl.truststore.certificates"),
+    ("tls.crt", "ssl.keystore.certificate.chain"),
+    ("tls.key", "ssl.keystore.key"),
+    ("user.crt", "ssl.keystore.certificate.chain"),
+    ("user.key", "ssl.keystore.key"),
+    ("sasl.jaas.config", "sasl.jaas.config"),
+    ("username", "sasl.username"),
+    ("password", "sasl.password"),
+];
+/// The key that holds many.
+const PROPERTIES: &str = "client.properties";
+/// Most bytes of all settings: the plans of a cluster share a Secret.
+const MAX_BYTES: usize = 400 * 1024;
+
+/// The settings by which a source is reached.
+///
+/// # Errors
+/// What is missing or wrong, without any value of a Secret.
+pub fn client_properties(
+    source: &MirrorSource,
+    secrets: &BTreeMap<String, SecretData>,
+) -> Result<ClientProperties, String> {
+    let mut all = BTreeMap::new();
+    for name in &source.secrets {
+        let data = secrets.get(name).ok_or_else(|| format!("there is no Secret {name}: create it"))?;
+        overlay(&mut all, settings_of(data).map_err(|why| format!("the Secret {name} {why}"))?);
+    }
+    overlay(&mut all, source.config.iter().map(|(name, value)| (name.clone(), value.to_string())).collect());
+    if source.bootstrap_servers.split(',').all(|address| address.trim().is_empty()) {
+        return Err("spec.source.bootstrapServers names no broker: give HOST:PORT".to_owned());
+    }
+    all.remove("metadata.broker.list");
+    all.insert("bootstrap.servers".to_owned(), source.bootstrap_servers.clone());
+    if all.contains_key("ssl.keystore.key") != all.contains_key("ssl.keystore.certificate.chain") {
+        return Err(
+            "a client's certificate takes its key beside it: tls.crt and tls.key, or user.crt and user.key"
+                .to_owned(),
+        );
+    }
+    add_what_goes_without_saying(&mut all);
+    if all.iter().map(|(name, value)| name.len().saturating_add(value.len())).sum::<usize>() > MAX_BYTES {
+        return Err(format!(
+            "settings and certificates take more than {MAX_BYTES} bytes: give only the source's authority"
+        ));
+    }
+    Ok(ClientProperties(all))
+}
+
+/// Refuses settings that name a file. In Kubernetes it would be one of a broker's, whose token the source would get.
+///
+/// # Errors
+/// The first of them.
+pub fn refuse_files(client: ClientProperties) -> Result<ClientProperties, String> {
+    let names_file = |(name, value): &(&String, &String)| {
+        name.ends_with(".location")
+            || name.ends_with(".endpoint.url")
+            // By the option's name: its value can be escaped.
+            || *name == "sasl.jaas.config" && value.contains("oauth.token.endpoint.uri")
+    };
+    match client.0.iter().find(names_file).map(|(name, _)| name) {
+        Some(name) => Err(format!(
+            "{name} names a file, and brokers read none for a mirror: put it into a Secret as ca.crt, tls.crt and tls.key, or \
+             a token as sasl.oauthbearer.token into its {PROPERTIES}"
+        )),
+        None => Ok(client),
+    }
+}
+
+/// Lays later settings over earlier ones. A login as JAAS takes the place of an earlier name and password.
+fn overlay(all: &mut BTreeMap<String, String>, later: BTreeMap<String, String>) {
+    if later.contains_key("sasl.jaas.config") {
+        all.retain(|name, _| name != "sasl.username" && name != "sasl.password");
+    }
+    all.extend(later);
+}
+
+fn settings_of(data: &SecretData) -> Result<BTreeMap<String, String>, String> {
+    let text = |key: &str| {
+        let text =
+            data.get(key).map(|bytes| str::from_utf8(bytes).map_err(|_| format!("has no text under {key}")));
+        // Editors leave a mark at the beginning, and the end of a line.
+        Ok::<_, String>(
+            text.transpose()?.map(|text| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])),
+        )
+    };
+    let mut settings = text(PROPERTIES)?.map(read_properties).unwrap_or_default();
+    for (key, setting) in SETTINGS {
+        settings.extend(
+            text(key)?.filter(|text| !text.is_empty()).map(|text| (setting.to_owned(), text.to_owned())),
+        );
+    }
+    if settings.is_empty() {
+        let keys = SETTINGS.map(|(key, _)| key).join(", ");
+        return Err(format!("has none of the keys that are read: {keys}, {PROPERTIES}"));
+    }
+    Ok(settings)
+}
+
+/// A password is never sent in plain text unless the settings say so.
+fn add_what_goes_without_saying(all: &mut BTreeMap<String, String>) {
+    let has = |prefix: &str| all.keys().any(|name| name.starts_with(prefix));
+    let protocol = if has("sasl.") { Some("SASL_SSL") } else { has("ssl.").then_some("SSL") };
+    let is_scram = all.get("sasl.jaas.config").is_some_and(|jaas| jaas.contains("ScramLoginModule"));
+    let mechanism = (is_scram && !has("sasl.mechanism")).then_some("SCRAM-SHA-512");
+    for (name, value) in [("security.protocol", protocol), ("sasl.mechanism", mechanism)] {
+        if let Some(value) = value {
+            all.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
+    }
+}
+
+/// Settings in Java's format of properties.
+fn read_properties(text: &str) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    let mut lines = text.lines().map(str::trim_start);
+    while let Some(first) = lines.next() {
+        if first.is_empty() || first.starts_with(['#', '!']) {
+            continue;
+        }
+        let mut line = first.to_owned();
+        while line.chars().rev().take_while(|letter| *letter == '\\').count() % 2 == 1 {
+            line.pop();
+            line.push_str(lines.next().unwrap_or_default());
+        }
+        let end = line.find(['=', ':', ' ', '\t']).and_then(|end| line.split_at_checked(end));
+        let (name, rest) = end.map_or((line.as_str(), ""), |(name, rest)| (name, rest.trim_start()));
+        let value = unescape(rest.strip_prefix(['=', ':']).unwrap_or(rest));
+        all.insert(name.to_owned(), value.trim().to_owned());
+    }
+    all
+}
+
+fn unescape(text: &str) -> String {
+    let mut letters = text.chars();
+    let mut units: Vec<u16> = Vec::new();
+    while let Some(letter) = letters.next() {
+        let letter = match (letter == '\\').then(|| letters.next()).flatten() {
+            None => letter,
+            Some('n') => '\n',
+            Some('r') => '\r',
+            Some('t') => '\t',
+            Some('f') => '\u{c}',
+            Some('u') => {
+                units.extend(u16::from_str_radix(&letters.by_ref().take(4).collect::<String>(), 16));
+                continue;
+            }
+            Some(other) => other,
+        };
+        units.extend_from_slice(letter.encode_utf16(&mut [0; 2]));
+    }
+    String::from_utf16_lossy(&units)
+}

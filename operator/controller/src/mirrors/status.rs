@@ -1,0 +1,169 @@
+//! What people see of a mirror.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::jiff::Timestamp;
+use milena_crds::mirror::{Lag, MirrorRecord, MirroredTopic, Phase, Serving};
+use milena_crds::{KafkaMirror, KafkaMirrorStatus};
+
+use super::rounds::is_caught_up;
+use super::scene::Scene;
+use super::{MirrorNote, Obstacle, missing};
+
+/// Most topics that a status names.
+const MAX_TOPICS: usize = 200;
+/// Most kinds of troubles that it names, and most characters of each message.
+const MAX_TROUBLES: usize = 16;
+const MAX_MESSAGE: usize = 2048;
+/// A status in which only figures and words have changed is written so often at most.
+const FIGURES_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The whole status. `obstacle`: why the mirror is not ready. `warning`: what is only told.
+pub(super) fn of_mirror(
+    object: &KafkaMirror,
+    record: Option<&MirrorRecord>,
+    scene: &Scene<'_>,
+    obstacle: Option<Obstacle>,
+    warning: Option<Obstacle>,
+    now: Timestamp,
+) -> KafkaMirrorStatus {
+    let was_cut = !scene.partitions.is_empty() && scene.following().next().is_none();
+    let phase =
+        record.map_or(if was_cut { Phase::Here } else { Phase::Following }, |record| record.plan.phase);
+    let serving =
+        if matches!(phase, Phase::Here | Phase::Returning) { Serving::Here } else { Serving::Source };
+    let condition = |type_: &str, is_true, reason: &str, message: &str| {
+        condition(object, type_, is_true, reason, message, now)
+    };
+    let mut conditions = vec![match (&obstacle, serving) {
+        (Some(obstacle), _) => condition("Ready", false, &obstacle.reason, &obstacle.message),
+        (None, Serving::Source) => {
+            condition("Ready", true, "Following", "the source serves, and this cluster follows")
+        }
+        (None, Serving::Here) => condition("Ready", true, "Here", "this cluster serves"),
+    }];
+    let lag = scene.lag();
+    let mut told: BTreeMap<&str, String> =
+        warning.iter().map(|one| (one.reason.as_str(), one.message.clone())).collect();
+    if let Some(MirrorRecord { plan, may_be_missing, .. }) = record {
+        if serving == Serving::Source || plan.keep_source_in_step {
+            let is_known = scene.stopping_trouble(plan).or_else(|| scene.offline_partition(false)).is_none()
+                && (scene.unheard_broker(plan).is_none() || !matches!(phase, Phase::Following | Phase::Here));
+            let is_behind = !is_caught_up(lag) || phase == Phase::Following && scene.awaited().is_some();
+            conditions.push(match (is_known, is_behind) {
+                (false, _) => condition("CaughtUp", false, "NotKnown", "the condition Ready says why"),
+                (true, true) => {
+                    condition("CaughtUp", false, "CatchingUp", "a change of spec.serving would wait")
+                }
+                (true, false) => {
+                    condition("CaughtUp", true, "CaughtUp", "a change of spec.serving begins at once")
+                }
+            });
+        }
+        if plan.without_source && serving == Serving::Here {
+            told.insert("CutWithoutSource", missing::summary(may_be_missing));
+        }
+        for trouble in scene.troubles(plan) {
+            told.entry(&trouble.reason).or_insert_with(|| trouble.message.clone());
+        }
+    }
+    told.retain(|reason, _| !matches!(*reason, "" | "Ready" | "CaughtUp"));
+    conditions.extend(
+        told.iter().take(MAX_TROUBLES).map(|(reason, message)| condition(reason, true, reason, message)),
+    );
+    let topic = |(name, lag): (&str, Option<Lag>)| {
+        let Lag { records, seconds } = lag.unwrap_or_default();
+        MirroredTopic { name: name.to_owned(), records_behind: records, seconds_behind: seconds }
+    };
+    KafkaMirrorStatus {
+        conditions,
+        observed_generation: object.metadata.generation,
+        phase,
+        serving,
+        records_behind: lag.records,
+        seconds_behind: lag.seconds,
+        topic_count: i32::try_from(scene.lag_by_topic().len()).unwrap_or(i32::MAX),
+        topics: furthest_behind(scene).into_iter().map(topic).collect(),
+        may_be_missing: record.map(|record| record.may_be_missing.clone()).unwrap_or_default(),
+    }
+}
+
+/// As many topics as a status has room for, by name where they are equally far behind.
+pub(super) fn furthest_behind<'a>(scene: &Scene<'a>) -> Vec<(&'a str, Option<Lag>)> {
+    let mut topics: Vec<_> = scene.lag_by_topic().into_iter().collect();
+    topics.sort_by_key(|(_, lag)| Reverse(lag.map_or((0, 0), |lag| (lag.seconds, lag.records))));
+    topics.truncate(MAX_TOPICS);
+    topics
+}
+
+/// The time of the transition stays while the status does.
+fn condition(
+    object: &KafkaMirror,
+    type_: &str,
+    is_true: bool,
+    reason: &str,
+    message: &str,
+    now: Timestamp,
+) -> Condition {
+    let status = if is_true { "True" } else { "False" };
+    let mut before = object.status.iter().flat_map(|status| &status.conditions);
+    let before = before.find(|before| before.type_ == type_ && before.status == status);
+    // To the second, as the API server keeps times.
+    let now = Time(Timestamp::from_second(now.as_second()).unwrap_or(now));
+    Condition {
+        type_: type_.to_owned(),
+        status: status.to_owned(),
+        reason: reason.to_owned(),
+        message: message.chars().take(MAX_MESSAGE).collect(),
+        observed_generation: object.metadata.generation,
+        last_transition_time: before.map_or(now, |before| before.last_transition_time.clone()),
+    }
+}
+
+/// What a new status says is wrong and the old one did not, for Events. What passes by itself is left out, and what rounds tell.
+#[must_use]
+pub fn new_troubles(
+    mirror: &str,
+    old: Option<&KafkaMirrorStatus>,
+    new: &KafkaMirrorStatus,
+) -> Vec<MirrorNote> {
+    const QUIET: [&str; 11] = [
+        "Following",
+        "Here",
+        "CaughtUp",
+        "NotKnown",
+        "CatchingUp",
+        "WaitingForBrokers",
+        "Cutting",
+        "Returning",
+        "CutGivenUp",
+        "ReturnGivenUp",
+        "CutWithoutSource",
+    ];
+    let mut told: Vec<&str> =
+        old.iter().flat_map(|old| &old.conditions).map(|one| one.reason.as_str()).collect();
+    told.extend(QUIET);
+    let mut notes = Vec::new();
+    for Condition { reason, message, .. } in &new.conditions {
+        if !told.contains(&reason.as_str()) {
+            told.push(reason);
+            let (mirror, reason, message) = (mirror.to_owned(), reason.clone(), message.clone());
+            notes.push(MirrorNote { mirror, warning: true, reason, message });
+        }
+    }
+    notes
+}
+
+/// Whether `new` is to be written in the place of a status that was written so long ago.
+#[must_use]
+pub fn is_status_due(old: Option<&KafkaMirrorStatus>, new: &KafkaMirrorStatus, age: Duration) -> bool {
+    let gist = |status: &KafkaMirrorStatus| {
+        let conditions =
+            status.conditions.iter().map(|one| (one.type_.clone(), one.status.clone(), one.reason.clone()));
+        (status.observed_generation, status.phase, status.topic_count, conditions.collect::<Vec<_>>())
+    };
+    old.is_none_or(|old| gist(old) != gist(new) || old != new && age >= FIGURES_INTERVAL)
+}

@@ -1,0 +1,203 @@
+//! Two operators that pause and restart at any step, brokers that see plans late, elections, and a user who keeps changing
+//! their mind. No partition may change sides while one side has a record that the other lacks (rule 15).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_crds::mirror::{MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Serving};
+use milena_crds::partition::{PartitionKey, PartitionState};
+
+use super::scene::{NAME, Scene};
+use crate::mirrors::{MirrorStep, Mirrors, Reports, Switch, WantedMirror};
+
+#[derive(Default)]
+struct Operator {
+    rounds: Mirrors,
+    /// The objects and the records as it has read them, and the version of those.
+    wanted: Vec<WantedMirror>,
+    read: (MirrorRecords, u32),
+    reports: Reports,
+    decided: Option<MirrorStep>,
+    permitted: Vec<Switch>,
+}
+
+struct Run {
+    scene: Scene,
+    version: u32,
+    operators: [Operator; 2],
+    /// The plan that each broker acts on.
+    plans: [MirrorPlan; 2],
+    /// By partition: whether it followed the source when a record was written that the other side lacks.
+    unshared: BTreeMap<PartitionKey, bool>,
+    random: u64,
+}
+
+impl Run {
+    fn new(seed: u64) -> Self {
+        let scene = Scene::new();
+        let plans = [scene.plan().clone(), scene.plan().clone()];
+        let mut run = Self {
+            scene,
+            version: 0,
+            operators: Default::default(),
+            plans,
+            unshared: BTreeMap::new(),
+            random: seed,
+        };
+        (0..2).for_each(|operator| run.read(operator));
+        run
+    }
+
+    /// Knuth's linear congruence.
+    fn below(&mut self, bound: u64) -> usize {
+        self.random =
+            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        usize::try_from((self.random >> 33) % bound).unwrap()
+    }
+
+    fn read(&mut self, operator: usize) {
+        let operator = &mut self.operators[operator];
+        (operator.wanted, operator.read) =
+            (self.scene.wanted.clone(), (self.scene.records.clone(), self.version));
+        operator.decided = None;
+    }
+
+    fn report(&self, broker: i32) -> MirrorReport {
+        let plan = &self.plans[usize::try_from(broker).unwrap()];
+        let mut report = MirrorReport {
+            name: NAME.to_owned(),
+            phase: Some(plan.phase),
+            round: plan.round,
+            ..Default::default()
+        };
+        for (_, key, state) in self.scene.partitions() {
+            if state.leader == Some(broker) && !self.unshared.contains_key(&key) {
+                report.found.ready.push(ReadyPartition(key.topic_id, key.partition, state.leader_epoch));
+            }
+        }
+        report
+    }
+
+    /// The next thing that an operator does.
+    fn work(&mut self, index: usize) {
+        let now = self.scene.now();
+        if !self.operators[index].permitted.is_empty() {
+            let mut permitted = std::mem::take(&mut self.operators[index].permitted);
+            // The objects of partitions are written one by one.
+            permitted.truncate(1 + self.below(3));
+            self.scene.world.controller.permit_switches(permitted);
+            self.scene.world.settle();
+        } else if let Some(step) = self.operators[index].decided.take() {
+            if self.operators[index].read.1 == self.version {
+                self.version += u32::from(step.records != self.scene.records);
+                (self.scene.records, self.operators[index].permitted) = (step.records, step.switches);
+                self.scene.notes.extend(step.notes);
+                self.scene.show_records();
+            }
+            self.read(index);
+        } else if self.operators[index].reports.is_empty() {
+            self.operators[index].reports =
+                (0..2).map(|broker| (broker, vec![self.report(broker)])).collect();
+        } else {
+            let Operator { rounds, wanted, read, reports, decided, .. } = &mut self.operators[index];
+            *decided = Some(rounds.step(
+                &self.scene.world.controller,
+                wanted,
+                &read.0,
+                &std::mem::take(reports),
+                now,
+            ));
+        }
+    }
+
+    fn orders(&self) -> impl Iterator<Item = (PartitionKey, PartitionState)> + use<> {
+        let topic_id = self.scene.world.id("orders");
+        let all = self.scene.world.controller.partitions(topic_id).into_iter();
+        all.map(move |(partition, state)| (PartitionKey { topic_id, partition }, state))
+    }
+
+    fn write(&mut self, partition: usize) {
+        let Some((key, state)) = self.orders().nth(partition) else { return };
+        let Some(leader) = state.leader else { return };
+        let is_taken = match (state.mirror.is_some(), self.plans[usize::try_from(leader).unwrap()].phase) {
+            (true, phase) => matches!(phase, Phase::Following | Phase::Draining),
+            (false, phase) => phase != Phase::Returning,
+        };
+        if is_taken {
+            self.unshared.insert(key, state.mirror.is_some());
+        }
+    }
+
+    fn act(&mut self, sleeper: usize) {
+        let (one, partition) = (self.below(2), self.below(2));
+        match self.below(100) {
+            0..45 => self.work(1 - sleeper),
+            45..47 if self.operators[sleeper].permitted.is_empty() => self.work(sleeper),
+            45..47 => {}
+            47..67 => self.plans[one] = self.scene.plan().clone(),
+            67..80 => self.write(partition),
+            80..90 => self.unshared.clear(),
+            90..92 => self.scene.wish([Serving::Source, Serving::Here][one], false),
+            92..94 => self.scene.clock += Duration::from_secs(3),
+            94 => {
+                self.operators[one] = Operator::default();
+                self.read(one);
+            }
+            _ => {
+                let broker = i32::try_from(one).unwrap();
+                self.scene.world.set_broker(
+                    broker,
+                    crate::Broker { draining: true, ..self.scene.world.brokers[&broker].clone() },
+                );
+                self.scene.world.settle();
+                self.scene.world.start(broker, true);
+                self.scene.world.settle();
+            }
+        }
+    }
+
+    fn check(&self, seed: u64) {
+        let record = &self.scene.records[NAME];
+        for (key, state) in self.orders() {
+            let follows = state.mirror.is_some();
+            assert!(
+                self.unshared.get(&key).is_none_or(|then| *then == follows),
+                "seed {seed}: a record is lost"
+            );
+            let is_here = matches!(record.plan.phase, Phase::Here | Phase::Returning);
+            assert!(record.decided || follows != is_here, "seed {seed}: {state} in {record:?}");
+        }
+    }
+}
+
+#[test]
+fn no_record_is_left_on_the_other_side() {
+    let mut done: BTreeMap<String, usize> = BTreeMap::new();
+    for seed in 0..24 {
+        let (mut run, mut sleeper) = (Run::new(seed), 0);
+        for _ in 0..1_000 {
+            // The worst moment to fall asleep is before the write of partitions.
+            let is_permitted = run.operators.each_ref().map(|operator| !operator.permitted.is_empty());
+            if run.below(if is_permitted[1 - sleeper] && !is_permitted[sleeper] { 2 } else { 200 }) == 0 {
+                sleeper = 1 - sleeper;
+            }
+            run.act(sleeper);
+            run.check(seed);
+        }
+        // Once all is calm, the wish is met.
+        for _ in 0..100 {
+            run.plans.fill(run.scene.plan().clone());
+            run.unshared.clear();
+            run.scene.clock += Duration::from_secs(1);
+            run.work(0);
+        }
+        run.check(seed);
+        let wished =
+            if run.scene.object().spec.serving == Serving::Here { Phase::Here } else { Phase::Following };
+        assert_eq!(run.scene.plan().phase, wished, "seed {seed}");
+        run.scene.notes.iter().for_each(|note| *done.entry(note.reason.clone()).or_default() += 1);
+    }
+    for reason in ["CutDone", "CutGivenUp", "ReturnDone", "ReturnGivenUp"] {
+        assert!(done.contains_key(reason), "no run came to {reason}: {done:?}");
+    }
+}

@@ -1,0 +1,167 @@
+//! A cluster with the mirror `old`, its records, and brokers that report what a test says.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_crds::mirror::{
+    ClientProperties, Lag, MirrorPlan, MirrorRecords, MirrorReport, MirrorSource, PartReport, Patterns,
+    Phase, ReadyPartition, Serving,
+};
+use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_crds::{KafkaMirror, KafkaMirrorSpec, KafkaMirrorStatus, names};
+
+use crate::mirrors::{MirrorNote, MirrorStep, Mirrors, Now, Reports, WantedMirror};
+use crate::tests::World;
+
+pub const NAME: &str = "old";
+
+pub struct Scene {
+    pub world: World,
+    pub wanted: Vec<WantedMirror>,
+    pub records: MirrorRecords,
+    pub rounds: Mirrors,
+    pub notes: Vec<MirrorNote>,
+    pub clock: Duration,
+}
+
+pub fn mirror(name: &str, topics: &[&str]) -> WantedMirror {
+    let spec = KafkaMirrorSpec {
+        cluster: "demo".to_owned(),
+        source: MirrorSource::default(),
+        topics: Patterns(topics.iter().map(|topic| (*topic).to_owned()).collect()),
+        groups: Patterns::all(),
+        transactional_ids: Patterns::all(),
+        serving: Serving::Source,
+        bytes_per_second: None,
+        keep_source_in_step: true,
+    };
+    WantedMirror { object: Arc::new(KafkaMirror::new(name, spec)), client: Ok(ClientProperties::default()) }
+}
+
+impl Scene {
+    /// Two brokers, the mirror's topic `orders` of two partitions, the coordinators' topics, and `own`, which is nobody's.
+    pub fn new() -> Self {
+        let mut scene = Self {
+            world: World::new(2),
+            wanted: vec![mirror(NAME, &["orders*"])],
+            records: MirrorRecords::new(),
+            rounds: Mirrors::default(),
+            notes: Vec::new(),
+            clock: Duration::ZERO,
+        };
+        scene.step(&Reports::new());
+        scene.create_mirrored("orders", 2);
+        for topic in ["__consumer_offsets", "__transaction_state", "own"] {
+            scene.world.create(topic, 1);
+        }
+        scene.world.settle();
+        scene
+    }
+
+    pub fn create_mirrored(&mut self, topic: &str, partitions: i32) {
+        let spec = milena_crds::KafkaTopicSpec { replicas: Some(2), ..World::spec(partitions) };
+        self.world.create_with(topic, spec, None);
+        self.world.change(topic, |topic| {
+            topic
+                .metadata
+                .annotations
+                .get_or_insert_default()
+                .insert(names::MIRROR.to_owned(), NAME.to_owned());
+        });
+    }
+
+    pub fn object(&mut self) -> &mut KafkaMirror {
+        Arc::make_mut(&mut self.wanted[0].object)
+    }
+
+    pub fn wish(&mut self, serving: Serving, without_source: bool) {
+        let note = (names::CUT_WITHOUT_SOURCE.to_owned(), without_source.to_string());
+        self.object().spec.serving = serving;
+        self.object().metadata.annotations = Some([note].into());
+    }
+
+    pub fn plan(&self) -> &MirrorPlan {
+        &self.records[NAME].plan
+    }
+
+    pub fn now(&self) -> Now {
+        Now { monotonic: self.clock, wall: self.world.now }
+    }
+
+    /// Every partition, with the name of its topic.
+    pub fn partitions(&self) -> Vec<(&str, PartitionKey, PartitionState)> {
+        let of_topic = |name: &String| {
+            let topic_id = self.world.id(name);
+            let all = self.world.controller.partitions(topic_id).into_iter();
+            all.map(move |(partition, state)| (PartitionKey { topic_id, partition }, state))
+        };
+        self.world
+            .topics
+            .keys()
+            .flat_map(|name| of_topic(name).map(|(key, state)| (name.as_str(), key, state)))
+            .collect()
+    }
+
+    /// Which partitions of a topic follow the source.
+    pub fn flags(&self, topic: &str) -> Vec<bool> {
+        self.world.states(topic).iter().map(|state| state.mirror.is_some()).collect()
+    }
+
+    /// Brokers have acted on the newest plan, and all that they lead is ready but for the topics that are `late`.
+    pub fn reports(&self, late: &[&str]) -> Reports {
+        let report = |broker: i32| {
+            let mut found = PartReport::default();
+            for (topic, key, state) in
+                self.partitions().into_iter().filter(|(.., state)| state.leader == Some(broker))
+            {
+                found.lag.insert(topic.to_owned(), Lag::default());
+                if !late.contains(&topic) {
+                    found.ready.push(ReadyPartition(key.topic_id, key.partition, state.leader_epoch));
+                }
+            }
+            let MirrorPlan { phase, round, .. } = *self.plan();
+            MirrorReport { name: NAME.to_owned(), phase: Some(phase), round, found, ends: Vec::new() }
+        };
+        self.world.brokers.keys().map(|id| (*id, vec![report(*id)])).collect()
+    }
+
+    /// One step, and all that follows from it.
+    pub fn step(&mut self, reports: &Reports) -> MirrorStep {
+        let now = self.now();
+        let step = self.rounds.step(&self.world.controller, &self.wanted, &self.records, reports, now);
+        self.records = step.records.clone();
+        self.world.controller.permit_switches(step.switches.clone());
+        self.show_records();
+        self.world.settle();
+        self.notes.extend(step.notes.clone());
+        for mirror in &mut self.wanted {
+            let object = Arc::make_mut(&mut mirror.object);
+            object.status = step.statuses.get(object.metadata.name.as_deref().unwrap()).cloned();
+        }
+        step
+    }
+
+    pub fn show_records(&mut self) {
+        let names = self.wanted.iter().filter_map(|mirror| mirror.object.metadata.name.as_deref());
+        self.world.controller.apply_mirrors(&self.records, names);
+    }
+
+    /// The phases after so many steps in which all is ready but for the topics that are `late`.
+    pub fn steps(&mut self, count: usize, late: &[&str]) -> Vec<Phase> {
+        let mut step = |_| {
+            self.step(&self.reports(late));
+            self.plan().phase
+        };
+        (0..count).map(&mut step).collect()
+    }
+
+    pub fn status(&self) -> &KafkaMirrorStatus {
+        self.wanted[0].object.status.as_ref().unwrap()
+    }
+
+    /// Reason and message of the condition Ready.
+    pub fn ready(&self) -> (&str, &str) {
+        let ready = &self.status().conditions[0];
+        (&ready.reason, &ready.message)
+    }
+}

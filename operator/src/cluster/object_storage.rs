@@ -1,0 +1,168 @@
+//! A cluster's bucket as far as the operator has to do with it: what pods are told, and the condition. It never reaches the
+//! bucket itself, and so needs no credentials. Pure.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{SecretVolumeSource, Volume, VolumeMount};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::jiff::Timestamp;
+use milena_crds::{KafkaCluster, KafkaClusterSpec};
+
+use super::status;
+
+/// Whether brokers reach the bucket and keep up with it; there only where the cluster has one.
+const OBJECT_STORAGE: &str = "ObjectStorage";
+/// The volume with the Secret. Unlike variables, its files follow the Secret while the pod runs.
+const CREDENTIALS: &str = "object-storage-credentials";
+const CREDENTIALS_DIR: &str = "/etc/milena-object-storage";
+/// What a broker says with which all is well.
+const READY: &str = "Ready";
+/// Longest piece of what a broker says that the condition repeats, in characters.
+const MAX_MESSAGE: usize = 2000;
+
+/// Checks what the API server cannot.
+///
+/// # Errors
+/// The field, and what to do.
+pub fn check(spec: &KafkaClusterSpec) -> Result<(), String> {
+    let (Some(own), Some(origin)) = (&spec.object_storage, spec.origin()) else { return Ok(()) };
+    let field = if spec.copy_of.is_some() { "spec.copyOf" } else { "spec.restoreFrom" };
+    if let Some(Err(error)) = origin.moment.as_ref().map(|moment| moment.parse::<Timestamp>()) {
+        return Err(format!("{field}.moment is no time: {error}"));
+    }
+    let [own, other] = [&own.url, &origin.url].map(|url| format!("{}/", url.trim_end_matches('/')));
+    if own.starts_with(&other) || other.starts_with(&own) {
+        return Err(format!(
+            "spec.objectStorage.url and {field}.url lie one within the other: use prefixes side by side"
+        ));
+    }
+    Ok(())
+}
+
+/// The brokers' environment; nothing where the cluster has no bucket, so that its pods stay as they are.
+pub fn variables(spec: &KafkaClusterSpec) -> impl Iterator<Item = (&'static str, String)> {
+    let (own, origin) = (spec.object_storage.as_ref(), spec.origin());
+    let names = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
+    let all = [
+        ("MILENA_OBJECT_STORAGE", own.map(|own| own.url.clone())),
+        ("MILENA_OBJECT_STORAGE_ENDPOINT", own.and_then(|own| own.endpoint.clone())),
+        ("MILENA_OBJECT_STORAGE_REGION", own.and_then(|own| own.region.clone())),
+        ("MILENA_OBJECT_STORAGE_CREDENTIALS", credentials(spec).map(|(_, mount)| mount.mount_path)),
+        ("MILENA_RESTORE_FROM", spec.restore_from.as_ref().map(|origin| origin.url.clone())),
+        ("MILENA_COPY_OF", spec.copy_of.as_ref().map(|origin| origin.url.clone())),
+        (
+            "MILENA_MOMENT",
+            origin.and_then(|origin| Some(origin.moment.as_ref()?.parse::<Timestamp>().ok()?.to_string())),
+        ),
+        ("MILENA_TOPICS", origin.and_then(|origin| names(&origin.topics))),
+        ("MILENA_EXCLUDE_TOPICS", origin.and_then(|origin| names(&origin.exclude_topics))),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some((name, value?)))
+}
+
+/// The Secret with credentials, and where brokers find it.
+pub fn credentials(spec: &KafkaClusterSpec) -> Option<(Volume, VolumeMount)> {
+    let secret_name = Some(spec.object_storage.as_ref()?.credentials_secret.clone()?);
+    let (name, secret) =
+        (CREDENTIALS.to_owned(), Some(SecretVolumeSource { secret_name, ..SecretVolumeSource::default() }));
+    let mount_path = CREDENTIALS_DIR.to_owned();
+    let mount =
+        VolumeMount { name: name.clone(), mount_path, read_only: Some(true), ..VolumeMount::default() };
+    Some((Volume { name, secret, ..Volume::default() }, mount))
+}
+
+/// The annotations of the brokers' ServiceAccount.
+pub fn identity(spec: &KafkaClusterSpec) -> BTreeMap<String, String> {
+    spec.object_storage.as_ref().map(|own| own.service_account_annotations.clone()).unwrap_or_default()
+}
+
+/// Labels and annotations of the pods for that identity. Clouds hand it to a pod when it is made: another one needs a restart.
+pub fn mark_pods(
+    spec: &KafkaClusterSpec,
+    labels: &mut BTreeMap<String, String>,
+    annotations: &mut BTreeMap<String, String>,
+) {
+    let identity = identity(spec);
+    if identity.contains_key("azure.workload.identity/client-id") {
+        labels.insert("azure.workload.identity/use".to_owned(), true.to_string());
+    }
+    if !identity.is_empty() {
+        let pairs: Vec<String> = identity.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        annotations.insert("milena.dev/identity".to_owned(), pairs.join(","));
+    }
+}
+
+/// The condition, from what brokers say in their Leases: `Ready`, or `Reason: message`.
+pub fn condition(cluster: &KafkaCluster, said: &BTreeMap<i32, String>) -> Option<Condition> {
+    let url = &cluster.spec.object_storage.as_ref()?.url;
+    let brokers = cluster.spec.broker_ids();
+    let mut troubled = said.iter().filter(|(id, text)| brokers.contains(id) && *text != READY);
+    let (value, reason, message) = if let Some((id, text)) = troubled.next() {
+        let is_reason = |(reason, _): &(&str, &str)| {
+            (1..64).contains(&reason.len()) && reason.chars().all(|one| one.is_ascii_alphabetic())
+        };
+        let (reason, message) = text.split_once(": ").filter(is_reason).unwrap_or(("Failing", text));
+        let others = match troubled.count() {
+            0 => String::new(),
+            count => format!(" (and {count} more)"),
+        };
+        (
+            "False",
+            reason,
+            format!("broker {id}{others}: {}", message.chars().take(MAX_MESSAGE).collect::<String>()),
+        )
+    } else if brokers.iter().any(|id| said.contains_key(id)) {
+        ("True", READY, format!("brokers write to {url}"))
+    } else {
+        (
+            "Unknown",
+            "Waiting",
+            "no broker has told yet; images of earlier releases have no object storage".to_owned(),
+        )
+    };
+    Some(status::condition(cluster, OBJECT_STORAGE, value, reason, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn spec(mut more: Value) -> KafkaClusterSpec {
+        more["storage"] = json!({ "size": "1Gi" });
+        more["brokers"] = json!(3);
+        serde_json::from_value(more).unwrap()
+    }
+
+    #[test]
+    fn the_condition_repeats_the_first_broker_that_has_trouble() {
+        let cluster = KafkaCluster::new("demo", spec(json!({ "objectStorage": { "url": "s3://b/p" } })));
+        let told = |said: &[(i32, &str)]| {
+            let said = said.iter().map(|(id, text)| (*id, (*text).to_owned())).collect();
+            let Condition { status, reason, message, .. } = condition(&cluster, &said).unwrap();
+            format!("{status} {reason} {message}")
+        };
+        assert!(told(&[]).starts_with("Unknown Waiting"));
+        assert_eq!(
+            told(&[(0, "Ready"), (7, "Denied: of a broker that has left")]),
+            "True Ready brokers write to s3://b/p"
+        );
+        let two = [(0, "Ready"), (1, "Denied: 403: no"), (2, "Behind: 1 GiB")];
+        assert_eq!(told(&two), "False Denied broker 1 (and 1 more): 403: no");
+        assert_eq!(told(&[(0, "no reason: at all")]), "False Failing broker 0: no reason: at all");
+        assert_eq!(condition(&KafkaCluster::new("demo", spec(json!({}))), &BTreeMap::new()), None);
+    }
+
+    #[test]
+    fn an_origin_lies_beside_the_own_prefix_and_at_a_real_time() {
+        let of = |url: &str, moment: &str| {
+            check(&spec(
+                json!({ "objectStorage": { "url": url }, "copyOf": { "url": "s3://b/prod", "moment": moment } }),
+            ))
+        };
+        assert_eq!(of("s3://b/prod-2", "2026-03-01 12:00+01:00"), Ok(()));
+        assert!(of("s3://b/prod/pr", "2026-03-01T12:00Z").unwrap_err().contains("one within the other"));
+        assert!(of("s3://b/pr", "2026-02-30T12:00Z").unwrap_err().starts_with("spec.copyOf.moment"));
+    }
+}

@@ -1,0 +1,194 @@
+//! KafkaMirrors: their Secrets are read, brokers are asked, and what [`Mirrors::step`] decides is written.
+
+mod records;
+mod sources;
+mod statuses;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use milena_controller::Liveness;
+use milena_controller::mirrors::{MirrorStep, Mirrors, Now, Reports, WantedMirror};
+use milena_crds::KafkaMirror;
+use milena_crds::mirror::{MirrorRecords, Phase};
+use tokio::time::{sleep, timeout};
+
+use crate::api::owner;
+use crate::clock::Clock;
+use crate::context::Context;
+use crate::error::Error;
+use crate::partitions::Questions;
+use crate::secrets::Owner;
+use crate::world::{Handle, State};
+use records::Records;
+use sources::Sources;
+use statuses::Statuses;
+
+/// Wait after something has failed, doubled each time. Short at first: clients may wait for a round.
+const FAILED_MIRRORS_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(20))
+    .with_max_delay(Duration::from_secs(2))
+    .without_max_times();
+/// Wait for the first plan of partitions, before which no broker is known.
+const FIRST_PLAN_WAIT: Duration = Duration::from_millis(50);
+
+/// Looks after the mirrors of one cluster for as long as the operator runs.
+pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
+    while context.working().await && context.knows_mirrors().await && !handle.is_closed() {
+        let mut task = Task {
+            handle: &handle,
+            context: &context,
+            clock,
+            questions: Questions::new(context.identity.clone()),
+            rounds: Mirrors::default(),
+            records: Records::default(),
+            sources: Sources::default(),
+            statuses: Statuses::default(),
+            reports: Reports::new(),
+        };
+        // What it has learnt is old by the time that this replica works again.
+        tokio::select! {
+            () = task.run() => return,
+            () = context.deposed() => {}
+        }
+    }
+}
+
+struct Task<'a> {
+    handle: &'a Handle,
+    context: &'a Context,
+    clock: Clock,
+    questions: Questions,
+    rounds: Mirrors,
+    records: Records,
+    sources: Sources,
+    statuses: Statuses,
+    reports: Reports,
+}
+
+impl Task<'_> {
+    /// Ends when nothing is left of the cluster.
+    async fn run(&mut self) {
+        let mut waits = FAILED_MIRRORS_WAITS.build();
+        while !self.handle.is_closed() {
+            let changed = self.handle.wake_mirrors.notified();
+            match self.look().await {
+                Ok(next) => {
+                    waits = FAILED_MIRRORS_WAITS.build();
+                    drop(timeout(next, changed).await);
+                }
+                Err(error) => {
+                    let (namespace, name) = &self.handle.name;
+                    if !error.is_harmless() {
+                        tracing::warn!(namespace, name, %error, "mirrors could not be looked after; trying again");
+                    }
+                    self.records.read_again();
+                    sleep(waits.next().unwrap_or_default()).await;
+                }
+            }
+        }
+    }
+
+    /// Takes one step, and answers when the next is due if nothing changes.
+    async fn look(&mut self) -> Result<Duration, Error> {
+        let (cluster, objects) = {
+            let state = self.handle.state();
+            let is_leaving =
+                state.cluster.as_ref().is_some_and(|one| one.metadata.deletion_timestamp.is_some());
+            if !state.planned && !is_leaving {
+                return Ok(FIRST_PLAN_WAIT);
+            }
+            let objects: Vec<Arc<KafkaMirror>> = state.mirrors.values().cloned().collect();
+            (self.owner(&state).filter(|_| !is_leaving), objects)
+        };
+        let Some(cluster) = cluster else {
+            self.records = Records::default();
+            self.refuse(&objects, "the KafkaCluster is being deleted").await?;
+            return Ok(Duration::MAX);
+        };
+        match self.step(&cluster, &objects).await {
+            Err(Error::Refused(why)) if !objects.is_empty() => {
+                self.refuse(&objects, &format!("the operator cannot read or write a Secret: {why}")).await?;
+                Err(Error::Refused(why))
+            }
+            // The right to Secrets may be missing where nothing needs it.
+            Err(Error::Refused(_)) => Ok(Duration::MAX),
+            done => done,
+        }
+    }
+
+    async fn step(&mut self, cluster: &Owner, objects: &[Arc<KafkaMirror>]) -> Result<Duration, Error> {
+        let begun = Instant::now();
+        self.records.refresh(self.context, self.handle, cluster, !objects.is_empty()).await?;
+        let records = self.records.current().clone();
+        self.show_records(&records);
+        if objects.is_empty() && records.is_empty() {
+            return Ok(Duration::MAX);
+        }
+        let is_calm =
+            records.values().all(|record| matches!(record.plan.phase, Phase::Following | Phase::Here));
+        let wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
+        // A cut that is decided needs no word of a broker.
+        if !records.values().any(|record| record.decided && record.plan.phase == Phase::Holding) {
+            self.ask_brokers().await;
+        }
+        let now = self.now();
+        let step = self.rounds.step(&self.handle.state().controller, &wanted, &records, &self.reports, now);
+        let MirrorStep { records, switches, statuses, notes, next_look, is_hurried } = step;
+        self.records.write(self.context, cluster, &records, !switches.is_empty()).await?;
+        self.handle.state().controller.permit_switches(switches);
+        self.show_records(&records);
+        statuses::tell(self.context, self.handle, notes);
+        if !is_hurried {
+            self.statuses.write(self.context, self.handle, objects, statuses).await?;
+        }
+        self.context.metrics.reconciled("mirrors", true, begun.elapsed());
+        Ok(next_look)
+    }
+
+    /// Says in each status why nothing of its spec is taken up.
+    async fn refuse(&mut self, objects: &[Arc<KafkaMirror>], why: &str) -> Result<(), Error> {
+        let refused = |object: &Arc<KafkaMirror>| WantedMirror {
+            object: Arc::clone(object),
+            client: Err(why.to_owned()),
+        };
+        let wanted: Vec<WantedMirror> = objects.iter().map(refused).collect();
+        let statuses =
+            Mirrors::statuses(&self.handle.state().controller, &wanted, self.records.current(), self.now());
+        self.statuses.write(self.context, self.handle, objects, statuses).await
+    }
+
+    fn show_records(&self, records: &MirrorRecords) {
+        let mut guard = self.handle.state();
+        let State { controller, mirrors, .. } = &mut *guard;
+        controller.apply_mirrors(records, mirrors.keys().map(String::as_str));
+        if controller.is_dirty() {
+            self.handle.wake_partitions.notify_one();
+        }
+    }
+
+    async fn ask_brokers(&mut self) {
+        let (mut processes, brokers) = {
+            let state = self.handle.state();
+            (state.brokers.processes(), state.brokers.judge(self.clock.now()))
+        };
+        let answers = |id: &i32| {
+            brokers.get(id).is_some_and(|one| one.follows_mirrors && one.liveness != Liveness::Dead)
+        };
+        processes.retain(|id, _| answers(id));
+        self.reports = self.questions.mirror_reports(&processes).await;
+    }
+
+    fn owner(&self, state: &State) -> Option<Owner> {
+        let (namespace, name) = self.handle.name.clone();
+        let reference = owner(&name, &state.cluster.as_ref()?.uid()?);
+        Some(Owner { namespace, cluster: name, reference })
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic: self.clock.now(), wall: Timestamp::now() }
+    }
+}

@@ -1,0 +1,91 @@
+//! What people see of KafkaMirrors: statuses and Events.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kube::api::{Patch, PatchParams};
+use kube::runtime::events::EventType;
+use kube::{Api, Resource as _, ResourceExt as _};
+use milena_controller::mirrors::{MirrorNote, is_status_due, new_troubles};
+use milena_crds::{KafkaMirror, KafkaMirrorStatus};
+use serde_json::json;
+
+use crate::api::{MANAGER, status_patch, within};
+use crate::context::Context;
+use crate::error::Error;
+use crate::hash::fnv1a;
+use crate::world::Handle;
+
+/// When each status was written last.
+#[derive(Default)]
+pub struct Statuses(BTreeMap<String, Instant>);
+
+impl Statuses {
+    /// Writes those that are due.
+    pub async fn write(
+        &mut self,
+        context: &Context,
+        handle: &Handle,
+        objects: &[Arc<KafkaMirror>],
+        statuses: BTreeMap<String, KafkaMirrorStatus>,
+    ) -> Result<(), Error> {
+        self.0.retain(|name, _| statuses.contains_key(name));
+        for object in objects {
+            let name = object.name_any();
+            let age = self.0.get(&name).map_or(Duration::MAX, Instant::elapsed);
+            let old = object.status.as_ref();
+            let Some(status) = statuses.get(&name).filter(|status| is_status_due(old, status, age)) else {
+                continue;
+            };
+            let written = write(context, object, status).await?;
+            let mut state = handle.state();
+            // One that was deleted meanwhile stays so.
+            if state.mirrors.get(&name).is_some_and(|known| known.uid() == written.uid()) {
+                state.apply_mirror(written);
+            }
+            drop(state);
+            tell(context, handle, new_troubles(&name, old, status));
+            self.0.insert(name, Instant::now());
+        }
+        Ok(())
+    }
+}
+
+async fn write(
+    context: &Context,
+    object: &KafkaMirror,
+    status: &KafkaMirrorStatus,
+) -> Result<KafkaMirror, Error> {
+    context.may_write()?;
+    let api: Api<KafkaMirror> =
+        Api::namespaced(context.client.clone(), &object.namespace().unwrap_or_default());
+    let mut patch = status_patch(object.status.as_ref(), status)?;
+    // An object made anew under the name is another one.
+    if let Some(fields) = patch.as_object_mut() {
+        fields.insert("metadata".to_owned(), json!({ "uid": object.uid() }));
+    }
+    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    within(api.patch_status(&object.name_any(), &parameters, &Patch::Merge(patch)))
+        .await
+        .map(crate::watch::trim)
+}
+
+/// Logs notes, and has Events written that no step waits for. Those of a mirror that is gone are about its cluster.
+pub fn tell(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
+    for MirrorNote { mirror, warning, reason, message } in notes {
+        let (namespace, name) = &handle.name;
+        tracing::info!(namespace, name, mirror, reason, "{message}");
+        let state = handle.state();
+        let of_cluster = || state.cluster.as_ref().map(|cluster| cluster.object_ref(&()));
+        let Some(about) = state.mirrors.get(&mirror).map(|one| one.object_ref(&())).or_else(of_cluster)
+        else {
+            continue;
+        };
+        let (context, type_) =
+            (context.clone(), if warning { EventType::Warning } else { EventType::Normal });
+        // Events of one reason and action are a series, which keeps the message of the first.
+        let action = format!("Mirror-{:016x}", fnv1a(message.as_bytes()));
+        tokio::spawn(async move { context.tell(&about, type_, &reason, &action, message).await });
+    }
+}

@@ -1,0 +1,107 @@
+"""One application of those that move between clusters, until its input ends: `moving.py ROLE BOOTSTRAP TOPIC NAME`.
+
+Prints a line of JSON for each thing that it is told, `[TIME, KIND, …]`, and `error` for all that its library does not hide.
+"""
+
+import itertools
+import json
+import os
+import sys
+import threading
+import time
+
+from confluent_kafka import Consumer, KafkaException, Producer
+
+role, bootstrap, topic, name = sys.argv[1:]
+PARTITIONS = 3
+PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
+CLIENT = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200, "log_level": 2}
+# All brokers of a cluster restart at once here. If librdkafka bootstraps anew, it may wait for a connection that it has ended.
+CLIENT["metadata.recovery.strategy"] = "none"
+stop = threading.Event()
+
+
+def tell(kind, *what):
+    print(json.dumps([time.monotonic(), kind, *what]), flush=True)
+
+
+def numbers(pause):
+    return itertools.takewhile(lambda _: not stop.wait(pause), itertools.count())
+
+
+def write_idempotently():
+    def delivered(error, message):
+        if error:
+            tell("error", str(error))
+        else:
+            tell("acknowledged", message.partition(), message.offset(), message.value().decode())
+
+    producer = Producer({**CLIENT, "enable.idempotence": True, "message.timeout.ms": 0})
+    for number in numbers(0.01):
+        producer.produce(topic, f"{name}/{number}", partition=number % PARTITIONS, on_delivery=delivered)
+        producer.poll(0)
+    producer.flush()
+
+
+def patiently(step):
+    while True:
+        try:
+            return step(PATIENCE)
+        except KafkaException as error:
+            if not error.args[0].retriable():
+                raise
+
+
+def write_transactions():
+    """Each has one record in every partition, and every fourth is aborted."""
+    # The next instance of the application has the same id.
+    identity = {"transactional.id": f"{topic}-{name.partition('.')[0]}", "transaction.timeout.ms": 900_000}
+    producer = Producer({**CLIENT, **identity})
+    patiently(producer.init_transactions)
+    for number in numbers(0.05):
+        producer.begin_transaction()
+        for partition in range(PARTITIONS):
+            producer.produce(topic, f"{name}/{number}", partition=partition)
+        producer.flush()
+        if number % 4 != 3:
+            try:
+                patiently(producer.commit_transaction)
+                tell("committed", f"{name}/{number}")
+                continue
+            except KafkaException as error:
+                tell("error", str(error))
+                if not error.args[0].txn_requires_abort():
+                    raise
+        patiently(producer.abort_transaction)
+        tell("aborted", f"{name}/{number}")
+
+
+def read(protocol):
+    """As a member of the group of that protocol, which commits what it has read."""
+    group = {"group.id": f"{topic}-{protocol}", "group.protocol": protocol, "enable.auto.commit": False}
+    if protocol == "classic":
+        group["heartbeat.interval.ms"] = 300
+    consumer = Consumer({**CLIENT, **group, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50})
+    consumer.subscribe(
+        [topic],
+        on_assign=lambda _, partitions: tell("assigned", [one.partition for one in partitions]),
+        on_lost=lambda *_: tell("error", "its partitions are lost"),
+    )
+    while not stop.is_set():
+        messages = consumer.consume(100, 0.1)
+        for message in messages:
+            if message.error():
+                tell("error", str(message.error()))
+            else:
+                tell("read", message.partition(), message.offset(), message.value().decode())
+        if any(not message.error() for message in messages):
+            try:
+                consumer.commit(asynchronous=False)
+            except KafkaException as error:
+                tell("error", str(error))
+    consumer.close()
+
+
+threading.Thread(target=lambda: (sys.stdin.read(), stop.set()), daemon=True).start()
+WRITERS = {"idempotent": write_idempotently, "transactional": write_transactions}
+WRITERS.get(role, lambda: read(role))()

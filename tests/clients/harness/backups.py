@@ -1,0 +1,64 @@
+"""What tests of buckets share: brokers that tier at once, and `milena`, the broker's program under that name."""
+
+import json
+import os
+import subprocess
+import urllib.request
+
+from . import wait
+from .broker import BINARY
+
+TIERED = {
+    "log.remote.storage.enable": "true",
+    "log.local.retention.ms": 1,
+    "log.retention.check.interval.ms": 100,
+    "remote.log.manager.task.interval.ms": 50,
+    "milena.remote.segment.ms": 100,
+    "milena.backup.interval.ms": 200,
+    "offsets.topic.num.partitions": 3,
+}
+
+
+def milena(*arguments, env=None, check=True):
+    """What it printed, or the whole outcome where it may fail."""
+    done = subprocess.run(
+        ["milena", *map(str, arguments)],
+        executable=BINARY,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=wait.PATIENCE,
+        check=False,
+        env={**os.environ, **(env or {})},
+    )
+    assert not check or done.returncode == 0, done.stderr
+    return done.stdout if check else done
+
+
+def moments(url, env=None):
+    return json.loads(milena("backup", "list", url, "-o", "json", env=env))
+
+
+def next_moment(url, env=None):
+    """A moment that began after this call."""
+    for _ in range(2):
+        last = wait.until(lambda: moments(url, env), "a moment")[-1]["moment"]
+        found = wait.until(lambda last=last: (now := moments(url, env)[-1])["moment"] > last and now, "the next moment")
+    return found
+
+
+def wait_in_bucket(broker, topic, end, partition=0):
+    """Until the disks have none of the records below `end`: the manifest names them by then."""
+
+    def have_left():
+        files = broker.segments(topic, partition)
+        return files and int(files[0].stem) >= end
+
+    wait.until(have_left, f"{topic}-{partition} to be in the bucket up to {end}")
+
+
+def metric(port, name):
+    """The sum of the series of that name."""
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=wait.PATIENCE) as answer:
+        lines = answer.read().decode().splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line.startswith((f"{name} ", f"{name}{{")))

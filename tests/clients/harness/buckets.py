@@ -1,0 +1,261 @@
+"""Real servers of object storage on the loopback interface, installed at their first use, and a proxy in front of
+them that fails as a test says. No request leaves this machine."""
+
+import base64
+import email.utils
+import fcntl
+import hmac
+import http.client
+import http.server
+import json
+import os
+import shutil
+import socket
+import struct
+import subprocess
+import tempfile
+import threading
+import urllib.parse
+from dataclasses import dataclass
+from pathlib import Path
+
+from . import venvs, wait
+
+BUCKET = "records"
+
+
+def installed(name, program, command):
+    """The path of a server's program; `command` gives the command line that installs it into a folder."""
+    home = venvs.CACHE / "buckets" / name
+    home.parent.mkdir(parents=True, exist_ok=True)
+    with (home.parent / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (home / program).exists():
+            subprocess.run(command(str(home)), check=True, env={**os.environ, "GOBIN": str(home / "bin")})
+    return str(home / program)
+
+
+class Server:
+    """A server with the empty bucket `records`. `credentials` are the variables by which a broker may use it."""
+
+    path = ""
+
+    def __init__(self):
+        self.root = Path(tempfile.mkdtemp(prefix="milena-bucket-"))
+        self.port = wait.free_ports()
+        self.address = f"127.0.0.1:{self.port}"
+        command, env = self.prepare()
+        with (self.root / "log").open("wb") as log:
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**os.environ, **env}, cwd=self.root)
+        try:
+            wait.until(self._is_up, f"{command[0]} on {self.address}")
+        except BaseException:
+            self.close()
+            raise
+
+    def _is_up(self):
+        if self.process.poll() is not None:
+            raise RuntimeError((self.root / "log").read_text())
+        try:
+            return self.has_bucket()
+        except OSError:
+            return False
+
+    def ask(self, method, path, body=b"", headers=None):
+        connection = http.client.HTTPConnection(self.address, timeout=wait.PATIENCE)
+        try:
+            connection.request(method, path, body, headers or {})
+            answer = connection.getresponse()
+            return answer.status, answer.getheaders(), answer.read()
+        finally:
+            connection.close()
+
+    def forward(self, request):
+        return self.ask(request.method, request.path, request.body, request.headers)
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+        shutil.rmtree(self.root, ignore_errors=True)
+
+
+class Minio(Server):
+    scheme = "s3"
+    credentials = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "only-for-tests"}
+
+    def prepare(self):
+        package = "minio-server=2025.01.20.14.49.07"
+        program = installed(
+            "minio", "bin/minio", lambda home: ["micromamba", "create", "-qy", "-p", home, "-c", "conda-forge", package]
+        )
+        (self.root / "data" / BUCKET).mkdir(parents=True)
+        user, password = self.credentials.values()
+        env = {"MINIO_ROOT_USER": user, "MINIO_ROOT_PASSWORD": password, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+        return [program, "server", "--quiet", "--certs-dir", "certs", "--address", self.address, "data"], env
+
+    def has_bucket(self):
+        return self.ask("GET", "/minio/health/cluster")[0] == 200
+
+
+class Azurite(Server):
+    scheme, path = "az", "/tester"
+    KEY = b"only-for-tests"
+    credentials = {"AZURE_STORAGE_ACCOUNT_NAME": "tester", "AZURE_STORAGE_ACCOUNT_KEY": base64.b64encode(KEY).decode()}
+
+    def prepare(self):
+        program = installed(
+            "azurite",
+            "node_modules/.bin/azurite-blob",
+            lambda home: [
+                "npm",
+                "install",
+                "--silent",
+                "--no-audit",
+                "--ignore-scripts",
+                "--prefix",
+                home,
+                "azurite@3.37.0",
+            ],
+        )
+        options = ["--blobPort", str(self.port), "--inMemoryPersistence", "--disableTelemetry", "--silent"]
+        return [program, *options], {"AZURITE_ACCOUNTS": ":".join(self.credentials.values())}
+
+    def has_bucket(self):
+        headers = {"x-ms-date": email.utils.formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
+        named = "".join(f"{name}:{value}\n" for name, value in headers.items())
+        signed = "PUT" + "\n" * 12 + f"{named}/tester{self.path}/{BUCKET}\nrestype:container"
+        signature = base64.b64encode(hmac.digest(self.KEY, signed.encode(), "sha256")).decode()
+        headers["Authorization"] = f"SharedKey tester:{signature}"
+        return self.ask("PUT", f"{self.path}/{BUCKET}?restype=container", headers=headers)[0] == 201
+
+
+class FakeGcs(Server):
+    """It reads and lists by Google's XML API, which brokers speak, and writes by the JSON API alone: writes and their
+    conditions are translated on the way. It has no uploads in parts."""
+
+    scheme = "gs"
+    credentials = {"GOOGLE_BEARER_TOKEN": "only-for-tests"}
+
+    def prepare(self):
+        module = "github.com/fsouza/fake-gcs-server@v1.56.1"
+        program = installed("fake-gcs-server", "bin/fake-gcs-server", lambda _: ["go", "install", module])
+        options = ["-scheme", "http", "-host", "127.0.0.1", "-port", str(self.port), "-public-host", self.address]
+        return [program, "-backend", "memory", "-log-level", "error", *options], {}
+
+    def has_bucket(self):
+        return self.ask("POST", "/storage/v1/b", json.dumps({"name": BUCKET}))[0] == 200
+
+    def forward(self, request):
+        headers = {name: value for name, value in request.headers.items() if name != "host"}
+        if request.method != "PUT":
+            return self.ask(request.method, request.path, request.body, headers)
+        query = {"uploadType": "media", "name": urllib.parse.unquote(request.path).removeprefix(f"/{BUCKET}/")}
+        if "x-goog-if-generation-match" in headers:
+            query["ifGenerationMatch"] = headers["x-goog-if-generation-match"]
+        status, _, body = self.ask(
+            "POST", f"/upload/storage/v1/b/{BUCKET}/o?{urllib.parse.urlencode(query)}", request.body
+        )
+        made = json.loads(body) if status == 200 else {}
+        return status, [("ETag", made.get("etag", "")), ("x-goog-generation", made.get("generation", ""))], b""
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    headers: dict
+    body: bytes
+
+    @property
+    def is_conditional(self):
+        return self.method == "PUT" and bool({"if-match", "if-none-match"} & set(self.headers))
+
+
+class Reset(Exception):
+    """Ends the connection without an answer, or after these first bytes of one."""
+
+
+class Proxy:
+    """Stands in front of a server. `fault(request, forward)` answers in its place where it is set: with status,
+    headers and body. Brokers ask it for credentials, too, in the place of a cloud's metadata server."""
+
+    def __init__(self, server):
+        self.server, self.fault, self.requests = server, None, []
+        self.closed = threading.Event()
+        self._listener = http.server.ThreadingHTTPServer(("127.0.0.1", wait.free_ports()), Handler)
+        self._listener.proxy = self
+        self._listener.handle_error = lambda *_: None
+        self.address = "{}:{}".format(*self._listener.server_address)
+        self.endpoint = f"http://{self.address}{server.path}"
+        threading.Thread(target=self._listener.serve_forever, args=(0.05,), daemon=True).start()
+
+    def url(self, prefix):
+        return f"{self.server.scheme}://{BUCKET}/{prefix}"
+
+    def env(self, credentials=None):
+        """For a broker or the command line."""
+        return {
+            **{name: "" for name in os.environ if name.startswith(("AWS_", "AZURE_", "GOOGLE_"))},
+            **dict.fromkeys(("AWS_METADATA_ENDPOINT", "IDENTITY_ENDPOINT"), f"http://{self.address}"),
+            **dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), self.address),
+            # Google's credentials of whoever runs the tests lie there.
+            "HOME": str(self.server.root),
+            "MILENA_OBJECT_STORAGE_ENDPOINT": self.endpoint,
+            **(self.server.credentials if credentials is None else credentials),
+        }
+
+    def close(self):
+        self.closed.set()
+        self._listener.shutdown()
+        self._listener.server_close()
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def answer(self):
+        proxy, headers = self.server.proxy, {name.lower(): value for name, value in self.headers.items()}
+        request = Request(self.command, self.path, headers, self.rfile.read(int(headers.get("content-length", 0))))
+        proxy.requests.append((request.method, urllib.parse.unquote(request.path)))
+        try:
+            fault = proxy.fault or (lambda request, forward: forward(request))
+            status, headers, body = fault(request, proxy.server.forward)
+        except Reset as reset:
+            self.wfile.write(b"".join(reset.args))
+            self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            self.close_connection = True
+            return
+        self.wfile.write(head(status, headers, len(body)))
+        self.wfile.write(body)
+
+    do_GET = do_PUT = do_POST = do_DELETE = answer
+
+    def log_message(self, *_):
+        pass
+
+
+def head(status, headers, length):
+    kept = [pair for pair in headers if pair[0].lower() not in ("content-length", "transfer-encoding", "connection")]
+    lines = [f"HTTP/1.1 {status} -", *(f"{name}: {value}" for name, value in kept), f"Content-Length: {length}"]
+    return ("\r\n".join(lines) + "\r\n\r\n").encode()
+
+
+def refusal(status, code, only=lambda _: True):
+    """A fault: the answer that S3 gives for that code, to the requests that `only` chooses."""
+    body = f"<Error><Code>{code}</Code><Message>as the test says</Message></Error>".encode()
+    return lambda request, forward: (status, [], body) if only(request) else forward(request)
+
+
+def reset(request, forward):
+    raise Reset
+
+
+def lost_answer(request, forward):
+    forward(request)
+    raise Reset
+
+
+def cut_short(request, forward):
+    status, headers, body = forward(request)
+    raise Reset(head(status, headers, len(body) + (not body)), body[: len(body) // 2])

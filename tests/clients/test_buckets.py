@@ -1,0 +1,255 @@
+"""Real servers of object storage, credentials, and a bucket that fails in each way that S3's documentation names."""
+
+import datetime
+import itertools
+import json
+import random
+import types
+
+import pytest
+
+from harness import buckets, wait
+from harness.backups import TIERED, metric, milena, next_moment, wait_in_bucket
+from harness.buckets import Azurite, FakeGcs, Minio, Proxy, refusal
+from harness.records import Record, contents, numbered
+
+pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("buckets")]
+long = pytest.mark.long
+
+
+def is_completion(request):
+    return request.method == "POST" and "uploadId" in request.path
+
+
+# What passes by itself.
+PASSING = {
+    "500": refusal(500, "InternalError"),
+    "503": refusal(503, "SlowDown"),
+    "429": refusal(429, "TooManyRequests"),
+    "timeout": refusal(400, "RequestTimeout"),
+    "conflict": refusal(409, "ConditionalRequestConflict", lambda request: request.is_conditional),
+    "error in 200": refusal(200, "InternalError", is_completion),
+    "upload gone": refusal(404, "NoSuchUpload", lambda request: "uploadId" in request.path),
+    "reset": buckets.reset,
+    "lost answer": buckets.lost_answer,
+    "cut short": buckets.cut_short,
+}
+# What stays until somebody acts, and what the broker says of it.
+LASTING = {
+    "denied": (refusal(403, "AccessDenied"), "AccessDenied"),
+    "writes denied": (refusal(403, "AccessDenied", lambda request: request.method != "GET"), "AccessDenied"),
+    "expired": (refusal(400, "ExpiredToken"), "the credentials have expired"),
+    "clock": (refusal(403, "RequestTimeTooSkewed"), "the clock of this machine is wrong"),
+    "no bucket": (refusal(404, "NoSuchBucket"), "there is no such bucket"),
+    "region": (refusal(301, "PermanentRedirect"), "another region"),
+    "503": (PASSING["503"], "SlowDown"),
+    "gone": (buckets.reset, "Unavailable"),
+    "hangs": (None, "no answer within"),
+}
+
+
+@pytest.fixture(scope="module")
+def servers():
+    """Gives the server of a kind, which the tests share."""
+    running = {}
+    yield lambda kind: running.get(kind) or running.setdefault(kind, kind())
+    for server in running.values():
+        server.close()
+
+
+@pytest.fixture
+def proxy(request, servers):
+    one = Proxy(servers(getattr(request, "param", Minio)))
+    yield one
+    one.close()
+
+
+@pytest.fixture
+def tiered(start_broker, proxy, name):
+    """Starts a broker on a prefix of the test's own."""
+
+    def start(prefix="", *more, credentials=None, **config):
+        http = wait.free_ports()
+        arguments = ["--object-storage", proxy.url(name + prefix), "--http-listen", f"127.0.0.1:{http}", *more]
+        broker = start_broker(config={**TIERED, **config}, arguments=arguments, env=proxy.env(credentials))
+        broker.metric = lambda name: metric(http, name)
+        return broker
+
+    return start
+
+
+def large(count, seed=0):
+    """Records of 500 kB."""
+    return [Record(random.Random(seed + number).randbytes(500_000)) for number in range(count)]
+
+
+def values(records):
+    return contents(records, "value")
+
+
+def produce_one_segment(admin, topic, records):
+    """Copies are switched on once all of it is there, so that 9 MB go up in parts."""
+    admin.create(topic, remote_storage_enable="false")
+    admin.produce(topic, records)
+    admin.call("alter_config", topic=topic, changes={"remote.storage.enable": "true"})
+
+
+@pytest.mark.parametrize(
+    "proxy", [Minio, pytest.param(Azurite, marks=long), pytest.param(FakeGcs, marks=long)], indirect=True
+)
+def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_of, name):
+    production, in_parts = tiered(), not isinstance(proxy.server, FakeGcs)
+    admin, records = admin_of(production), large(18 if in_parts else 2)
+    produce_one_segment(admin, "orders", records)
+    wait_in_bucket(production, "orders", len(records))
+    assert in_parts == any("partNumber=2" in path or "comp=blocklist" in path for _, path in proxy.requests)
+    assert values(admin.read_all("orders")) == values(records)
+    assert next_moment(proxy.url(name), proxy.env())["tieredTopics"] == 1
+    assert production.stop() == 0
+
+    proxy.requests.clear()
+    copy, own = tiered("-copy", "--copy-of", proxy.url(name)), numbered(3)
+    admin = admin_of(copy)
+    admin.produce("orders", own)
+    wait_in_bucket(copy, "orders", len(records) + 3)
+    assert values(admin.read_all("orders")) == values(records + own)
+    assert copy.stop() == 0
+    milena("backup", "delete", proxy.url(f"{name}-copy"), "--yes", env=proxy.env())
+    assert (
+        "there is no moment" in milena("backup", "list", proxy.url(f"{name}-copy"), env=proxy.env(), check=False).stderr
+    )
+    assert [path for method, path in proxy.requests if method != "GET" and f"{name}/" in path] == []
+
+
+def test_every_record_survives_faults_that_pass(proxy, tiered, admin_of):
+    broker, met, count = tiered(), set(), itertools.count()
+    turns = itertools.cycle(PASSING.items())
+
+    def now_and_then(request, forward):
+        """Each fault that waits for a request of its kind strikes once; the others strike every third request."""
+        for kind in ("conflict", "error in 200", "upload gone"):
+            if kind not in met and (answer := PASSING[kind](request, lambda _: None)):
+                met.add(kind)
+                return answer
+        if next(count) % 3:
+            return forward(request)
+        kind, fault = next(turn for turn in turns if turn[0] not in ("conflict", "error in 200", "upload gone"))
+        met.add(kind)
+        return fault(request, forward)
+
+    proxy.fault = now_and_then
+    admin, records = admin_of(broker), large(18)
+    produce_one_segment(admin, "orders", records)
+    while True:
+        wait_in_bucket(broker, "orders", len(records))
+        if met == set(PASSING):
+            break
+        records += large(1, seed=len(records))
+        admin.produce("orders", records[-1:])
+    assert values(admin.read_all("orders")) == values(records)
+    assert broker.metric("milena_bucket_errors_total") >= len(PASSING) - 1
+
+
+@pytest.mark.parametrize(
+    "kind", [kind if kind == "writes denied" else pytest.param(kind, marks=long) for kind in LASTING]
+)
+def test_clients_notice_nothing_while_the_bucket_fails(proxy, tiered, admin_of, kind):
+    broker, (fault, says) = tiered(), LASTING[kind]
+    admin, early, late = admin_of(broker), numbered(10, "early"), numbered(10, "late")
+    admin.produce(admin.create("orders"), early)
+    wait_in_bucket(broker, "orders", 10)
+
+    def hang(request, forward):
+        proxy.closed.wait(wait.PATIENCE)
+        raise buckets.Reset
+
+    proxy.fault = fault or hang
+    admin.produce("orders", late[:5])
+    broker.says(says, "the bucket is")
+    wait.until(lambda: broker.metric("milena_bucket_failing") == 1, "the figure that the alert reads")
+    # It starts without the bucket, too.
+    broker.restart(kill=True)
+    admin.produce("orders", late[5:])
+    assert values(admin.consume("orders", start=10, count=10)) == values(late)
+    assert int(broker.segments("orders")[0].stem) <= 10, "the disk keeps what the bucket lacks"
+
+    proxy.fault = None
+    wait_in_bucket(broker, "orders", 20)
+    assert values(admin.read_all("orders")) == values(early + late)
+    wait.until(lambda: broker.metric("milena_bucket_failing") == 0, "the end of the alert")
+
+
+def test_a_server_that_ignores_conditions_gets_no_records(proxy, tiered, admin_of):
+    def careless(request, forward):
+        status, headers, body = forward(request)
+        return (200, [("ETag", '"1"')], b"") if status == 412 else (status, headers, body)
+
+    proxy.fault = careless
+    broker = tiered()
+    admin = admin_of(broker)
+    admin.produce(admin.create("orders"), numbered(3))
+    broker.says("ignores conditions")
+    assert {path.rpartition("/")[2] for method, path in proxy.requests if method != "GET"} == {"cluster.json"}
+
+
+def test_a_secret_is_replaced_while_the_broker_runs(tiered, admin_of, tmp_path):
+    (tmp_path / "AWS_ACCESS_KEY_ID").write_text(Minio.credentials["AWS_ACCESS_KEY_ID"] + "\n")
+    (tmp_path / "AWS_SECRET_ACCESS_KEY").write_text("withdrawn")
+    broker = tiered("", "--object-storage-credentials", str(tmp_path), credentials={})
+    admin = admin_of(broker)
+    admin.produce(admin.create("orders"), numbered(3))
+    broker.says("SignatureDoesNotMatch")
+    (tmp_path / "new").write_text(Minio.credentials["AWS_SECRET_ACCESS_KEY"])
+    (tmp_path / "new").rename(tmp_path / "AWS_SECRET_ACCESS_KEY")
+    wait_in_bucket(broker, "orders", 3)
+    assert "withdrawn" not in broker.output()
+
+
+@pytest.mark.parametrize(
+    ("kind", "way"), [(Minio, "IRSA"), (Minio, "Pod Identity"), (FakeGcs, "Google"), (Azurite, "Azure")]
+)
+def test_the_identity_of_a_pod_gives_credentials(request, name, tmp_path, kind, way):
+    """The proxy plays the cloud that trades the pod's token for credentials, and sees them in the next request."""
+    proxy = Proxy(types.SimpleNamespace(scheme=kind.scheme, path=kind.path, root=tmp_path, forward=None))
+    request.addfinalizer(proxy.close)
+    (tmp_path / "token").write_text("of-the-pod")
+    token, issuer = str(tmp_path / "token"), f"http://{proxy.address}/issuer"
+    end = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
+    keys = {"AccessKeyId": "issued", "SecretAccessKey": "secret", "Token": "session", "Expiration": end}
+    inner = "".join(f"<{key}>{value}</{key}>" for key, value in keys.items()).replace("Token>", "SessionToken>")
+    bearer = json.dumps({"access_token": "issued", "expires_in": 3600})
+    env, answer = {
+        "IRSA": (
+            {"AWS_WEB_IDENTITY_TOKEN_FILE": token, "AWS_ROLE_ARN": "arn:role", "AWS_ENDPOINT_URL_STS": issuer},
+            f"<R><AssumeRoleWithWebIdentityResult><Credentials>{inner}</Credentials></AssumeRoleWithWebIdentityResult></R>",
+        ),
+        "Pod Identity": (
+            {"AWS_CONTAINER_CREDENTIALS_FULL_URI": issuer, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": token},
+            json.dumps(keys),
+        ),
+        "Google": ({}, bearer),
+        "Azure": (
+            {
+                "AZURE_STORAGE_ACCOUNT_NAME": "tester",
+                "AZURE_CLIENT_ID": "client",
+                "AZURE_TENANT_ID": "tenant",
+                "AZURE_FEDERATED_TOKEN_FILE": token,
+                "AZURE_AUTHORITY_HOST": issuer,
+            },
+            bearer,
+        ),
+    }[way]
+    asked, shown = [], []
+
+    def cloud(request, forward):
+        if request.path.startswith(("/issuer", "/computeMetadata")):
+            asked.append(repr(request))
+            return 200, [], answer.encode()
+        shown.append(request.headers.get("authorization", ""))
+        return refusal(403, "AccessDenied")(request, forward)
+
+    proxy.fault = cloud
+    said = milena("backup", "list", proxy.url(name), env=proxy.env(env), check=False).stderr
+    assert "AccessDenied" in said, said
+    assert len(asked) == 1 and (way == "Google" or "of-the-pod" in asked[0])
+    assert len(shown) == 1 and "issued" in shown[0]

@@ -1,0 +1,110 @@
+"""A KafkaMirror on a laptop: its file is followed, it outlives restarts, and many partitions are cut at once."""
+
+import contextlib
+import re
+import stat
+import time
+
+import pytest
+
+from harness import wait, wire
+from harness.mirror import NAME, Mirroring, offset
+
+pytestmark = pytest.mark.own_broker
+
+SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+
+
+def write(server, topic, partition=0):
+    """One record; its offset."""
+
+    def attempt():
+        for address in server.bootstrap.split(","):
+            with contextlib.suppress(OSError), wire.Connection(address) as connection:
+                error, at = connection.produce_once(topic, partition, wire.batch([b"a"]))
+                if error == 0:
+                    return (at,)
+        return None
+
+    return wait.until(attempt, f"a write to {topic}")[0]
+
+
+def objects(here, folder):
+    return list((here.data_dir / "__cluster_metadata-1" / folder).glob("*.yaml"))
+
+
+def following(here):
+    """How many partitions' states name the mirror."""
+    return sum(path.read_text().count(f" mirror={NAME}") for path in objects(here, "kafkapartitions"))
+
+
+def test_a_mirror_outlives_restarts_and_wrong_files(own_broker, admin_of):
+    admin_of(own_broker).create("orders", partitions=2)
+    secret = {"client.properties": "client.id=s3cret"}
+    with Mirroring(own_broker, brokers=2, config=SMALL, secret=secret) as here:
+        write(own_broker, "orders")
+        here.has(own_broker, "orders", range(2))
+        here.apply(serving="Elsewhere")
+        here.says("spec.serving", "mirrors stay as they are")
+        kept = [path for path in here.data_dir.rglob("*.yaml") if "s3cret" in path.read_text()]
+        assert kept and all(stat.S_IMODE(path.stat().st_mode) == 0o600 for path in kept)
+        assert "s3cret" not in here.output()
+
+        with_file, here.arguments = here.arguments, ["--brokers", "2", "--http-listen", here.http]
+        here.restart(kill=True)
+        assert write(here, "orders") == 1
+        assert (offset(own_broker, "orders"), following(here)) == (2, 2)
+
+        here.arguments = with_file
+        here.kill()
+        here.set_serving("Here")
+        here.start()
+        here.serves("Here")
+        here.restart(kill=True)
+        assert write(here, "orders") == 2
+        assert (offset(own_broker, "orders"), following(here)) == (2, 0)
+
+
+def test_a_mirror_that_is_deleted_and_made_again(own_broker, admin_of):
+    admin_of(own_broker).create("orders")
+
+    def delete():
+        here.manifest.write_text("")
+        wait.until(lambda: not here.status(), "the mirror to go")
+
+    with Mirroring(own_broker, config=SMALL) as here:
+        write(own_broker, "orders")
+        here.has(own_broker, "orders")
+        delete()
+        here.says("MirrorMissing", "Create it again")
+        assert (offset(here, "orders"), following(here)) == (1, 1)
+        write(own_broker, "orders")
+        here.cut()
+        assert write(here, "orders") == 2
+
+        delete()
+        here.apply(serving="Source")
+        here.tells("SourceNotInStep")
+        assert (write(here, "orders"), offset(own_broker, "orders")) == (3, 2)
+
+
+@pytest.mark.long
+def test_two_thousand_partitions_are_cut(own_broker, admin_of):
+    topics = [f"many-{number}" for number in range(20)]
+    for topic in topics:
+        admin_of(own_broker).create(topic, partitions=100)
+    with Mirroring(own_broker, config=SMALL) as here:
+        for topic in topics:
+            write(own_broker, topic, 99)
+            here.has(own_broker, topic, (99,))
+        here.tells("'reason': 'CaughtUp'")
+        assert following(here) == 2000
+        here.set_serving("Here")
+        waits = []
+        while here.status()["serving"] != "Here":
+            begun = time.monotonic()
+            assert write(here, topics[0]) == len(waits)
+            waits.append(time.monotonic() - begun)
+        assert following(here) == 0
+        assert [write(here, topic, 99) for topic in topics] == [1] * len(topics)
+        print(f"a producer waited {max(waits):.3f} s at most;", *re.findall(r"the round took \d+ ms", here.output()))

@@ -1,0 +1,368 @@
+"""Groups and transactions of a mirror: offsets that follow, requests that are passed on, the cut and the way back."""
+
+import contextlib
+import signal
+import struct
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from conftest import Admin
+from harness import clients, mirror, streams, wait, wire
+from harness.broker import Broker
+from harness.clients import BY_NAME
+from harness.driver import RETRIABLE, ClientError
+from harness.records import Record, contents, numbered
+from test_groups import gather, shares, spread
+from test_streams import INPUTS, await_outputs, nothing_missing_nothing_twice, send, written
+
+pytestmark = pytest.mark.own_broker
+
+LIBRDKAFKA, JAVA = "confluent-kafka 2.16.1", "Java client 4.3"
+NEW_PROTOCOL = ", group.protocol=consumer"
+OFFSET_FETCH, JOIN_GROUP, HEARTBEAT, SYNC_GROUP, LIST_GROUPS, DELETE_GROUPS = 9, 11, 12, 14, 16, 42
+REBALANCE_IN_PROGRESS = 27
+SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+QUICK_HEARTBEATS = "group.consumer.min.heartbeat.interval.ms=500\ngroup.consumer.heartbeat.interval.ms=500\n"
+SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release in mirror.RELEASES)]
+
+
+def has_controller(server):
+    """Kafka 1.1 answers before it has one, and librdkafka would not ask again."""
+    with wire.Connection(server.bootstrap) as connection:
+        return struct.unpack(">i", connection.ask(wire.METADATA, 1, struct.pack(">i", 0))[-8:-4])[0] >= 0
+
+
+@pytest.fixture(scope="module", params=SOURCES)
+def source(request):
+    """One of each kind for the tests that leave it running."""
+    if request.param == "Milena":
+        server = Broker(config=SMALL)
+    else:
+        server = mirror.ApacheKafka(request.param, QUICK_HEARTBEATS if request.param >= "4" else "")
+    with contextlib.closing(server):
+        server.start()
+        wait.until(lambda: has_controller(server), "the source's controller")
+        server.has_new_protocol = request.param >= "4"
+        yield server
+
+
+@contextlib.contextmanager
+def mirroring(source, name, **spec):
+    """A mirror of what has this test's name."""
+    own = [f"{name}*"]
+    with mirror.Mirroring(source, config=SMALL, topics=own, groups=own, transactionalIds=own, **spec) as here:
+        try:
+            yield here
+        finally:
+            for client in clients.CLIENTS:
+                client.close(here.bootstrap)
+
+
+def fetch_offset(server, group, topic):
+    """(offset, leader epoch) of partition 0; None while it cannot be told."""
+    asked = wire.string(group) + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">ii", 1, 0)
+    with wire.Connection(server.bootstrap) as connection:
+        answer = connection.ask(OFFSET_FETCH, 5, asked)
+    return None if any(answer[-2:]) else struct.unpack_from(">qi", answer, 4 + 4 + 2 + len(topic) + 4 + 4)
+
+
+def has_copied(here, group, topic, lag):
+    """Waits until this cluster's own log of offsets has the group so far behind; None: not at all."""
+    wait.until(lambda: here.metric("milena_consumer_group_lag", group=group, topic=topic) == lag, f"a lag of {lag}")
+
+
+def is_listed(server, group):
+    with wire.Connection(server.bootstrap) as connection:
+        return wire.string(group) in connection.ask(LIST_GROUPS, 0, b"")
+
+
+def delete_group(server, group):
+    """The error code."""
+    with wire.Connection(server.bootstrap) as connection:
+        answer = connection.ask(DELETE_GROUPS, 0, struct.pack(">i", 1) + wire.string(group))
+    return struct.unpack(">h", answer[-2:])[0]
+
+
+class SlowMember:
+    """A member of a classic group that does nothing by itself, with a connection for each request."""
+
+    def __init__(self, server, group):
+        self.server, self.group, self.id, self.generation = server, group, "", -1
+
+    def _ask(self, api, version, body):
+        """The error code and what follows it; asked again while there is no coordinator."""
+
+        def attempt():
+            with wire.Connection(self.server.bootstrap) as connection:
+                answer = connection.ask(api, version, wire.string(self.group) + body)
+            (error,) = struct.unpack_from(">h", answer, 4)
+            return error not in RETRIABLE and (error, answer[6:])
+
+        return wait.until(attempt, "an answer of the coordinator")
+
+    def join(self):
+        offer = wire.string("work") + struct.pack(">i", 1) + wire.string("any") + struct.pack(">i", 0)
+        error, answer = self._ask(JOIN_GROUP, 2, struct.pack(">ii", 300_000, 300_000) + wire.string(self.id) + offer)
+        assert error == 0
+        (self.generation,), rest = struct.unpack_from(">i", answer), answer[4:]
+        for _protocol_leader_member in range(3):
+            end = 2 + struct.unpack_from(">h", rest)[0]
+            self.id, rest = rest[2:end].decode(), rest[end:]
+
+    def _names_itself(self):
+        return struct.pack(">i", self.generation) + wire.string(self.id)
+
+    def sync(self):
+        share = struct.pack(">i", 1) + wire.string(self.id) + struct.pack(">i", 3) + b"all"
+        assert self._ask(SYNC_GROUP, 1, self._names_itself() + share)[0] == 0
+
+    def heartbeat(self):
+        return self._ask(HEARTBEAT, 1, self._names_itself())[0]
+
+
+def open_driver(client, server):
+    """A driver that outlasts a restart of all brokers: librdkafka may hang if it bootstraps anew."""
+    driver = client.open(server.bootstrap)
+    if client.name.startswith(LIBRDKAFKA):
+        driver.call("hello", bootstrap=server.bootstrap, settings={"metadata.recovery.strategy": "none"})
+    return contextlib.closing(driver)
+
+
+def join(stack, client, server, who, name):
+    """A member of the group of the test, which ends with the stack."""
+    driver = stack.enter_context(open_driver(client, server))
+    more = {"protocol": client.protocol} if client.protocol else {}
+    more.update(session_ms=wait.SESSION_MS, auto_commit=True)
+    driver.call("join", name=who, group=f"{name}-g", topics=[name], **more)
+    return clients.Member(driver, who, alone=False)
+
+
+def transact(driver, name, value, commit, offset=None):
+    """One transaction of one record; with an offset, of the group of the test."""
+    offsets = [] if offset is None else [[f"{name}-g", name, 0, offset]]
+    driver.call("transaction", id=name, topic=name, records=[Record(value).wire()], offsets=offsets, commit=commit)
+
+
+def test_offsets_follow_until_the_cut(source, name):
+    there, (kept, deleted, ours) = Admin(source.bootstrap), (f"{name}-{group}" for group in "abc")
+    there.produce(there.create(name), numbered(10, "v"))
+    for group in (kept, deleted, ours, f"other-{name}"):
+        there.commit(group, name, 0, 4)
+    with mirroring(source, name) as here:
+        for group in (kept, deleted, ours):
+            has_copied(here, group, name, 6)
+        assert is_listed(here, kept) and not is_listed(here, f"other-{name}")
+        for offset in (9, 2):
+            there.commit(kept, name, 0, offset)
+            has_copied(here, kept, name, 10 - offset)
+        assert (delete_group(source, deleted), delete_group(here, ours)) == (0, 0)
+        wait.until(lambda: not any(is_listed(server, one) for server in (source, here) for one in (deleted, ours)))
+        Admin(here.bootstrap).commit(kept, name, 0, 5)
+        assert there.committed(kept, name) == 5
+        # The cut itself takes what has not followed yet.
+        there.commit(kept, name, 0, 7)
+        here.cut()
+        there.commit(kept, name, 0, 1)
+        here.restart(kill=True)
+        assert wait.until(lambda: fetch_offset(here, kept, name)) == (7, -1)
+
+
+@pytest.mark.parametrize(
+    "library",
+    [
+        LIBRDKAFKA,
+        pytest.param(LIBRDKAFKA + NEW_PROTOCOL, marks=pytest.mark.long),
+        pytest.param(JAVA, marks=pytest.mark.long),
+        pytest.param(JAVA + NEW_PROTOCOL, marks=pytest.mark.long),
+    ],
+)
+def test_members_on_both_sides_are_one_group_that_goes_on_here(source, name, library):
+    client, there, group = BY_NAME[library], Admin(source.bootstrap), f"{name}-g"
+    if client.protocol and not source.has_new_protocol:
+        pytest.skip("the source has no groups of KIP-848")
+    there.create(name, partitions=4)
+    with mirroring(source, name) as here, contextlib.ExitStack() as stack:
+        here.has(source, name, range(4))
+        admin = Admin(here.bootstrap)
+        members = {who: join(stack, client, server, who, name) for who, server in (("a", here), ("b", source))}
+        assert {member["client"] for member in shares(admin, group, [2, 2])} == {"a", "b"}
+        first = spread(5, "first")
+        there.produce(name, first)
+        assert [len(seen) for seen in gather(members, first).values()] == [10, 10]
+
+        members.pop("b").leave()
+        members["c"] = join(stack, client, here, "c", name)
+        before = shares(admin, group, [2, 2])
+        admin.client.close(here.bootstrap)
+        here.restart(kill=True)
+        here.cut()
+        second = spread(5, "second")
+        admin.produce(name, second)
+        seen = [record.value for records in gather(members, second).values() for record in records]
+        assert sorted(seen) == sorted(record.value for record in second), "nothing is read twice"
+        assert sorted(shares(admin, group, [2, 2]), key=str) == sorted(before, key=str)
+        wait.until(lambda: admin.committed(group, name) == 10, "a commit after the cut")
+
+
+def test_a_join_that_waits_holds_up_nobody_and_is_answered_after_the_cut(source, name):
+    there = Admin(source.bootstrap)
+    there.create(name)
+    with ThreadPoolExecutor() as pool, mirroring(source, name) as here:
+        here.has(source, name)
+        first, second = (SlowMember(here, f"{name}-g") for _ in range(2))
+        first.join()
+        first.sync()
+        known, joining = (first.id, first.generation + 1), pool.submit(second.join)
+        wait.until(lambda: first.heartbeat() == REBALANCE_IN_PROGRESS, "a rebalance at the source")
+        Admin(here.bootstrap).commit(f"{name}-other", name, 0, 0)
+        assert there.committed(f"{name}-other", name) == 0 and not joining.done()
+        here.cut()
+        wait.until(lambda: first.heartbeat() == REBALANCE_IN_PROGRESS, "a rebalance here")
+        first.join()
+        joining.result()
+        assert (first.id, first.generation) == known and second.generation == first.generation
+
+
+def test_a_transaction_that_the_source_would_not_know_is_refused(source, name):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        admin, records = Admin(here.bootstrap), [Record(b"never").wire()]
+        with pytest.raises(ClientError):
+            admin.call("transaction", id="stranger", topic=name, records=records, offsets=[], commit=True)
+        here.tells("TransactionNotPassedOn", "stranger")
+
+
+def test_members_here_take_over_from_those_left_behind(source, name):
+    client, there, group = BY_NAME[LIBRDKAFKA], Admin(source.bootstrap), f"{name}-g"
+    there.create(name, partitions=4)
+    with mirroring(source, name) as here, contextlib.ExitStack() as stack:
+        here.has(source, name, range(4))
+        for who, server in (("a", here), ("b", source)):
+            join(stack, client, server, who, name)
+        admin = Admin(here.bootstrap)
+        shares(admin, group, [2, 2])
+        here.cut()
+        assert [member["client"] for member in shares(admin, group, [4])] == ["a"]
+        here.tells("MembersAtSource", group)
+
+
+@pytest.mark.parametrize("library", [LIBRDKAFKA, pytest.param(JAVA, marks=pytest.mark.long)])
+def test_a_transactional_producer_goes_on_through_the_cut(source, name, library):
+    there = Admin(source.bootstrap)
+    there.create(name)
+    with mirroring(source, name) as here, open_driver(BY_NAME[library], here) as producer:
+        here.has(source, name)
+        admin = Admin(here.bootstrap)
+        for number in range(3):
+            transact(producer, name, b"%d" % number, number != 1, number)
+        assert contents(there.consume(name, count=2), "value") == [(b"0",), (b"2",)]
+        wait.until(lambda: there.committed(f"{name}-g", name) == 2, "the offset of the transaction")
+        here.restart(kill=True)
+        here.cut()
+        for number in range(3, 6):
+            transact(producer, name, b"%d" % number, number != 4, number)
+        assert contents(admin.consume(name, count=4), "value") == [(b"0",), (b"2",), (b"3",), (b"5",)]
+        wait.until(lambda: admin.committed(f"{name}-g", name) == 5, "the offset of the last transaction")
+
+
+@pytest.mark.long
+def test_busy_transactions_end_on_one_side_of_the_cut(source, name):
+    Admin(source.bootstrap).create(name, partitions=2)
+    with mirroring(source, name, brokers=3) as here:
+        here.has(source, name, range(2))
+        admin = Admin(here.bootstrap)
+
+        def goes_on():
+            end = mirror.offset(here, name) or 0
+            wait.until(lambda: (mirror.offset(here, name) or 0) > end + 30, "more transactions")
+
+        admin.call("transact", name=name, topic=name, partitions=2, ids=[f"{name}-{one}" for one in "abc"])
+        goes_on()
+        here.cut()
+        goes_on()
+        committed, _, dead = admin.call("transact_stop", name=name)
+        assert dead == []
+        wanted = sorted(value.encode() for value, count in committed.items() for _ in range(2 * count))
+        wait.until(lambda: sorted(seen.value for seen in admin.read_all(name, range(2))) == wanted, "the committed")
+
+
+def test_a_producer_that_was_fenced_at_the_source_stays_so(source, name):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        zombie = BY_NAME[LIBRDKAFKA].driver(here.bootstrap)
+        transact(zombie, name, b"first", True)
+        transact(BY_NAME[LIBRDKAFKA].driver(source.bootstrap), name, b"second", True)
+        here.cut()
+        # Where the source cannot tell its epoch, the transactional id gets another producer id.
+        with pytest.raises(ClientError, match="(?i)fenced|INVALID_PRODUCER_ID_MAPPING"):
+            transact(zombie, name, b"never", True)
+        with contextlib.closing(BY_NAME[LIBRDKAFKA].open(here.bootstrap)) as successor:
+            transact(successor, name, b"third", True)
+        seen = Admin(here.bootstrap).consume(name, count=3)
+        assert contents(seen, "value") == [(b"first",), (b"second",), (b"third",)]
+
+
+def test_a_cut_without_the_source_ends_what_was_open_there(start_broker, name):
+    source = start_broker(config=SMALL)
+    there, group = Admin(source.bootstrap), f"{name}-g"
+    there.produce(there.create(name), [Record(b"before")])
+    there.commit(group, name, 0, 1000)
+    transact(BY_NAME[LIBRDKAFKA].driver(source.bootstrap), name, b"open", None)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        has_copied(here, group, name, 0)
+        source.kill()
+        here.cut(without_source=True)
+        admin = Admin(here.bootstrap)
+        admin.produce(name, [Record(b"after")])
+        assert contents(admin.consume(name, count=2), "value") == [(b"before",), (b"after",)]
+        assert admin.committed(group, name) == 2, "no further than the records that have followed"
+
+
+@pytest.mark.parametrize("without_source", [False, True])
+def test_offsets_go_back_to_the_source(source, name, without_source):
+    if without_source and not isinstance(source, Broker):
+        pytest.skip("the source has to be paused")
+    client, there, group = BY_NAME[LIBRDKAFKA], Admin(source.bootstrap), f"{name}-g"
+    there.produce(there.create(name), numbered(3, "first"))
+    with mirroring(source, name, keepSourceInStep=True) as here:
+        here.has(source, name)
+        admin, member = Admin(here.bootstrap), client.member(here.bootstrap, "a", group, name)
+        try:
+            wait.until(lambda: there.committed(group, name) == 3, "a commit that is passed on")
+            if without_source:
+                source.process.send_signal(signal.SIGSTOP)
+            here.cut(without_source)
+            admin.produce(name, numbered(3, "second"))
+            wait.until(lambda: admin.committed(group, name) == 6, "a commit here")
+        finally:
+            source.process.send_signal(signal.SIGCONT)
+            member.kill()
+        here.apply({"milena.dev/cut-without-source": "false"}, serving="Source")
+        here.serves("Source")
+        assert there.committed(group, name) == 6
+
+
+@pytest.mark.long
+def test_streams_counts_each_input_once_through_the_cut(source, name):
+    if not source.has_new_protocol:
+        pytest.skip("the tools that make its topics need a newer source")
+    streams.create_topics(source, name)
+    BY_NAME[JAVA].produce(source.bootstrap, f"{name}-customers", streams.customers())
+    with mirroring(source, name) as here:
+        for topic in (*streams.INPUTS, *streams.OUTPUTS):
+            here.has(source, f"{name}-{topic}", range(streams.PARTITIONS))
+        admin = Admin(here.bootstrap)
+        instance = streams.Instance(here.bootstrap, name, processing_guarantee="exactly_once_v2")
+        try:
+            send(admin, name, 0, INPUTS // 2)
+            wait.until(lambda: written(admin, name, "words"), "the first counts")
+            here.set_serving("Here")
+            send(admin, name, INPUTS // 2, INPUTS // 2)
+            here.serves("Here")
+            await_outputs(admin, name, INPUTS, [instance], nothing_missing_nothing_twice)
+        finally:
+            instance.kill()

@@ -1,0 +1,169 @@
+"""After the cut the source is kept in step and can serve again; a second Milena takes over, the first follows."""
+
+import subprocess
+
+import pytest
+
+from harness import wait, wire
+from harness.broker import BINARY, Broker
+from harness.mirror import RELEASES, ApacheKafka, Mirroring, offset
+from harness.records import contents, numbered
+
+pytestmark = pytest.mark.own_broker
+
+
+def committed(admin, topic, partitions=(0,)):
+    seen = admin.read_all(topic, partitions)
+    return sorted(contents(seen, "partition", "offset", "key", "value", "headers", "timestamp"))
+
+
+def transact(admin, id, topic, count, commit):
+    records = [record.wire() for partition in (0, 1) for record in numbered(count, id, partition=partition)]
+    admin.call("transaction", id=id, topic=topic, records=records, offsets=[], commit=commit)
+
+
+def there_and_back(source, here, admin_of, meanwhile=lambda: None):
+    there, ours = admin_of(source), admin_of(here)
+    there.produce(there.create("orders", partitions=2), numbered(3))
+    here.has(source, "orders", (0, 1))
+    here.cut()
+    ours.produce("orders", numbered(3, "plain", headers=(("h", b"v"),), key=b"k"), codec="lz4", idempotent=False)
+    ours.produce("orders", numbered(3, "idempotent"), idempotent=True)
+    for count, commit in ((2, True), (3, False), (1, False), (1, True)):
+        transact(ours, "a", "orders", count, commit)
+    meanwhile()
+    ours.call("create_partitions", topic="orders", total=3)
+    ours.produce(ours.create("new", segment_ms=700_000), numbered(4))
+    with wire.Connection(here.addresses[ours.partitions("orders")[2][0]]) as connection:
+        assert connection.produce("orders", 2, wire.batch([b"third"])) == (0, 0)
+    ours.produce("orders", numbered(2, "later"), idempotent=True)
+    ours.produce("orders", numbered(2, "last"), idempotent=False)
+    here.set_serving("Source")
+    here.serves("Source")
+    assert [offset(source, "orders", index) for index in range(3)] == [24, 11, 1]
+    assert committed(there, "orders", range(3)) == committed(ours, "orders", range(3))
+    assert committed(there, "new") == committed(ours, "new") != []
+    assert there.call("describe_config", topic="new")["segment.ms"][0] == "700000"
+    # The producer goes on with its sequences, and the source serves both topics.
+    assert ours.produce("orders", numbered(1), idempotent=True) == [[0, 24]]
+    assert there.produce("new", numbered(1)) == [[0, 4]]
+    here.has(source, "new")
+    here.has(source, "orders")
+    here.cut()
+    ours.produce("orders", numbered(1), idempotent=False)
+    here.has(source, "orders")
+
+
+def test_a_topic_that_is_left_out_stays_here(own_broker, admin_of):
+    there = admin_of(own_broker)
+    for topic in ("stays", "returns"):
+        there.produce(there.create(topic), numbered(1))
+    with Mirroring(own_broker, keepSourceInStep=True) as here:
+        for topic in ("stays", "returns"):
+            here.has(own_broker, topic)
+        here.cut()
+        here.apply(topics=["!stays"], serving="Source")
+        here.serves("Source")
+        for topic in ("stays", "returns"):
+            assert admin_of(here).produce(topic, numbered(1), idempotent=False) == [[0, 1]]
+        assert [offset(own_broker, topic) for topic in ("stays", "returns")] == [1, 2]
+
+
+def test_the_source_serves_again(own_broker, admin_of):
+    with Mirroring(own_broker, brokers=2, keepSourceInStep=True) as here:
+        there_and_back(own_broker, here, admin_of, lambda: here.restart(kill=True))
+
+
+def test_a_source_that_another_client_has_written_to_does_not_serve_again(own_broker, admin_of):
+    source, there = own_broker, admin_of(own_broker)
+    there.produce(there.create("orders"), numbered(3))
+    with Mirroring(source) as here:
+        here.has(source, "orders")
+        here.cut()
+        there.produce("orders", numbered(1, "stranger"))
+        admin_of(here).produce("orders", numbered(2, "ours"))
+        here.apply(keepSourceInStep=True, serving="Source")
+        here.tells("SourceNotInStep", "not ours")
+        assert (here.status()["serving"], offset(source, "orders")) == ("Here", 4)
+        there.call("delete_topic", topic="orders")
+        here.serves("Source")
+        assert committed(there, "orders") == committed(admin_of(here), "orders")
+
+
+def test_the_first_milena_follows_the_one_that_took_over(admin_of):
+    second_port = wait.free_ports()
+    first = Mirroring(f"127.0.0.1:{second_port}")
+    # The same cluster, before it has a KafkaMirror.
+    before = Broker(data_dir=first.data_dir, port=first.port)
+    second = Mirroring(before)
+    second.port = second_port
+    try:
+        before.start()
+        old, new = admin_of(before), admin_of(second)
+        for name in ("prefix", "tail"):
+            old.produce(old.create(name), numbered(3))
+        second.start()
+        for name in ("prefix", "tail"):
+            second.has(before, name)
+        second.stop()
+        old.produce("tail", numbered(2, "only-old"))
+        before.kill()
+        second.start()
+        second.cut(without_source=True)
+        for name in ("prefix", "tail"):
+            new.produce(name, numbered(4, "new"))
+        first.start()
+        first.has(second, "prefix")
+        assert committed(old, "prefix") == committed(new, "prefix")
+        first.tells("RecordsOnlyHere", "tail")
+        assert [record.value for record in old.read_all("tail")][3:] == [b"only-old0", b"only-old1"]
+        old.call("delete_topic", topic="tail")
+        first.has(second, "tail")
+        first.cut()
+        assert old.produce("prefix", numbered(1)) == [[0, 7]]
+    finally:
+        print(first.status(), first.output()[-3000:])
+        for server in (before, second, first):
+            server.close()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("release", RELEASES)
+def test_apache_kafka_serves_again(release, admin_of):
+    with ApacheKafka(release) as source, Mirroring(source, keepSourceInStep=True) as here:
+        there_and_back(source, here, admin_of)
+
+
+@pytest.mark.long
+def test_leaders_change_while_records_are_written_back(own_broker, admin_of):
+    source, there = own_broker, admin_of(own_broker)
+    there.create("other")
+    with Mirroring(source, brokers=3, keepSourceInStep=True) as here:
+        ours = admin_of(here)
+        here.has(source, "other")
+        here.cut()
+        ours.call("create_topic", topic="orders", partitions=3, replicas=3)
+        ours.call("flood", name="flood", topic="orders", partitions=3, pause=0.005)
+        ours.call("transact", name="transactions", topic="orders", partitions=3, ids=["a", "b"])
+
+        def goes_on():
+            before = offset(source, "orders") or 0
+            wait.until(lambda: (offset(source, "orders") or 0) > before + 50, "records at the source")
+
+        for broker in range(3):
+            for word in ("stop", "start"):
+                goes_on()
+                subprocess.run([BINARY, word, str(broker), "--data-dir", here.data_dir], check=True)
+        source.restart(kill=True)
+        goes_on()
+        assert ours.call("transact_stop", name="transactions")[0]
+        # The idempotent producer writes on through the return.
+        here.set_serving("Source")
+        here.serves("Source")
+        goes_on()
+        flood = ours.call("flood_stop", name="flood")
+        here.has(source, "orders", range(3))
+        found = committed(there, "orders", range(3))
+        assert found == committed(ours, "orders", range(3))
+        flooded = [[value.decode(), index, at] for index, at, _, value, *_ in found if value.startswith(b"flood")]
+        assert (sorted(flooded), flood["failed"]) == (sorted(flood["acked"]), [])

@@ -1,0 +1,397 @@
+"""Tiered storage with a folder as the bucket: old records leave the disks, and are still there for every client."""
+
+import glob
+import json
+import os
+import random
+import shutil
+import struct
+import subprocess
+import threading
+import time
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from harness import tools, wait, wire
+from harness.broker import BINARY
+from harness.clients import BY_NAME
+from harness.driver import ClientError
+from harness.records import Record, numbered
+
+pytestmark = pytest.mark.own_broker
+SEED = int(os.environ.get("MILENA_TEST_SEED", random.randrange(1 << 32)))
+KILLS = int(os.environ.get("MILENA_TEST_KILLS", "30"))
+QUICK = {
+    "remote.log.manager.task.interval.ms": 200,
+    "milena.remote.segment.ms": 300,
+    "milena.remote.delete.delay.ms": 1000,
+    "log.segment.delete.delay.ms": 0,
+    "log.cleaner.backoff.ms": 200,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+}
+# Nothing stays on disk that the bucket has.
+TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "0", "retention.ms": "-1"}
+LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD = range(-1, -7, -1)
+FETCH, LIST_OFFSETS, DELETE_RECORDS, ALTER_REASSIGNMENTS = 1, 2, 21, 45
+INVALID_CONFIG, OFFSET_NOT_AVAILABLE = 40, 78
+
+
+def compact(text):
+    """A short string of the flexible versions."""
+    return bytes([len(text) + 1]) + text.encode()
+
+
+def files(folder, pattern):
+    """Unlike Path.glob, it does not mind folders that go meanwhile."""
+    return [Path(found) for found in glob.glob(f"{folder}/{pattern}", recursive=True)]
+
+
+class Cluster:
+    """Brokers with a bucket, and the first partition of a topic."""
+
+    def __init__(self, brokers, admin, bucket, figures, topic):
+        self.brokers, self.admin, self.bucket, self.figures, self.topic = brokers, admin, bucket, figures, topic
+
+    def create(self, assignment=((0,),), topic=None, **config):
+        config = {**TIERED, **{name.replace("_", "."): str(value) for name, value in config.items()}}
+        places = [list(replicas) for replicas in assignment]
+        self.admin.call(
+            "create_topic", topic=topic or self.topic, partitions=len(places), assignment=places, config=config
+        )
+
+    def alter(self, changes):
+        self.admin.call("alter_config", topic=self.topic, changes=changes)
+
+    def order(self, word, broker):
+        command = [BINARY, word, str(broker), "--data-dir", self.brokers.data_dir]
+        subprocess.run(command, check=True, capture_output=True)
+
+    def leader(self):
+        def find():
+            leader = self.admin.partitions(self.topic)[0][0]
+            return leader >= 0 and self.brokers.addresses[leader]
+
+        return wire.Connection(wait.until(find, "a leader"))
+
+    def ask_offset(self, timestamp):
+        """(error code, offset) of ListOffsets 11."""
+        place = b"\2" + compact(self.topic) + b"\2" + struct.pack(">iiq", 0, -1, timestamp) + b"\0\0"
+        ask = b"\0" + struct.pack(">ib", -1, 0) + place + struct.pack(">i", wait.PATIENCE * 1000) + b"\0"
+        with self.leader() as leader:
+            error, _, offset, _ = struct.unpack(">hqqi", leader.ask(LIST_OFFSETS, 11, ask)[-25:-3])
+        return error, offset
+
+    def offset(self, timestamp):
+        return wait.until(lambda: (found := self.ask_offset(timestamp))[0] == 0 and found, "an offset")[1]
+
+    def until_offset(self, timestamp, offset):
+        wait.until(lambda: self.offset(timestamp) == offset, f"offset {offset} at time {timestamp}")
+
+    def until_off_the_disks(self):
+        self.until_offset(EARLIEST_LOCAL, self.offset(LATEST))
+
+    def delete_records(self, offset):
+        """(low watermark, error code) of DeleteRecords 0."""
+        ask = struct.pack(">i", 1) + wire.string(self.topic) + struct.pack(">iiqi", 1, 0, offset, wait.PATIENCE * 1000)
+        with self.leader() as leader:
+            return struct.unpack(">qh", leader.ask(DELETE_RECORDS, 0, ask)[-10:])
+
+    def move(self, replicas):
+        ids = bytes([len(replicas) + 1]) + struct.pack(f">{len(replicas)}i", *replicas)
+        place = b"\2" + compact(self.topic) + b"\2" + struct.pack(">i", 0) + ids + b"\0\0"
+        with self.leader() as leader:
+            leader.ask(ALTER_REASSIGNMENTS, 0, b"\0" + struct.pack(">i", wait.PATIENCE * 1000) + place + b"\0")
+        wait.until(lambda: self.admin.partitions(self.topic)[0][1:] == [replicas, sorted(replicas)], "the move")
+
+    def objects(self):
+        return sorted(path.name for path in files(self.bucket, "topics/*/*/*.segment"))
+
+    def named_objects(self):
+        manifests = [json.loads(path.read_text()) for path in files(self.bucket, "topics/*/*/manifest.json")]
+        return sorted(segment["id"] for manifest in manifests for segment in manifest["segments"])
+
+    def bytes_on_disks(self):
+        try:
+            return sum(path.stat().st_size for path in self.brokers.segments(self.topic))
+        except FileNotFoundError:
+            return -1
+
+    def figure(self, name):
+        with urllib.request.urlopen(f"http://{self.figures}/metrics", timeout=wait.PATIENCE) as answer:
+            lines = answer.read().decode().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith(f"milena_{name} "))
+
+    def values(self):
+        return [record.value for record in self.admin.read_all(self.topic)]
+
+    def tier(self, records, **options):
+        """Writes records, and waits until the bucket alone has them."""
+        self.admin.produce(self.topic, records, **options)
+        self.until_off_the_disks()
+        return [record.value for record in records]
+
+
+@pytest.fixture
+def cluster(start_broker, admin_of, tmp_path, name):
+    def start(brokers=1, bucket="bucket", arguments=(), **config):
+        figures = f"127.0.0.1:{wait.free_ports()}"
+        url = f"file://{tmp_path / bucket}"
+        started = start_broker(
+            config={**QUICK, **{setting.replace("_", "."): value for setting, value in config.items()}},
+            arguments=["--brokers", str(brokers), "--object-storage", url, "--http-listen", figures, *arguments],
+        )
+        return Cluster(started, admin_of(started), tmp_path / bucket, figures, name)
+
+    return start
+
+
+def test_old_records_are_read_and_searched_in_the_bucket(cluster):
+    one, now = cluster(remote_fetch_max_wait_ms=wait.PATIENCE * 1000), int(time.time() * 1000)
+    one.create(segment_bytes=1 << 20)
+    assert [one.offset(at) for at in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD)] == [0, 0, -1, 0]
+    times = [now - 1000 + number if number != 70 else now for number in range(300)]
+    written = one.tier([Record(b"%d" % at + b"." * 9000, timestamp=at) for at in times])
+    wait.until(lambda: one.bytes_on_disks() == 0, "empty disks")
+    assert one.figure("remote_copy_bytes_total") == one.figure("remote_log_size_bytes") > 0
+
+    one.alter({"local.retention.bytes": -2, "remote.log.copy.disable": "true"})
+    one.admin.produce(one.topic, [Record(b"new", timestamp=now - 1)])
+    one.brokers.restart(kill=True)
+    assert [one.offset(at) for at in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD)] == [0, 300, 299, 300]
+    assert [one.offset(at) for at in (0, times[50], times[200], MAX_TIMESTAMP, now + 1)] == [0, 50, 70, 70, -1]
+    # Fetch 0, which is converted, and would not wait by itself.
+    place = wire.string(one.topic) + struct.pack(">iiqi", 1, 0, 0, 1 << 20)
+    with one.leader() as leader:
+        assert written[0] in leader.ask(FETCH, 0, struct.pack(">iiii", -1, 0, 0, 1) + place)
+    assert one.values() == [*written, b"new"]
+    assert one.admin.consume(one.topic, start=123)[0].offset == 123
+
+
+def test_aborted_records_stay_hidden(cluster):
+    one = cluster()
+    one.create()
+
+    def transact(prefix, commit):
+        records = [record.wire() for record in numbered(3, prefix)]
+        one.admin.call("transaction", id=prefix, topic=one.topic, records=records, offsets=[], commit=commit)
+
+    for prefix, commit in (("kept", True), ("aborted", False), ("also", True)):
+        transact(prefix, commit)
+    one.until_offset(EARLIEST_LOCAL, 12)
+    assert one.values() == [record.value for prefix in ("kept", "also") for record in numbered(3, prefix)]
+
+
+def test_a_new_replica_copies_only_what_is_local_and_knows_the_producers(cluster):
+    three = cluster(brokers=3)
+    three.create([[0, 1]])
+    with three.leader() as leader:
+        producer = leader.init_producer_id()
+        batch = wire.batch([b"once"], *producer, 0)
+        assert leader.produce(three.topic, 0, batch) == (0, 0)
+    written = [b"once", *three.tier(numbered(50))]
+    wait.until(lambda: three.bytes_on_disks() == 0, "followers to let go, too")
+
+    three.move([2])
+    [log] = files(three.brokers.data_dir, f"**/broker.2/{three.topic}-0")
+    assert [(int(path.stem), path.stat().st_size) for path in files(log, "*.log")] == [(len(written), 0)]
+    assert three.values() == written
+    wait.until(lambda: files(log, "*.snapshot"), "the producers")
+    with three.leader() as leader:
+        assert leader.produce(three.topic, 0, batch) == (0, 0), "it is known as a repeat"
+
+
+def test_deleted_records_and_topics_leave_the_bucket(cluster):
+    two = cluster(brokers=2, milena_deleted_topics_retention_ms=0)
+    two.create([[0, 1]])
+    written = two.tier(numbered(10, "a")) + two.tier(numbered(10, "b"))
+    assert two.delete_records(13) == (13, 0)
+    two.order("stop", 0)
+    wait.until(lambda: two.admin.partitions(two.topic)[0][0] == 1, "the next leader")
+    assert (two.offset(EARLIEST), two.values()) == (13, written[13:])
+    wait.until(lambda: all(int(name[:20]) >= 10 for name in two.objects()), "the first object to go")
+
+    two.alter({"retention.ms": 1})
+    two.until_offset(EARLIEST, 20)
+    wait.until(lambda: not two.objects(), "all objects to go")
+    two.admin.call("delete_topic", topic=two.topic)
+    wait.until(lambda: not files(two.bucket, "topics/*/*/manifest.json"), "the manifest to go")
+
+
+def test_settings_mean_what_they_do_in_kafka(cluster, admin, name):
+    one = cluster(log_remote_storage_enable="true")
+    one.admin.create(name, local_retention_ms=1)
+    one.tier(numbered(5))
+    for changes, says in [
+        ({"remote.storage.enable": "false"}, "remote.log.delete.on.disable=true"),
+        ({"retention.ms": 5000, "local.retention.ms": 5001}, "more than retention.ms"),
+        ({"retention.bytes": 5000, "local.retention.bytes": -1}, "more than retention.bytes"),
+        ({"remote.log.copy.disable": "true"}, "must be identical"),
+        ({"remote.copy.lag.ms": 2}, "more than local.retention.ms"),
+    ]:
+        with pytest.raises(ClientError, match=says) as refused:
+            one.alter(changes)
+        assert refused.value.code == INVALID_CONFIG
+    one.alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    one.until_offset(EARLIEST, 5)
+    wait.until(lambda: not one.objects(), "all objects to go")
+
+    with pytest.raises(ClientError, match="--object-storage"):
+        admin.create(name, remote_storage_enable="true")
+
+
+def test_a_compacted_topic_is_compacted_in_the_bucket(cluster):
+    one = cluster()
+    one.create(cleanup_policy="compact", min_cleanable_dirty_ratio=0, delete_retention_ms=0)
+    one.tier([Record(b"old", b"%d" % key) for key in range(4)])
+    one.tier([Record(b"new", b"0"), Record(None, b"1")])
+
+    def keys():
+        # Only a later cleaning takes a tombstone.
+        one.tier([Record(b"again", b"3")])
+        return [(record.key, record.value) for record in one.admin.read_all(one.topic)]
+
+    wait.until(lambda: keys() == [(b"2", b"old"), (b"0", b"new"), (b"3", b"again")], "each key once")
+    assert one.offset(EARLIEST) == 0
+
+
+def test_disks_hold_more_while_the_bucket_is_gone(cluster):
+    one = cluster()
+    one.create()
+    old = one.tier(numbered(5, "old"))
+    wait.until(lambda: one.bytes_on_disks() == 0, "empty disks")
+    away = one.bucket.rename(one.bucket.with_name("away"))
+    one.brokers.restart(kill=True)
+    new = numbered(5, "new")
+    one.admin.produce(one.topic, new)
+    assert [record.offset for record in one.admin.consume(one.topic, start=5, count=5)] == [5, 6, 7, 8, 9]
+    wait.until(lambda: one.figure("remote_copy_lag_segments") and one.figure("remote_failing_partitions"), "the lag")
+    assert one.offset(EARLIEST_LOCAL) == 5
+    assert one.ask_offset(EARLIEST)[0] == OFFSET_NOT_AVAILABLE, "a consumer that began at 5 would miss records"
+
+    away.rename(one.bucket)
+    one.until_off_the_disks()
+    assert one.values() == old + [record.value for record in new]
+    assert one.figure("remote_copy_lag_bytes") == 0
+
+
+def test_a_partition_goes_on_from_the_bucket_after_its_only_disk_is_lost(cluster):
+    two = cluster(brokers=2)
+    two.create([[1]], unclean_leader_election_enable="true")
+    old = two.tier(numbered(5, "old"))
+    two.order("stop", 1)
+    shutil.rmtree(files(two.brokers.data_dir, "**/broker.1")[0])
+    two.order("start", 1)
+    assert two.admin.produce(two.topic, [Record(b"new")]) == [[0, 5]]
+    assert two.values() == [*old, b"new"]
+
+
+@pytest.mark.long
+def test_a_disk_that_is_nearly_full_keeps_nothing_that_the_bucket_has(cluster, tmp_path):
+    # Less than the reserve is left above the reserve.
+    one = cluster(log_dir_reserved_bytes=shutil.disk_usage(tmp_path).free * 2 // 3)
+    one.create(local_retention_bytes=-1)
+    assert one.tier(numbered(5)) == one.values()
+
+
+@pytest.mark.long
+def test_a_copy_reads_in_place_and_goes_on_by_itself(cluster):
+    origin = cluster(brokers=2)
+    origin.create([[0, 1]])
+    origin.order("stop", 0)
+    old = origin.tier(numbered(5, "old"))
+    origin.brokers.stop()
+    theirs = origin.objects()
+
+    copy = cluster(brokers=2, bucket="copy", arguments=["--copy-of", f"file://{origin.bucket}"])
+    assert copy.values() == old and not copy.objects()
+    new = copy.tier(numbered(5, "new"))
+    copy.brokers.restart(kill=True)
+    read = BY_NAME["Java client 4.3"].consume(copy.brokers.bootstrap, copy.topic, count=10)
+    assert [record.value for record in read] == old + new
+    assert copy.delete_records(10) == (10, 0)
+    wait.until(lambda: not copy.objects(), "its own objects to go")
+    assert origin.objects() == theirs
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("client", ["Java client 4.3", "kafka-python 3.0.12", "kafka-python 1.3.5"])
+def test_other_clients_read_old_records(cluster, client):
+    one = cluster()
+    one.create()
+    written = one.tier(numbered(200, "a"), codec="gzip") + one.tier(numbered(200, "b"))
+    read = BY_NAME[client].consume(one.brokers.bootstrap, one.topic, count=len(written))
+    assert [record.value for record in read] == written
+
+
+@pytest.mark.long
+def test_kafka_get_offsets(cluster):
+    one = cluster()
+    one.create()
+    one.tier(numbered(7))
+    command = ("java", "org.apache.kafka.tools.GetOffsetShell", "--bootstrap-server", one.brokers.bootstrap)
+    for at, offset in (("earliest-local", 7), ("latest-tiered", 6)):
+        assert f"{one.topic}:0:{offset}" in tools.must(*command, "--topic", one.topic, "--time", at)
+
+
+class Updates(threading.Thread):
+    """Writes and deletes a few keys, and knows what was acknowledged."""
+
+    def __init__(self, driver, topic):
+        super().__init__(daemon=True)
+        self.driver, self.topic, self.state, self.going = driver, topic, {}, True
+
+    def run(self):
+        chance = random.Random(SEED)
+        while self.going:
+            keys = chance.sample(range(60), 10)
+            changes = {b"%d" % key: chance.randbytes(200) if chance.random() < 0.8 else None for key in keys}
+            records = [Record(value, key).wire() for key, value in changes.items()]
+            self.driver.call("produce", topic=self.topic, records=records, acks="all", idempotent=True)
+            self.state.update(changes)
+
+
+@pytest.mark.parametrize("faults", [3, pytest.param(KILLS, marks=pytest.mark.long)])
+def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults):
+    print("MILENA_TEST_SEED =", SEED)
+    three, chance = cluster(brokers=3), random.Random(SEED)
+    three.create([[0, 1, 2], [1, 2, 0], [2, 0, 1]], min_insync_replicas=2)
+    keyed = f"{three.topic}-keyed"
+    three.create([[0, 1, 2]], keyed, cleanup_policy="compact", min_cleanable_dirty_ratio=0, delete_retention_ms=0)
+    client = BY_NAME["confluent-kafka 2.16.1"]
+    flood, updates = client.open(three.brokers.bootstrap), Updates(client.open(three.brokers.bootstrap), keyed)
+    try:
+        flood.call("flood", name="flood", topic=three.topic, partitions=3, pause=0.002)
+        updates.start()
+        for number in range(faults):
+            # As soon as the bucket changes: an object has come or gone, and its manifest may not say so yet.
+            for _ in range(chance.randint(1, 4)):
+                before = three.objects()
+                wait.until(lambda before=before: three.objects() != before, "a change in the bucket", every=0.001)
+            if number % 3 == 1:
+                broker = chance.randrange(3)
+                three.order("stop", broker)
+                three.order("start", broker)
+            else:
+                three.brokers.restart(kill=True)
+            # Across the place where records leave the disks.
+            so_far = three.admin.consume(three.topic, count=three.offset(LATEST))
+            assert [record.offset for record in so_far] == list(range(len(so_far)))
+        acknowledged = flood.call("flood_stop", name="flood")["acked"]
+        updates.going = False
+        updates.join(wait.PATIENCE)
+    finally:
+        flood.close()
+        updates.driver.close()
+
+    three.until_off_the_disks()
+    read = three.admin.read_all(three.topic, range(3))
+    at = {(record.partition, record.offset): record.value.decode() for record in read}
+    assert acknowledged and len(set(at.values())) == len(read), "a record is there twice"
+    assert not [place for place in acknowledged if at.get((place[1], place[2])) != place[0]]
+    state = {record.key: record.value for record in three.admin.read_all(keyed)}
+    assert {key: state.get(key) for key in updates.state} == updates.state
+    wait.until(lambda: "compacted in the bucket" in three.brokers.output(), "a cleaning")
+    wait.until(lambda: three.objects() == three.named_objects(), "leftovers to go")

@@ -1,0 +1,45 @@
+"""A KafkaMirror between two clusters: clients work through the new one, before and after the cut."""
+import time
+
+import pytest
+from harness.clusters import uids
+from harness.kube import cluster, topic
+from harness.load import Load
+from harness.wait import until
+
+PARTITIONS = 3
+FEW = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+
+
+def status(space):
+    return space.get("kafkamirror", "old").get("status", {})
+
+
+@pytest.mark.parametrize("killed", [pytest.param([], id="alone"), pytest.param(["new-0", "old-0", "new-1"], marks=pytest.mark.long, id="kills")])
+def test_a_cluster_takes_over_from_another(space, killed):
+    space.apply(cluster("old", 1, config=FEW), cluster("new", 3 if killed else 2, config=FEW), topic("moved", "old", PARTITIONS, replicas=1))
+    space.wait_ready("kafkatopic", "moved")
+    space.wait_ready("kafkacluster", "new")
+    before = uids(space, "new")
+    spec = {"cluster": "new", "source": {"bootstrapServers": "old-bootstrap:9092"}}
+    space.apply({"apiVersion": "milena.dev/v1alpha1", "kind": "KafkaMirror", "metadata": {"name": "old"}, "spec": spec})
+    space.wait_ready("kafkamirror", "old")
+    until("the topic is mirrored", lambda: "moved" in [one["name"] for one in status(space).get("topics", [])])
+    assert uids(space, "new") == before, "no broker restarts for a mirror"
+    load = Load(f"new-bootstrap.{space.name}:9092", "moved", PARTITIONS, kinds=["librdkafka"])
+    try:
+        load.flows()
+        for pod in killed:
+            space.run("delete", "pod", pod, "--grace-period=1")
+            load.flows()
+        assert space.run("get", "kafkamirror", "old", "--no-headers").split()[1:3] == ["new", "Source"]
+        begun = time.monotonic()
+        space.patch("kafkamirror", "old", {"spec": {"serving": "Here"}})
+        until("the cut is made", lambda: status(space).get("serving") == "Here")
+        ended = time.monotonic()
+        space.run("delete", "kafkacluster", "old", "--cascade=foreground")
+        load.flows()
+        print(f"the cut took {ended - begun:.2f} s; longest waits: {load.gaps(begun, ended)}")
+        load.end()
+    finally:
+        load.kill()

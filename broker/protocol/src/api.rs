@@ -1,10 +1,10 @@
 //! The APIs that can be decoded and answered, their versions and their header versions.
 
-use kafka_protocol::messages::*;
 use kafka_protocol::protocol::buf::ByteBufMut;
 use kafka_protocol::protocol::{Message, Request, VersionRange};
 
 use crate::legacy::{Reader, WireError, Writer};
+use crate::messages::*;
 
 /// A request that [`crate::decode_request`] can decode, in the versions of its schema and, where
 /// older clients need them, in those before.
@@ -48,10 +48,10 @@ pub trait ApiRequest: Request {
 /// API that has no codec here.
 ///
 /// What a broker offers in its ApiVersions response may be less.
-pub const fn supported_versions(api_key: ApiKey) -> Option<VersionRange> {
+pub const fn supported_versions(api_key: i16) -> Option<VersionRange> {
     let mut rows = ROWS;
     while let [(key, range), rest @ ..] = rows {
-        if *key == api_key as i16 {
+        if *key == api_key {
             return Some(*range);
         }
         rows = rest;
@@ -68,6 +68,7 @@ pub const API_COUNT: usize = ROWS.len();
 pub fn request_header_version(api_key: i16, api_version: i16) -> i16 {
     match ApiKey::try_from(api_key) {
         Ok(known) => known.request_header_version(api_version),
+        Err(_) if is_defined_here(api_key) => 2,
         Err(_) => 1,
     }
 }
@@ -79,6 +80,7 @@ pub fn request_header_version(api_key: i16, api_version: i16) -> i16 {
 pub fn response_header_version(api_key: i16, api_version: i16) -> i16 {
     match ApiKey::try_from(api_key) {
         Ok(known) => known.response_header_version(api_version),
+        Err(_) if is_defined_here(api_key) => 1,
         Err(_) => 0,
     }
 }
@@ -143,6 +145,21 @@ macro_rules! for_each_request {
             AlterClientQuotasRequest settings::ALTER_CLIENT_QUOTAS;
             DescribeUserScramCredentialsRequest settings::DESCRIBE_USER_SCRAM_CREDENTIALS;
             AlterUserScramCredentialsRequest settings::ALTER_USER_SCRAM_CREDENTIALS;
+            ShareGroupHeartbeatRequest ShareGroupHeartbeatRequest::SHAPE;
+            ShareGroupDescribeRequest ShareGroupDescribeRequest::SHAPE;
+            DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsRequest::SHAPE;
+            AlterShareGroupOffsetsRequest AlterShareGroupOffsetsRequest::SHAPE;
+            DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest::SHAPE;
+            ShareFetchRequest ShareFetchRequest::SHAPE;
+            ShareAcknowledgeRequest ShareAcknowledgeRequest::SHAPE;
+            InitializeShareGroupStateRequest InitializeShareGroupStateRequest::SHAPE;
+            ReadShareGroupStateRequest ReadShareGroupStateRequest::SHAPE;
+            WriteShareGroupStateRequest WriteShareGroupStateRequest::SHAPE;
+            DeleteShareGroupStateRequest DeleteShareGroupStateRequest::SHAPE;
+            ReadShareGroupStateSummaryRequest ReadShareGroupStateSummaryRequest::SHAPE;
+            StreamsGroupHeartbeatRequest StreamsGroupHeartbeatRequest::SHAPE;
+            StreamsGroupDescribeRequest StreamsGroupDescribeRequest::SHAPE;
+            StreamsGroupTopologyDescriptionUpdateRequest StreamsGroupTopologyDescriptionUpdateRequest::SHAPE;
         }
     };
 }

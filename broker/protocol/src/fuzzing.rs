@@ -1,9 +1,9 @@
 //! Every request by its number, for the fuzz targets of `tests/fuzz`.
 
 use bytes::Bytes;
-use kafka_protocol::messages::*;
 
 use crate::api::{ApiRequest, for_each_request, last_version};
+use crate::messages::*;
 use crate::{DecodeError, decode_request};
 
 /// Decodes the body of a request of any API, and writes it again where the schema has the version; `None` for an API

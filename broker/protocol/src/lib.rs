@@ -8,6 +8,7 @@
 
 mod api;
 mod codec;
+pub mod errors;
 mod fetch_response;
 mod form;
 pub mod frame;
@@ -17,6 +18,7 @@ pub mod gather;
 mod head;
 mod later;
 pub mod legacy;
+pub mod messages;
 mod produce_request;
 mod produce_response;
 mod shape;
@@ -28,7 +30,7 @@ pub use form::LeaderEndpoint;
 pub use frame::{FrameError, split_frame};
 pub use gather::{FileRange, FramePiece, FrameWriter, ResponseFrame};
 pub use head::{HeadError, RequestHead};
-pub use kafka_protocol::messages::{self, ApiKey};
+pub use kafka_protocol::messages::ApiKey;
 pub use kafka_protocol::protocol::{StrBytes, VersionRange};
 pub use produce_request::{ProduceRequest, ProducedPartition, ProducedTopic, ProducedTopics};
 pub use produce_response::{PartitionAnswer, ProduceAnswer};

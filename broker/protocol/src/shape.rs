@@ -18,12 +18,12 @@ mod topics;
 mod transactions;
 mod walk;
 
-use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Request;
 use thiserror::Error;
 
 use crate::api::for_each_request;
-use notation::Shape;
+use crate::messages::*;
+pub(crate) use notation::{Shape, WireType, field};
 use walk::Walk;
 
 /// The most array elements and tagged fields that a request may have, over all arrays together.
@@ -84,16 +84,16 @@ impl Problem {
 ///
 /// `None` where the API has no shape here.
 pub(crate) fn check(api_key: i16, version: i16, body: &[u8]) -> Option<Result<(), ShapeError>> {
-    let shape = shape_of(ApiKey::try_from(api_key).ok()?)?;
+    let shape = shape_of(api_key)?;
     Some(Walk::new(shape, version, body).run(shape))
 }
 
 macro_rules! shapes {
     ($($request:ident $shape:path $(, $own:ident)?;)*) => {
         /// The shape of an API's requests.
-        fn shape_of(api_key: ApiKey) -> Option<&'static Shape> {
-            match api_key as i16 {
-                $(<kafka_protocol::messages::$request as Request>::KEY => Some(&$shape),)*
+        fn shape_of(api_key: i16) -> Option<&'static Shape> {
+            match api_key {
+                $(<$request as Request>::KEY => Some(&$shape),)*
                 _ => None,
             }
         }

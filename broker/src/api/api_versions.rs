@@ -20,7 +20,7 @@ use crate::mirrors::coordinators::Relay;
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
     [false, true].map(|with_unstable| {
         let rows = TABLE.iter().map(|row| {
-            let (key, last) = (row.key as i16, row.last(with_unstable));
+            let (key, last) = (row.key, row.last(with_unstable));
             ApiVersion::default().with_api_key(key).with_min_version(row.min).with_max_version(last)
         });
         rows.chain(other_protocols::answered()).collect()

@@ -138,7 +138,9 @@ pub fn answer(broker: &Broker, requester: &Arc<Requester>, mut frame: Bytes) -> 
         Some(Row { handler: Some(handler), .. }) if call.is_served() => {
             throttle::answer(*handler, broker, call, frame)
         }
-        Some(row) if row.key == ApiKey::ApiVersions => Box::pin(ready(api_versions::unsupported(&call))),
+        Some(row) if row.key == ApiKey::ApiVersions as i16 => {
+            Box::pin(ready(api_versions::unsupported(&call)))
+        }
         Some(_) => Box::pin(ready(Err(call.unsupported()))),
         None => Box::pin(ready(other_protocols::refuse(&call))),
     }

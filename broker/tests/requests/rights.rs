@@ -170,8 +170,7 @@ fn who_has_no_right_is_told_what_kafka_tells() {
 fn every_api_that_needs_a_right_is_tried() {
     let tried: std::collections::BTreeSet<i16> = refused::CASES.iter().map(|case| case.api as i16).collect();
     let needing = milena_broker::api::TABLE.iter().filter(|row| !row.needs.is_empty());
-    let left_out: Vec<&str> =
-        needing.filter(|row| !tried.contains(&(row.key as i16))).map(|row| row.name).collect();
+    let left_out: Vec<&str> = needing.filter(|row| !tried.contains(&row.key)).map(|row| row.name).collect();
     assert_eq!(left_out, [""; 0]);
 }
 

@@ -17,8 +17,8 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::{
     messages::{
-        ApiKey, CreateTopicsRequest, ProduceRequest, RequestHeader, TopicName,
-        create_topics_request::CreatableTopic, produce_request::*,
+        CreateTopicsRequest, ProduceRequest, RequestHeader, TopicName, create_topics_request::CreatableTopic,
+        produce_request::*,
     },
     protocol::{Encodable, Request, StrBytes},
 };
@@ -250,12 +250,11 @@ impl Client {
     /// Sends a body of any bytes.
     pub fn exchange(&mut self, key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
         self.correlation += 1;
-        let api = ApiKey::try_from(key).unwrap();
         let frame = framed(key, version, self.correlation, body);
         self.stream.write_all(&frame).ok()?;
         let answer = self.receive()?;
         assert_eq!(answer[..4], self.correlation.to_be_bytes(), "answers come in the order of requests");
-        let header = if api.response_header_version(version) >= 1 { 5 } else { 4 };
+        let header = if milena_protocol::response_header_version(key, version) >= 1 { 5 } else { 4 };
         Some(answer.slice(header..))
     }
 
@@ -284,7 +283,7 @@ fn framed(key: i16, version: i16, correlation: i32, body: &[u8]) -> BytesMut {
         .with_client_id(Some(StrBytes::from_static_str("test")));
     let mut frame = BytesMut::new();
     frame.put_i32(0);
-    header.encode(&mut frame, ApiKey::try_from(key).unwrap().request_header_version(version)).unwrap();
+    header.encode(&mut frame, milena_protocol::request_header_version(key, version)).unwrap();
     frame.extend_from_slice(body);
     let length = i32::try_from(frame.len() - 4).unwrap();
     frame[..4].copy_from_slice(&length.to_be_bytes());

@@ -1,7 +1,7 @@
 use super::*;
 
 fn versions(api_key: ApiKey) -> (i16, i16) {
-    let range = supported_versions(api_key).unwrap();
+    let range = supported_versions(api_key as i16).unwrap();
     (range.min, range.max)
 }
 
@@ -23,8 +23,8 @@ fn versions_that_the_crate_names_but_cannot_encode_are_not_supported() {
 
 #[test]
 fn what_has_no_codec_has_no_versions() {
-    assert!(supported_versions(ApiKey::Vote).is_none());
-    assert!(supported_versions(ApiKey::AllocateProducerIds).is_none());
+    assert!(supported_versions(ApiKey::Vote as i16).is_none());
+    assert!(supported_versions(ApiKey::AllocateProducerIds as i16).is_none());
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn every_api_has_one_row_and_a_shape() {
     assert_eq!(keys.len(), ROWS.len());
     for api_key in ApiKey::iter() {
         let shape = crate::shape::check(api_key as i16, 0, &[]);
-        assert_eq!(shape.is_some(), supported_versions(api_key).is_some(), "{api_key:?}");
+        assert_eq!(shape.is_some(), supported_versions(api_key as i16).is_some(), "{api_key:?}");
     }
 }
 

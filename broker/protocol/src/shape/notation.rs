@@ -64,23 +64,37 @@ pub(super) const fn structure(fields: &'static [Field]) -> WireType {
     WireType::Structure(fields)
 }
 
-pub(super) const fn field(name: &'static str, kind: WireType) -> Field {
+pub(crate) const fn field(name: &'static str, kind: WireType) -> Field {
     Field { name, kind, since: 0, until: NEVER, nullable_since: NEVER, tag: None }
 }
 
+impl Shape {
+    /// Of a request that is a structure, and flexible in all versions.
+    pub(crate) const fn of_flexible(request: WireType) -> Shape {
+        match request {
+            WireType::Structure(fields) => shape(0, fields),
+            _ => shape(0, &[]),
+        }
+    }
+}
+
 impl Field {
-    pub(super) const fn since(mut self, version: i16) -> Self {
+    pub(crate) const fn since(mut self, version: i16) -> Self {
         self.since = version;
         self
     }
 
-    pub(super) const fn until(mut self, version: i16) -> Self {
+    pub(crate) const fn until(mut self, version: i16) -> Self {
         self.until = version;
         self
     }
 
     pub(super) const fn nullable(self) -> Self {
         self.nullable_since(0)
+    }
+
+    pub(crate) const fn nullable_if(self, is_nullable: bool) -> Self {
+        if is_nullable { self.nullable() } else { self }
     }
 
     pub(super) const fn nullable_since(mut self, version: i16) -> Self {

@@ -1,5 +1,4 @@
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::*;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
@@ -7,6 +6,7 @@ use super::*;
 use crate::api::{ApiRequest, for_each_request, last_version};
 use crate::decode_request;
 use crate::legacy::Reader;
+use crate::messages::*;
 use allocator::allocated_by;
 use sample::sample;
 
@@ -15,13 +15,13 @@ mod sample;
 
 /// What a check does for one API: a function of its request type.
 trait Visit {
-    fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: ApiKey);
+    fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: i16);
 }
 
 fn for_each_api(visitor: &impl Visit) {
     macro_rules! visit {
         ($($request:ident $shape:path $(, $own:ident)?;)*) => {
-            $(visitor.visit::<$request>(ApiKey::try_from($request::key()).unwrap());)*
+            $(visitor.visit::<$request>($request::key());)*
         };
     }
     for_each_request!(visit);
@@ -39,7 +39,7 @@ impl<R: ApiRequest> Key for R {
 
 /// A request's body of an API and version; `entropy` makes its choices.
 pub fn any_body(api_key: ApiKey, version: i16, entropy: &[u8]) -> Bytes {
-    sample(shape_of(api_key).unwrap(), version, entropy).into()
+    sample(shape_of(api_key as i16).unwrap(), version, entropy).into()
 }
 
 pub fn entropy() -> impl Strategy<Value = Vec<u8>> {
@@ -60,7 +60,7 @@ pub fn run<S: Strategy>(cases: u32, strategy: &S, test: impl Fn(S::Value)) {
 struct Agreement;
 
 impl Visit for Agreement {
-    fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: ApiKey) {
+    fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: i16) {
         let shape = shape_of(api_key).unwrap();
         for version in R::FIRST_VERSION..=last_version::<R>() {
             run(64, &entropy(), |entropy| {
@@ -118,7 +118,7 @@ fn mutations() -> impl Strategy<Value = Vec<(prop::sample::Index, Vec<u8>)>> {
 }
 
 impl Visit for Mutations {
-    fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: ApiKey) {
+    fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: i16) {
         let shape = shape_of(api_key).unwrap();
         for version in R::FIRST_VERSION..=last_version::<R>() {
             run(64, &(entropy(), mutations()), |(entropy, mutations)| {
@@ -161,7 +161,7 @@ fn mutated_requests_cost_little() {
 struct Noise;
 
 impl Visit for Noise {
-    fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, _api_key: ApiKey) {
+    fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, _api_key: i16) {
         for version in R::FIRST_VERSION..=last_version::<R>() {
             run(64, &prop::collection::vec(any::<u8>(), 0..80), |body| {
                 costs_no_more_than_allowed::<R>(version, &body);

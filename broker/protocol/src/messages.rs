@@ -1,0 +1,163 @@
+//! Requests and responses: those of the `kafka-protocol` crate, and under the same names those that it lacks or has in
+//! older versions only.
+//!
+//! Ours have public fields and Kafka's defaults, and no `with_` functions: write `Name { field, ..Default::default() }`.
+//! Unknown tagged fields are passed over.
+
+mod notation;
+mod share_fetch;
+mod share_groups;
+mod share_state;
+mod streams_groups;
+mod wire;
+
+pub use kafka_protocol::messages::*;
+use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
+pub use share_fetch::{
+    share_acknowledge_request::{self, ShareAcknowledgeRequest},
+    share_acknowledge_response::{self, ShareAcknowledgeResponse},
+    share_fetch_request::{self, ShareFetchRequest},
+    share_fetch_response::{self, ShareFetchResponse},
+};
+pub use share_groups::{
+    alter_share_group_offsets_request::{self, AlterShareGroupOffsetsRequest},
+    alter_share_group_offsets_response::{self, AlterShareGroupOffsetsResponse},
+    delete_share_group_offsets_request::{self, DeleteShareGroupOffsetsRequest},
+    delete_share_group_offsets_response::{self, DeleteShareGroupOffsetsResponse},
+    describe_share_group_offsets_request::{self, DescribeShareGroupOffsetsRequest},
+    describe_share_group_offsets_response::{self, DescribeShareGroupOffsetsResponse},
+    share_group_describe_request::{self, ShareGroupDescribeRequest},
+    share_group_describe_response::{self, ShareGroupDescribeResponse},
+    share_group_heartbeat_request::{self, ShareGroupHeartbeatRequest},
+    share_group_heartbeat_response::{self, ShareGroupHeartbeatResponse},
+};
+pub use share_state::{
+    delete_share_group_state_request::{self, DeleteShareGroupStateRequest},
+    delete_share_group_state_response::{self, DeleteShareGroupStateResponse},
+    initialize_share_group_state_request::{self, InitializeShareGroupStateRequest},
+    initialize_share_group_state_response::{self, InitializeShareGroupStateResponse},
+    read_share_group_state_request::{self, ReadShareGroupStateRequest},
+    read_share_group_state_response::{self, ReadShareGroupStateResponse},
+    read_share_group_state_summary_request::{self, ReadShareGroupStateSummaryRequest},
+    read_share_group_state_summary_response::{self, ReadShareGroupStateSummaryResponse},
+    write_share_group_state_request::{self, WriteShareGroupStateRequest},
+    write_share_group_state_response::{self, WriteShareGroupStateResponse},
+};
+pub use streams_groups::{
+    streams_group_describe_request::{self, StreamsGroupDescribeRequest},
+    streams_group_describe_response::{self, StreamsGroupDescribeResponse},
+    streams_group_heartbeat_request::{self, StreamsGroupHeartbeatRequest},
+    streams_group_heartbeat_response::{self, StreamsGroupHeartbeatResponse},
+    streams_group_topology_description_update_request::{self, StreamsGroupTopologyDescriptionUpdateRequest},
+    streams_group_topology_description_update_response::{
+        self, StreamsGroupTopologyDescriptionUpdateResponse,
+    },
+};
+pub use wire::RecordPieces;
+use wire::{Input, Output, Wire};
+
+use crate::codec::EncodeError;
+use crate::gather::ResponseFrame;
+use crate::shape::Shape;
+
+/// Gives a structure what the crate's messages have, so that clients and the broker treat all alike.
+macro_rules! message {
+    ($name:ty, $min:literal, $max:literal, header $header:literal) => {
+        impl Message for $name {
+            const VERSIONS: VersionRange = VersionRange { min: $min, max: $max };
+            const DEPRECATED_VERSIONS: Option<VersionRange> = None;
+        }
+
+        impl HeaderVersion for $name {
+            fn header_version(_version: i16) -> i16 {
+                $header
+            }
+        }
+
+        impl Encodable for $name {
+            fn encode<B: ByteBufMut>(&self, buffer: &mut B, version: i16) -> anyhow::Result<()> {
+                check_version(Self::VERSIONS, version)?;
+                let mut output = Output::new(version);
+                self.write(&mut output);
+                output.copy_to(buffer)
+            }
+
+            fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
+                let mut bytes = Vec::<u8>::new();
+                self.encode(&mut bytes, version)?;
+                Ok(bytes.len())
+            }
+        }
+
+        impl Decodable for $name {
+            fn decode<B: ByteBuf>(buffer: &mut B, version: i16) -> anyhow::Result<Self> {
+                check_version(Self::VERSIONS, version)?;
+                let length = buffer.remaining();
+                let mut input = Input { rest: buffer.peek_bytes(0..length), version };
+                let mut message = Self::default();
+                message.read(&mut input)?;
+                buffer.advance(length - input.rest.len());
+                Ok(message)
+            }
+        }
+    };
+}
+
+macro_rules! apis {
+    ($($key:literal, $min:literal ..= $max:literal: $request:ident => $response:ident;)*) => {
+        $(
+            message!($request, $min, $max, header 2);
+            message!($response, $min, $max, header 1);
+
+            impl Request for $request {
+                const KEY: i16 = $key;
+                type Response = $response;
+            }
+
+            impl $request {
+                pub(crate) const SHAPE: Shape = Shape::of_flexible(<Self as Wire>::KIND);
+            }
+        )*
+
+        /// Whether the messages of an API are defined here. All their versions are flexible.
+        pub(crate) fn is_defined_here(api_key: i16) -> bool {
+            [$($key),*].contains(&api_key)
+        }
+    };
+}
+
+apis! {
+    76, 1..=1: ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
+    77, 1..=1: ShareGroupDescribeRequest => ShareGroupDescribeResponse;
+    90, 0..=1: DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
+    91, 0..=0: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
+    92, 0..=0: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
+    78, 1..=2: ShareFetchRequest => ShareFetchResponse;
+    79, 1..=2: ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+    83, 0..=0: InitializeShareGroupStateRequest => InitializeShareGroupStateResponse;
+    84, 0..=0: ReadShareGroupStateRequest => ReadShareGroupStateResponse;
+    85, 0..=1: WriteShareGroupStateRequest => WriteShareGroupStateResponse;
+    86, 0..=0: DeleteShareGroupStateRequest => DeleteShareGroupStateResponse;
+    87, 0..=1: ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse;
+    88, 0..=1: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
+    89, 0..=1: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
+    93, 0..=0: StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse;
+}
+
+fn check_version(known: VersionRange, version: i16) -> anyhow::Result<()> {
+    anyhow::ensure!((known.min..=known.max).contains(&version), "there is no version {version}");
+    Ok(())
+}
+
+impl ShareFetchResponse {
+    /// The frame of the answer in that version. Records stay where they are, in memory or in files.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLarge`].
+    pub fn into_frame(self, version: i16, correlation_id: i32) -> Result<ResponseFrame, EncodeError> {
+        let mut output = Output::for_response(version, correlation_id);
+        self.write(&mut output);
+        output.into_frame()
+    }
+}

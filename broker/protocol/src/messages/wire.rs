@@ -1,0 +1,288 @@
+//! How the fields of a message are read and written. All versions here are flexible (KIP-482).
+
+use bytes::{Buf, BufMut, Bytes};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use crate::codec::EncodeError;
+use crate::fetch_response::Records;
+use crate::form::varint;
+use crate::gather::{FramePiece, FrameWriter, ResponseFrame};
+use crate::head;
+use crate::legacy::WireError;
+use crate::shape::WireType;
+
+/// A count on the wire reserves memory for so many elements at most before they are read.
+const RESERVED_ELEMENTS: usize = 16;
+
+/// What is left of a message that is being read.
+pub(crate) struct Input {
+    pub rest: Bytes,
+    pub version: i16,
+}
+
+/// A message that is being written.
+pub(crate) struct Output {
+    frame: FrameWriter,
+    pub version: i16,
+}
+
+/// A field's value. The functions are not inlined: there are hundreds of fields, and few kinds.
+pub(crate) trait Wire: Default {
+    /// What it looks like on the wire.
+    const KIND: WireType;
+    /// Whether it may be null.
+    const IS_NULLABLE: bool = false;
+
+    /// Replaces a default value with what comes next.
+    fn read(&mut self, input: &mut Input) -> Result<(), WireError>;
+
+    fn write(&self, output: &mut Output);
+}
+
+impl Input {
+    fn take(&mut self, length: usize) -> Result<Bytes, WireError> {
+        if length > self.rest.len() { Err(WireError::Short) } else { Ok(self.rest.split_to(length)) }
+    }
+
+    fn fixed<const N: usize>(&mut self) -> Result<[u8; N], WireError> {
+        let bytes = *self.rest.first_chunk::<N>().ok_or(WireError::Short)?;
+        self.rest.advance(N);
+        Ok(bytes)
+    }
+
+    /// A length or count that is not null. Every element takes a byte at least.
+    #[inline(never)]
+    fn length(&mut self) -> Result<usize, WireError> {
+        let announced = head::varint(&mut self.rest, "a length").map_err(|_| WireError::Short)?;
+        let length = announced.checked_sub(1).ok_or(WireError::Length(-1))?;
+        usize::try_from(length).ok().filter(|length| *length <= self.rest.len()).ok_or(WireError::Short)
+    }
+
+    #[inline(never)]
+    pub fn skip_tagged_fields(&mut self) -> Result<(), WireError> {
+        head::skip_tagged_fields(&mut self.rest).map_err(|_| WireError::Short)
+    }
+}
+
+impl Output {
+    pub fn new(version: i16) -> Self {
+        Self { frame: FrameWriter::default(), version }
+    }
+
+    /// Begins with the header of a response.
+    pub fn for_response(version: i16, correlation_id: i32) -> Self {
+        let mut output = Self::new(version);
+        output.put(&correlation_id.to_be_bytes());
+        output.no_tagged_fields();
+        output
+    }
+
+    #[inline(never)]
+    fn put(&mut self, bytes: &[u8]) {
+        self.frame.tail().extend_from_slice(bytes);
+    }
+
+    #[inline(never)]
+    fn length(&mut self, length: usize) {
+        varint(self.frame.tail(), length + 1);
+    }
+
+    pub fn no_tagged_fields(&mut self) {
+        self.put(&[0]);
+    }
+
+    pub fn into_frame(self) -> Result<ResponseFrame, EncodeError> {
+        self.frame.into_frame()
+    }
+
+    /// Copies what was written, which has to be in memory.
+    pub fn copy_to(self, buffer: &mut dyn BufMut) -> anyhow::Result<()> {
+        let mut frame = self.into_frame()?;
+        frame.advance(crate::frame::LENGTH_BYTES);
+        for piece in frame.pieces() {
+            match piece {
+                FramePiece::Memory(bytes) => buffer.put_slice(bytes),
+                FramePiece::File(_) => anyhow::bail!("records in a file are only written as a frame"),
+            }
+        }
+        Ok(())
+    }
+}
+
+macro_rules! numbers {
+    ($($number:ty),*) => {$(
+        impl Wire for $number {
+            const KIND: WireType = WireType::Fixed(size_of::<$number>());
+
+            #[inline(never)]
+            fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
+                *self = Self::from_be_bytes(input.fixed()?);
+                Ok(())
+            }
+
+            #[inline(never)]
+            fn write(&self, output: &mut Output) {
+                output.put(&self.to_be_bytes());
+            }
+        }
+    )*};
+}
+numbers!(i8, i16, u16, i32, i64);
+
+impl Wire for bool {
+    const KIND: WireType = WireType::Fixed(1);
+
+    #[inline(never)]
+    fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
+        *self = input.fixed::<1>()? != [0];
+        Ok(())
+    }
+
+    fn write(&self, output: &mut Output) {
+        output.put(&[u8::from(*self)]);
+    }
+}
+
+impl Wire for Uuid {
+    const KIND: WireType = WireType::Fixed(16);
+
+    #[inline(never)]
+    fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
+        *self = Uuid::from_bytes(input.fixed()?);
+        Ok(())
+    }
+
+    fn write(&self, output: &mut Output) {
+        output.put(self.as_bytes());
+    }
+}
+
+impl Wire for StrBytes {
+    const KIND: WireType = WireType::Text;
+
+    #[inline(never)]
+    fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
+        let length = input.length()?;
+        // Kafka's limit, which the records of coordinators rely on.
+        if i16::try_from(length).is_err() {
+            return Err(WireError::TooLong(length));
+        }
+        *self = StrBytes::from_utf8(input.take(length)?).map_err(|_| WireError::Utf8)?;
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn write(&self, output: &mut Output) {
+        output.length(self.len());
+        output.put(self.as_bytes());
+    }
+}
+
+impl<T: Wire> Wire for Vec<T> {
+    const KIND: WireType = WireType::ArrayOf(&T::KIND);
+
+    #[inline(never)]
+    fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
+        let count = input.length()?;
+        *self = Vec::with_capacity(count.min(RESERVED_ELEMENTS));
+        for _ in 0..count {
+            let mut element = T::default();
+            element.read(input)?;
+            self.push(element);
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn write(&self, output: &mut Output) {
+        output.length(self.len());
+        for element in self {
+            element.write(output);
+        }
+    }
+}
+
+/// Null is a length of 0, and for a structure a byte of -1 where one that is there has 1.
+impl<T: Wire> Wire for Option<T> {
+    const KIND: WireType = T::KIND;
+    const IS_NULLABLE: bool = true;
+
+    #[inline(never)]
+    fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
+        let is_null = if matches!(T::KIND, WireType::Structure(_)) {
+            i8::from_be_bytes(input.fixed()?) < 0
+        } else {
+            // A length may be written in more bytes than it needs.
+            let mut after = input.rest.clone();
+            let is_null = head::varint(&mut after, "a length") == Ok(0);
+            if is_null {
+                input.rest = after;
+            }
+            is_null
+        };
+        *self = None;
+        if is_null { Ok(()) } else { self.insert(T::default()).read(input) }
+    }
+
+    #[inline(never)]
+    fn write(&self, output: &mut Output) {
+        let is_structure = matches!(T::KIND, WireType::Structure(_));
+        match self {
+            None => output.put(if is_structure { &[0xff] } else { &[0] }),
+            Some(value) => {
+                if is_structure {
+                    output.put(&[1]);
+                }
+                value.write(output);
+            }
+        }
+    }
+}
+
+/// Whole record batches in pieces, which are sent one after the other. What is read has one piece in memory, or none.
+#[derive(Debug, Clone, Default)]
+pub struct RecordPieces(pub Vec<Records>);
+
+impl RecordPieces {
+    /// The bytes of the pieces that are in memory.
+    pub fn in_memory(&self) -> impl Iterator<Item = &Bytes> {
+        self.0.iter().filter_map(|piece| match piece {
+            Records::Memory(bytes) => Some(bytes),
+            Records::File(_) => None,
+        })
+    }
+
+    fn size(&self) -> usize {
+        self.0.iter().map(Records::len).sum()
+    }
+}
+
+/// Of pieces in files only the size is compared.
+impl PartialEq for RecordPieces {
+    fn eq(&self, other: &Self) -> bool {
+        self.size() == other.size() && self.in_memory().flatten().eq(other.in_memory().flatten())
+    }
+}
+
+impl Wire for RecordPieces {
+    const KIND: WireType = WireType::Blob;
+
+    fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
+        let length = input.length()?;
+        if length > 0 {
+            self.0.push(Records::Memory(input.take(length)?));
+        }
+        Ok(())
+    }
+
+    fn write(&self, output: &mut Output) {
+        output.length(self.size());
+        for piece in &self.0 {
+            match piece {
+                Records::Memory(bytes) => output.frame.put_memory(bytes.clone()),
+                Records::File(range) => output.frame.put_file(range.clone()),
+            }
+        }
+    }
+}

@@ -12,7 +12,8 @@ pub use objects::{
     kafka_uuid, lease, listeners_secret, partitions_object, pod, stateful_set, zookeeper_service,
 };
 pub use topic::{
-    InvalidName, MAX_TOPIC_NAME, check_topic_name, is_internal, metric_name, object_name, object_name_in,
+    InvalidName, MAX_TOPIC_NAME, SHARE_STATE_TOPIC, check_topic_name, is_internal, metric_name, object_name,
+    object_name_in,
 };
 
 /// Label on every object of a cluster: the name of its KafkaCluster.

@@ -1,4 +1,4 @@
-//! Every setting of topics in Kafka 4.3, and the settings of brokers and groups that work here or that users commonly set.
+//! Every setting of topics and groups in Kafka 4.4, and the settings of brokers that work here or that users commonly set.
 //!
 //! One table answers DescribeConfigs, checks CreateTopics, AlterConfigs and the command line, makes the schema that
 //! the API server checks with, and is the page docs/settings.md.
@@ -8,7 +8,9 @@ mod docs;
 mod dynamic;
 mod effective;
 mod group;
+mod group_table;
 mod kind;
+mod offset_reset;
 mod refused;
 mod row;
 mod schema;
@@ -27,11 +29,13 @@ pub use docs::settings_page;
 pub use dynamic::{Scope, check_dynamic, check_own_config};
 pub use effective::{Config, Effective, Layer, Source, effective, own_synonyms, synonyms};
 pub use group::{
-    GROUP_SETTINGS, check_group, check_group_config, check_group_id, check_groups_fit, group_setting,
-    group_times,
+    check_group, check_group_config, check_group_id, check_groups_fit, group_setting, group_times,
+    group_value,
 };
+pub use group_table::GROUP_SETTINGS;
 pub use kind::{Range, SettingType};
-pub use refused::{REFUSED, REFUSED_OF_GROUPS, Refusal};
+pub use offset_reset::OffsetReset;
+pub use refused::{REFUSED, Refusal};
 pub(crate) use schema::{broker_config_schema, groups_config_schema, own_config_schema, topic_config_schema};
 pub use topic::TOPIC_SETTINGS;
 pub use usual::usual;
@@ -58,6 +62,8 @@ pub struct Setting {
     pub effect: Effect,
     /// Of a topic's or group's setting: the broker settings that give its default, the first that is set wins.
     pub synonyms: &'static [Synonym],
+    /// Whether Kafka leaves it out of its documentation, and shows it only where it is set.
+    pub is_internal: bool,
 }
 
 /// Kafka's rank of a setting.
@@ -242,11 +248,7 @@ pub fn shown(text: &str) -> String {
 fn unknown(scope: &'static str, table: &[Setting], name: &str) -> SettingError {
     let name = shown(name);
     let other = if scope == "topic" { broker_setting(&name) } else { topic_setting(&name) };
-    let refused = match scope {
-        "broker" => REFUSED,
-        "group" => REFUSED_OF_GROUPS,
-        _ => &[],
-    };
+    let refused = if scope == "broker" { REFUSED } else { &[] };
     let hint = if let Some(refusal) = refused::refusal(refused, &name) {
         format!(": {}", refusal.why)
     } else if other.is_some() && scope == "topic" {

@@ -48,7 +48,6 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "listener.name. advertised. host.name",
         "encryption, logins and addresses are in spec.listeners of the KafkaCluster",
     ),
-    ("share. group.share.", "there are no share groups"),
     ("confluent.", "it is Confluent's own"),
 ];
 

@@ -220,6 +220,34 @@ broker_config! {
     group_consumer_regex_refresh_ms: i64 = "group.consumer.regex.refresh.interval.ms";
     /// Session of members of the consumer protocol, in milliseconds.
     group_consumer_session_timeout_ms: i64 = "group.consumer.session.timeout.ms";
+    /// Most members of a share group.
+    group_share_max_size: usize = "group.share.max.size";
+    /// Most share sessions.
+    group_share_max_sessions: usize = "group.share.max.share.sessions";
+    /// After how many milliseconds a share partition's state is asked for again.
+    group_share_initialize_retry_ms: i64 = "group.share.initialize.retry.interval.ms";
+    /// Most members of a Streams group.
+    group_streams_max_size: usize = "group.streams.max.size";
+    /// Whether a dead-letter topic is made where it is not there.
+    dead_letter_auto_create_topics: bool = "errors.deadletterqueue.auto.create.topics.enable";
+    /// What the names of dead-letter topics begin with.
+    dead_letter_topic_prefix: String = "errors.deadletterqueue.topic.name.prefix";
+    /// Partitions of `__share_group_state`.
+    share_state_topic_partitions: i32 = "share.coordinator.state.topic.num.partitions";
+    /// Replicas of `__share_group_state`.
+    share_state_topic_replicas: i16 = "share.coordinator.state.topic.replication.factor";
+    /// `min.insync.replicas` of `__share_group_state`.
+    share_state_topic_min_isr: i32 = "share.coordinator.state.topic.min.isr";
+    /// Segment size of `__share_group_state` in bytes.
+    share_state_topic_segment_bytes: i64 = "share.coordinator.state.topic.segment.bytes";
+    /// Changes of a share partition's state between two snapshots of it.
+    share_state_updates_per_snapshot: u32 = "share.coordinator.snapshot.update.records.per.snapshot";
+    /// How long a change of share state waits until it is replicated.
+    share_state_write_timeout: Duration = "share.coordinator.write.timeout.ms";
+    /// How often `__share_group_state` is pruned, in milliseconds.
+    share_state_prune_interval_ms: i64 = "share.coordinator.state.topic.prune.interval.ms";
+    /// How often idle share partitions get a snapshot, in milliseconds.
+    share_state_cold_snapshot_interval_ms: i64 = "share.coordinator.cold.partition.snapshot.interval.ms";
 }
 
 #[cfg(test)]

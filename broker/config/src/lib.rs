@@ -1,6 +1,7 @@
 //! Settings as typed values, read once when they change and never on the path of a record.
 
 mod broker;
+mod group;
 mod layers;
 mod throttled;
 mod tier;
@@ -8,7 +9,9 @@ mod topic;
 mod values;
 
 pub use broker::BrokerConfig;
+pub use group::{IsolationLevel, ShareGroupConfig, StreamsGroupConfig};
 pub use layers::Layers;
+pub use milena_crds::settings::OffsetReset;
 pub use throttled::Throttled;
 pub use tier::check_tier_settings;
 pub use topic::{MinInSync, TopicConfig};

@@ -17,6 +17,10 @@ use crate::Throttled;
 pub struct TopicConfig {
     /// Longest batch in bytes (`max.message.bytes`).
     pub max_message_bytes: usize,
+    /// Longest record of a compressed batch in bytes (`max.decompressed.message.bytes`).
+    pub max_decompressed_record_bytes: usize,
+    /// Whether share groups may write dead letters to it (`errors.deadletterqueue.group.enable`).
+    pub takes_dead_letters: bool,
     /// `min.insync.replicas`.
     pub min_in_sync: MinInSync,
     /// Codec that batches are stored with, and its level; none: that of the producer.
@@ -49,6 +53,8 @@ impl TopicConfig {
         let cleans = |policy: &str| cleanup.split(',').any(|part| part.trim() == policy);
         TopicConfig {
             max_message_bytes: settings.get("max.message.bytes"),
+            max_decompressed_record_bytes: settings.get("max.decompressed.message.bytes"),
+            takes_dead_letters: settings.get("errors.deadletterqueue.group.enable"),
             min_in_sync: MinInSync::resolve(broker, own),
             compression: settings.codec(),
             timestamp_type,

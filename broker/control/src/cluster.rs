@@ -5,6 +5,6 @@ mod image;
 mod members;
 mod users;
 
-pub use features::{Features, OBJECT_STORAGE};
+pub use features::{Features, OBJECT_STORAGE, SHARE_VERSION, STREAMS_VERSION};
 pub use image::{BrokerInfo, ClusterImage, Entity, Settings, Topic};
 pub use users::{User, Users, acls};

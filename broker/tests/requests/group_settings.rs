@@ -72,23 +72,11 @@ fn wrong_settings_of_groups_are_refused_as_in_kafka() {
     let mut client = broker.connect();
     let (config, request) = (ResponseError::InvalidConfig.code(), ResponseError::InvalidRequest.code());
     for (group, setting, value, code, says) in [
-        (
-            "g",
-            HEARTBEAT,
-            "4000",
-            config,
-            "must be greater than or equal to group.consumer.min.heartbeat.interval.ms",
-        ),
-        (
-            "g",
-            SESSION,
-            "60001",
-            config,
-            "must be less than or equal to group.consumer.max.session.timeout.ms",
-        ),
+        ("g", HEARTBEAT, "4000", config, "must be in the range 5000 to 15000 inclusive."),
+        ("g", SESSION, "60001", config, "must be in the range 45000 to 60000 inclusive."),
         ("g", SESSION, "soon", config, "Not a number of type INT"),
         ("g", "retention.ms", "1", config, "Unknown group config name: retention.ms"),
-        ("g", "share.session.timeout.ms", "50000", config, "there are no share groups"),
+        ("g", "share.auto.offset.reset", "none", config, "earliest, latest or by_duration"),
         ("", SESSION, "50000", request, "Default group resources are not allowed."),
     ] {
         let (found, message) = alter(&mut client, GROUP, group, &[(setting, SET, value)]);

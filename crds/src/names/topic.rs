@@ -35,10 +35,13 @@ fn shown(name: &str) -> String {
     name.chars().take(MAX_TOPIC_NAME + 1).collect()
 }
 
+/// The topic in which share coordinators keep what share groups have acknowledged.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
 /// Whether a topic belongs to the brokers themselves.
 #[must_use]
 pub fn is_internal(name: &str) -> bool {
-    matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
+    matches!(name, "__consumer_offsets" | "__transaction_state" | SHARE_STATE_TOPIC)
 }
 
 /// Whether Kafka takes `name` for a topic.

@@ -1,8 +1,8 @@
 //! Settings of brokers that work here, or that users commonly set and that do no harm, sorted by name.
 
 use super::row::{
-    BETWEEN_BROKERS, NO_KERBEROS, NO_POOLS, NO_PURGATORY, OFFLOADED, ONE_EXCHANGE, OWN_SIZE, any_int,
-    inherited, int, long, setting, short,
+    BETWEEN_BROKERS, NO_KERBEROS, NO_LINGER, NO_POOLS, NO_PURGATORY, OFFLOADED, ONE_EXCHANGE, OWN_CHOICE,
+    OWN_SIZE, any_int, between, inherited, int, long, setting, short,
 };
 use super::{Setting, SettingType};
 
@@ -77,6 +77,18 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     )
     .in_object(),
     setting("delete.topic.enable", SettingType::Bool, "true", "Let Kafka clients delete topics.").high().restart(),
+    setting(
+        "errors.deadletterqueue.auto.create.topics.enable",
+        SettingType::Bool,
+        "false",
+        "Make a share group's dead-letter topic where it is not there.",
+    ),
+    setting(
+        "errors.deadletterqueue.topic.name.prefix",
+        SettingType::String,
+        "dlq.",
+        "What the names of dead-letter topics have to begin with; empty: anything.",
+    ),
     setting("fetch.max.bytes", int(1024), "57671680", "Most bytes that one fetch request is answered with.")
         .restart(),
     setting("fetch.purgatory.purge.interval.requests", any_int(), "1000", "When waiting fetches are purged.")
@@ -189,6 +201,27 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     )
     .restart(),
     setting(
+        "group.coordinator.append.linger.ms",
+        int(-1),
+        "-1",
+        "How long the coordinator collects records for one write.",
+    )
+    .in_object()
+    .without_effect(NO_LINGER),
+    setting("group.coordinator.background.threads", int(1), "2", "Threads for assignors and regular expressions.")
+        .in_object()
+        .without_effect(NO_POOLS),
+    setting(
+        "group.coordinator.cached.buffer.max.bytes",
+        int(524_288),
+        "1048588",
+        "Largest buffer that the coordinator keeps.",
+    )
+    .without_effect(OWN_SIZE),
+    setting("group.coordinator.threads", int(1), "4", "Threads of the group coordinator.")
+        .in_object()
+        .without_effect(NO_POOLS),
+    setting(
         "group.initial.rebalance.delay.ms",
         int(0),
         "3000",
@@ -210,6 +243,304 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "Shortest session that a group member may ask for.",
     )
     .restart(),
+    setting(
+        "group.share.assignment.interval.ms",
+        int(0),
+        "1000",
+        "The default of share.assignment.interval.ms for groups that do not set it.",
+    ),
+    setting(
+        "group.share.assignor.offload.enable",
+        SettingType::Bool,
+        "true",
+        "The default of share.assignor.offload.enable for groups that do not set it.",
+    )
+    .internal()
+    .without_effect(OWN_CHOICE),
+    setting("group.share.assignors", SettingType::List(&["simple"]), "simple", "The assignor of share groups.")
+        .in_object(),
+    setting(
+        "group.share.delivery.count.limit",
+        between(2, 10),
+        "5",
+        "The default of share.delivery.count.limit for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.share.heartbeat.interval.ms",
+        int(1),
+        "5000",
+        "The default of share.heartbeat.interval.ms for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.share.initialize.retry.interval.ms",
+        int(1),
+        "30000",
+        "After this long a share group's coordinator asks again for a partition's state to be made.",
+    )
+    .in_object()
+    .internal(),
+    setting(
+        "group.share.max.assignment.interval.ms",
+        int(0),
+        "15000",
+        "Greatest share.assignment.interval.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.max.delivery.count.limit",
+        between(5, 25),
+        "10",
+        "Greatest share.delivery.count.limit that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.max.heartbeat.interval.ms",
+        int(1),
+        "15000",
+        "Greatest share.heartbeat.interval.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.max.partition.max.record.locks",
+        between(2_000, 10_000),
+        "4000",
+        "Greatest share.partition.max.record.locks that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.max.record.lock.duration.ms",
+        between(30_000, 3_600_000),
+        "60000",
+        "Greatest share.record.lock.duration.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.max.session.timeout.ms",
+        int(1),
+        "60000",
+        "Greatest share.session.timeout.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.max.share.sessions",
+        int(1),
+        "2000",
+        "Most share sessions that one broker keeps: one for each share consumer that fetches from it.",
+    )
+    .in_object(),
+    setting("group.share.max.size", between(1, 1_000), "200", "Most members of a share group.").in_object(),
+    setting(
+        "group.share.min.assignment.interval.ms",
+        int(0),
+        "0",
+        "Least share.assignment.interval.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.min.delivery.count.limit",
+        between(2, 5),
+        "2",
+        "Least share.delivery.count.limit that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.min.heartbeat.interval.ms",
+        int(1),
+        "5000",
+        "Least share.heartbeat.interval.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.min.partition.max.record.locks",
+        between(100, 2_000),
+        "100",
+        "Least share.partition.max.record.locks that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.min.record.lock.duration.ms",
+        between(1_000, 30_000),
+        "15000",
+        "Least share.record.lock.duration.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.min.session.timeout.ms",
+        int(1),
+        "45000",
+        "Least share.session.timeout.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.share.partition.max.record.locks",
+        between(100, 10_000),
+        "2000",
+        "The default of share.partition.max.record.locks for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.share.record.lock.duration.ms",
+        between(1_000, 3_600_000),
+        "30000",
+        "The default of share.record.lock.duration.ms for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.share.session.timeout.ms",
+        int(1),
+        "45000",
+        "The default of share.session.timeout.ms for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.acceptable.recovery.lag",
+        long(0),
+        "10000",
+        "The default of streams.acceptable.recovery.lag for groups that do not set it.",
+    )
+    .in_object()
+    .internal(),
+    setting(
+        "group.streams.assignment.interval.ms",
+        int(0),
+        "1000",
+        "The default of streams.assignment.interval.ms for groups that do not set it.",
+    ),
+    setting(
+        "group.streams.assignor.offload.enable",
+        SettingType::Bool,
+        "true",
+        "The default of streams.assignor.offload.enable for groups that do not set it.",
+    )
+    .internal()
+    .without_effect(OWN_CHOICE),
+    setting(
+        "group.streams.assignors",
+        SettingType::List(&["sticky"]),
+        "sticky",
+        "Assignors that Streams groups may name; the first is taken where a group names none.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.heartbeat.interval.ms",
+        int(1),
+        "5000",
+        "The default of streams.heartbeat.interval.ms for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.initial.rebalance.delay.ms",
+        int(0),
+        "3000",
+        "The default of streams.initial.rebalance.delay.ms for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.max.assignment.interval.ms",
+        int(0),
+        "15000",
+        "Greatest streams.assignment.interval.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.max.heartbeat.interval.ms",
+        int(1),
+        "15000",
+        "Greatest streams.heartbeat.interval.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.max.session.timeout.ms",
+        int(1),
+        "60000",
+        "Greatest streams.session.timeout.ms that a group may have.",
+    )
+    .in_object(),
+    setting("group.streams.max.size", int(1), "2147483647", "Most members of a Streams group.").in_object(),
+    setting(
+        "group.streams.max.standby.replicas",
+        int(0),
+        "2",
+        "Greatest streams.num.standby.replicas that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.max.warmup.replicas",
+        int(0),
+        "20",
+        "Greatest streams.num.warmup.replicas that a group may have.",
+    )
+    .in_object()
+    .internal(),
+    setting(
+        "group.streams.min.assignment.interval.ms",
+        int(0),
+        "0",
+        "Least streams.assignment.interval.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.min.heartbeat.interval.ms",
+        int(1),
+        "5000",
+        "Least streams.heartbeat.interval.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.min.session.timeout.ms",
+        int(1),
+        "45000",
+        "Least streams.session.timeout.ms that a group may have.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.min.task.offset.interval.ms",
+        int(1),
+        "15000",
+        "Least streams.task.offset.interval.ms that a group may have.",
+    )
+    .in_object()
+    .internal(),
+    setting(
+        "group.streams.num.standby.replicas",
+        int(0),
+        "0",
+        "The default of streams.num.standby.replicas for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.num.warmup.replicas",
+        int(0),
+        "2",
+        "The default of streams.num.warmup.replicas for groups that do not set it.",
+    )
+    .in_object()
+    .internal(),
+    setting(
+        "group.streams.rack.aware.assignment.tags",
+        SettingType::List(&[]),
+        "",
+        "The default of streams.rack.aware.assignment.tags for groups that do not set it.",
+    )
+    .in_object()
+    .low(),
+    setting(
+        "group.streams.session.timeout.ms",
+        int(1),
+        "45000",
+        "The default of streams.session.timeout.ms for groups that do not set it.",
+    )
+    .in_object(),
+    setting(
+        "group.streams.task.offset.interval.ms",
+        int(1),
+        "60000",
+        "The default of streams.task.offset.interval.ms for groups that do not set it.",
+    )
+    .in_object()
+    .internal(),
     setting(
         "leader.imbalance.check.interval.seconds",
         long(1),
@@ -365,6 +696,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "2147483647",
         "Most connections to one broker from one address.",
     ),
+    default_of!("max.decompressed.message.bytes", "max.decompressed.message.bytes"),
     setting(
         "max.incremental.fetch.session.cache.slots",
         int(0),
@@ -727,6 +1059,106 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     )
     .unset()
     .restart(),
+    setting(
+        "share.coordinator.append.linger.ms",
+        int(-1),
+        "-1",
+        "How long the coordinator collects records for one write.",
+    )
+    .in_object()
+    .without_effect(NO_LINGER),
+    setting(
+        "share.coordinator.cached.buffer.max.bytes",
+        int(524_288),
+        "1048588",
+        "Largest buffer that the coordinator keeps.",
+    )
+    .without_effect(OWN_SIZE),
+    setting(
+        "share.coordinator.cold.partition.snapshot.interval.ms",
+        int(1),
+        "300000",
+        "How often the state of idle share partitions is written again, so that old records can go.",
+    )
+    .restart()
+    .internal(),
+    setting(
+        "share.coordinator.load.buffer.size",
+        int(1),
+        "5242880",
+        "Bytes that are read at once when share state is loaded.",
+    )
+    .in_object()
+    .without_effect(OWN_SIZE),
+    setting(
+        "share.coordinator.snapshot.update.records.per.snapshot",
+        between(0, 500),
+        "500",
+        "After so many changes a share partition's whole state is written.",
+    )
+    .restart(),
+    setting("share.coordinator.state.topic.compression.codec", any_int(), "0", "Codec of __share_group_state.")
+        .in_object()
+        .without_effect("the records of coordinators are not compressed"),
+    setting(
+        "share.coordinator.state.topic.min.isr",
+        short(1),
+        "2",
+        "min.insync.replicas of __share_group_state when it is made.",
+    )
+    .high()
+    .restart(),
+    setting(
+        "share.coordinator.state.topic.num.partitions",
+        int(1),
+        "50",
+        "Partitions of __share_group_state when it is made; not to be changed later.",
+    )
+    .high()
+    .restart(),
+    setting(
+        "share.coordinator.state.topic.prune.interval.ms",
+        int(1),
+        "300000",
+        "How often records of __share_group_state that nothing needs are deleted.",
+    )
+    .restart()
+    .internal(),
+    setting(
+        "share.coordinator.state.topic.replication.factor",
+        short(1),
+        "3",
+        "Replicas of __share_group_state when it is made.",
+    )
+    .high()
+    .restart(),
+    setting(
+        "share.coordinator.state.topic.segment.bytes",
+        int(1),
+        "104857600",
+        "segment.bytes of __share_group_state when it is made.",
+    )
+    .high()
+    .restart(),
+    setting("share.coordinator.threads", int(1), "1", "Threads of the share coordinator.")
+        .in_object()
+        .without_effect(NO_POOLS),
+    setting(
+        "share.coordinator.write.timeout.ms",
+        int(1),
+        "5000",
+        "How long a change of share state waits to be replicated.",
+    )
+    .high()
+    .restart(),
+    setting(
+        "share.fetch.purgatory.purge.interval.requests",
+        any_int(),
+        "1000",
+        "When waiting share fetches are purged.",
+    )
+    .in_object()
+    .without_effect(NO_PURGATORY),
     setting(
         "socket.listen.backlog.size",
         int(1),

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::{
-    BROKER_SETTINGS, Effect, GROUP_SETTINGS, REFUSED, REFUSED_OF_GROUPS, Setting, TOPIC_SETTINGS, Update,
-    usual,
-};
+use super::{BROKER_SETTINGS, Effect, GROUP_SETTINGS, REFUSED, Setting, TOPIC_SETTINGS, Update, usual};
 use crate::cluster::{MAX_BROKERS, MAX_VOLUMES};
 use crate::partition::MAX_REPLICAS;
 use crate::topic::MAX_PARTITIONS;
@@ -16,7 +13,7 @@ const HEAD: &str = "\
 
 # Settings
 
-Settings have Kafka's own names, types, bounds and defaults (Apache Kafka 4.3). Topic settings stand in `spec.config`
+Settings have Kafka's own names, types, bounds and defaults (Apache Kafka 4.4). Topic settings stand in `spec.config`
 of a KafkaTopic; broker settings in `spec.config` of a KafkaCluster, or behind `--config` on the command line. `kubectl explain
 kafkatopic.spec.config` and `kubectl explain kafkacluster.spec.config` show them, too.
 
@@ -44,8 +41,9 @@ Where a topic does not set something, the first broker setting in the fourth col
 const GROUPS: &str = "
 ## Groups
 
-Settings of one group of the consumer protocol stand under its id in `spec.configByGroup` of the KafkaCluster, where
-`kafka-configs.sh --entity-type groups --entity-name ID` keeps them, too. They change at once.
+Settings of one consumer group (KIP-848), share group or Streams group stand under its id in `spec.configByGroup` of the KafkaCluster, where
+`kafka-configs.sh --entity-type groups --entity-name ID` keeps them, too. They change at once. Settings of brokers
+with `min` and `max` in their names say how far a group may go.
 
 | setting | allowed | default | or from | what it does |
 |---|---|---|---|---|
@@ -129,7 +127,7 @@ pub fn settings_page() -> String {
         );
     by_reason(&mut page, idle);
     page.push_str(REFUSED_HEAD);
-    by_reason(&mut page, REFUSED.iter().chain(REFUSED_OF_GROUPS).map(|refusal| (refusal.why, refusal.name)));
+    by_reason(&mut page, REFUSED.iter().map(|refusal| (refusal.why, refusal.name)));
     page
 }
 

@@ -1,11 +1,12 @@
 //! Settings of single groups: they go before those of brokers, which say how far they may go.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::effective::effective;
+use super::group_table::{BOUNDS, GROUP_SETTINGS};
 use super::kind::integer;
-use super::row::{OFFLOADED, int, same, setting};
-use super::{Config, Setting, SettingError, SettingType, broker_setting, find, unknown};
+use super::{Config, Setting, SettingError, broker_setting, find, unknown};
 
 /// Longest id of a group, in bytes: Kafka's limit, too.
 const MAX_GROUP_ID: usize = 32_767;
@@ -13,47 +14,7 @@ const MAX_GROUP_ID: usize = 32_767;
 /// the cluster, once as they are and once as its managed fields, and etcd takes 1.5 MiB.
 const MAX_GROUPS_BYTES: usize = 512 * 1024;
 
-/// Every setting of groups, sorted by name.
-pub const GROUP_SETTINGS: &[Setting] = &[
-    setting(
-        ASSIGNMENT,
-        int(0),
-        "1000",
-        "The group's partitions are shared out again only so long after the last time; from \
-         `group.consumer.min.assignment.interval.ms` to `group.consumer.max.assignment.interval.ms`.",
-    )
-    .from(&[same("group.consumer.assignment.interval.ms")]),
-    setting("consumer.assignor.offload.enable", SettingType::Bool, "true", "Whether partitions are shared out in a thread of its own.")
-        .from(&[same("group.consumer.assignor.offload.enable")])
-        .without_effect(OFFLOADED),
-    setting(
-        HEARTBEAT,
-        int(1),
-        "5000",
-        "How often the group's members are heard of; from `group.consumer.min.heartbeat.interval.ms` to \
-         `group.consumer.max.heartbeat.interval.ms`.",
-    )
-    .from(&[same("group.consumer.heartbeat.interval.ms")]),
-    setting(
-        SESSION,
-        int(1),
-        "45000",
-        "A member of the group that is not heard of for this long is given up; from `group.consumer.min.session.timeout.ms` \
-         to `group.consumer.max.session.timeout.ms`.",
-    )
-    .from(&[same("group.consumer.session.timeout.ms")]),
-];
-
-const ASSIGNMENT: &str = "consumer.assignment.interval.ms";
-const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
-const SESSION: &str = "consumer.session.timeout.ms";
-
-/// Settings of groups with the broker settings that say the least and the most of them.
-const BOUNDS: [(&str, &str, &str); 3] = [
-    (ASSIGNMENT, "group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms"),
-    (HEARTBEAT, "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"),
-    (SESSION, "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
-];
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 /// The group setting of this name.
 #[must_use]
@@ -90,18 +51,32 @@ pub fn check_group_config(config: &Config, broker: &Config) -> Result<(), Settin
     config.iter().try_for_each(|(name, value)| check_group(name, value.as_str()))?;
     let conflict = |text: String| Err(SettingError::Conflict(text));
     for (name, least, most) in BOUNDS {
-        let Some(value) = config.get(name).and_then(|value| integer(value.as_str())) else { continue };
-        let (min, max) = (of_broker(least, broker), of_broker(most, broker));
-        if value < min {
-            return conflict(format!("{name} must be greater than or equal to {least} ({min})"));
-        }
-        if value > max {
-            return conflict(format!("{name} must be less than or equal to {most} ({max})"));
+        let Some(value) = config.get(*name).and_then(|value| integer(value.as_str())) else { continue };
+        let bound = |name: &Option<&str>| name.map(|name| of_broker(name, broker));
+        // In Kafka's words.
+        match (bound(least), bound(most)) {
+            (Some(min), Some(max)) if value < min || value > max => {
+                return conflict(format!("{name} must be in the range {min} to {max} inclusive."));
+            }
+            (Some(min), None) if value < min => {
+                return conflict(format!("{name} must be greater than or equal to {min}"));
+            }
+            (None, Some(max)) if value > max => {
+                return conflict(format!("{name} must be less than or equal to {max}"));
+            }
+            _ => {}
         }
     }
-    let is_set = config.contains_key(SESSION) || config.contains_key(HEARTBEAT);
-    if is_set && in_force(SESSION, config, broker) <= in_force(HEARTBEAT, config, broker) {
-        return conflict(format!("{SESSION} must be greater than {HEARTBEAT}"));
+    for kind in ["consumer", "share", "streams"] {
+        let (session, heartbeat) =
+            (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
+        let is_set = config.contains_key(&session) || config.contains_key(&heartbeat);
+        if is_set && number(&session, config, broker) <= number(&heartbeat, config, broker) {
+            return conflict(format!("{session} must be greater than {heartbeat}"));
+        }
+    }
+    if config.get(DEAD_LETTER_TOPIC).is_some_and(|topic| topic.as_str().trim().starts_with("__")) {
+        return conflict(format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'"));
     }
     Ok(())
 }
@@ -132,25 +107,28 @@ pub struct GroupTimes {
     pub assignment_interval_ms: i64,
 }
 
-/// The times in force for one group. What it sets itself stays within the brokers' bounds, which may have changed since.
+/// The times in force for one group of the consumer protocol.
 #[must_use]
 pub fn group_times(group: &Config, broker: &Config) -> GroupTimes {
-    let bounded = |name: &str| {
-        let value = in_force(name, group, broker);
-        let bounds = BOUNDS.iter().find(|(bounded, ..)| *bounded == name && group.contains_key(name));
-        bounds.map_or(value, |(_, least, most)| {
-            value.min(of_broker(most, broker)).max(of_broker(least, broker))
-        })
-    };
     GroupTimes {
-        session_ms: bounded(SESSION),
-        heartbeat_interval_ms: bounded(HEARTBEAT),
-        assignment_interval_ms: bounded(ASSIGNMENT),
+        session_ms: number("consumer.session.timeout.ms", group, broker),
+        heartbeat_interval_ms: number("consumer.heartbeat.interval.ms", group, broker),
+        assignment_interval_ms: number("consumer.assignment.interval.ms", group, broker),
     }
 }
 
-fn in_force(name: &str, group: &Config, broker: &Config) -> i64 {
-    group_setting(name).and_then(|setting| integer(&effective(setting, group, broker))).unwrap_or_default()
+/// The value in force for one group. What it sets itself stays within the brokers' bounds, which may have changed since.
+#[must_use]
+pub fn group_value<'a>(name: &str, group: &'a Config, broker: &'a Config) -> Cow<'a, str> {
+    let value = group_setting(name).map(|setting| effective(setting, group, broker)).unwrap_or_default();
+    let bounds = BOUNDS.iter().find(|(bounded, ..)| *bounded == name && group.contains_key(name));
+    let (Some((_, least, most)), Some(own)) = (bounds, integer(&value)) else { return value };
+    let own = most.map_or(own, |most| own.min(of_broker(most, broker)));
+    Cow::Owned(least.map_or(own, |least| own.max(of_broker(least, broker))).to_string())
+}
+
+fn number(name: &str, group: &Config, broker: &Config) -> i64 {
+    integer(&group_value(name, group, broker)).unwrap_or_default()
 }
 
 fn of_broker(name: &str, broker: &Config) -> i64 {

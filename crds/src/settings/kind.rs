@@ -21,6 +21,8 @@ pub enum SettingType {
     List(&'static [&'static str]),
     /// Nothing, `*`, or `partition:broker` with commas between them.
     ThrottledReplicas,
+    /// `earliest`, `latest` or `by_duration:` and a duration.
+    OffsetReset,
     /// A Java class; there is no Java here, so only nothing.
     Class,
 }
@@ -98,7 +100,7 @@ impl SettingType {
             Self::Int(_) => "INT",
             Self::Long(_) => "LONG",
             Self::Double(..) => "DOUBLE",
-            Self::String | Self::Enum(_) => "STRING",
+            Self::String | Self::Enum(_) | Self::OffsetReset => "STRING",
             Self::List(_) | Self::ThrottledReplicas => "LIST",
             Self::Class => "CLASS",
         }
@@ -109,7 +111,7 @@ impl SettingType {
     pub fn config_type(&self) -> i8 {
         match self {
             Self::Bool => 1,
-            Self::String | Self::Enum(_) => 2,
+            Self::String | Self::Enum(_) | Self::OffsetReset => 2,
             Self::Int(_) => 3,
             Self::Short(_) => 4,
             Self::Long(_) => 5,
@@ -132,6 +134,7 @@ impl SettingType {
             Self::Enum(values) => values.join(", "),
             Self::List(values) => format!("any of {}, with commas between them", values.join(", ")),
             Self::ThrottledReplicas => "empty, * or partition:broker with commas between them".to_owned(),
+            Self::OffsetReset => "earliest, latest or by_duration:PnDTnHnMn.nS".to_owned(),
             Self::Class => "empty: there are no Java classes here".to_owned(),
         }
     }
@@ -162,6 +165,7 @@ impl SettingType {
             }
             Self::List(values) => check_list(values, value).map_err(|why| format!("{why}; {}", allowed())),
             Self::ThrottledReplicas if !throttled_replicas(value) => Err(allowed()),
+            Self::OffsetReset if super::OffsetReset::parse(value).is_none() => Err(allowed()),
             Self::Class if !value.trim().is_empty() => Err(allowed()),
             _ => Ok(()),
         }
@@ -175,7 +179,7 @@ impl SettingType {
             Self::Bool => boolean(value).map(|value| value.to_string()),
             Self::Short(_) | Self::Int(_) | Self::Long(_) => integer(value).map(|value| value.to_string()),
             Self::List(_) | Self::ThrottledReplicas => Some(list(value).collect::<Vec<_>>().join(",")),
-            Self::Double(..) | Self::String | Self::Enum(_) | Self::Class => None,
+            Self::Double(..) | Self::String | Self::Enum(_) | Self::OffsetReset | Self::Class => None,
         };
         plain.unwrap_or_else(|| value.trim().to_owned())
     }
@@ -188,7 +192,7 @@ impl SettingType {
             Self::Short(_) | Self::Int(_) | Self::Long(_) => integer(a) == integer(b),
             Self::Double(..) => double(a) == double(b),
             Self::List(_) | Self::ThrottledReplicas => list(a).eq(list(b)),
-            Self::String | Self::Enum(_) | Self::Class => a.trim() == b.trim(),
+            Self::String | Self::Enum(_) | Self::OffsetReset | Self::Class => a.trim() == b.trim(),
         }
     }
 }

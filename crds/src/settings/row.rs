@@ -37,6 +37,10 @@ pub(super) const OWN_SIZE: &str = "buffers size themselves";
 pub(super) const NO_POOLS: &str = "there are no such thread pools: connections are tasks on all CPUs";
 /// Why it changes nothing whether assignors run beside the coordinator.
 pub(super) const OFFLOADED: &str = "assignors always run in a thread of their own";
+/// The same where the time that an assignor takes decides.
+pub(super) const OWN_CHOICE: &str = "the coordinator chooses where an assignor runs";
+/// Why it changes nothing how long coordinators would wait with a write.
+pub(super) const NO_LINGER: &str = "a coordinator writes what has come together at once";
 /// Why settings of purgatories change nothing.
 pub(super) const NO_PURGATORY: &str = "waiting requests need no purging";
 
@@ -56,6 +60,7 @@ pub(super) const fn setting(
         update: Update::Dynamic,
         effect: Effect::Works,
         synonyms: &[],
+        is_internal: false,
     }
 }
 
@@ -96,6 +101,11 @@ pub(super) const fn int(min: i64) -> SettingType {
     SettingType::Int(Range::new(min, INT))
 }
 
+/// 32 bits, from `min` to `max`.
+pub(super) const fn between(min: i64, max: i64) -> SettingType {
+    SettingType::Int(Range::new(min, max))
+}
+
 /// Any 32-bit number.
 pub(super) const fn any_int() -> SettingType {
     SettingType::Int(Range::new(i32::MIN as i64, INT))
@@ -126,6 +136,10 @@ impl Setting {
 
     pub(super) const fn low(self) -> Self {
         Self { importance: Importance::Low, ..self }
+    }
+
+    pub(super) const fn internal(self) -> Self {
+        Self { is_internal: true, ..self }
     }
 
     pub(super) const fn restart(self) -> Self {

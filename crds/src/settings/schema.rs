@@ -93,6 +93,7 @@ fn property(setting: &Setting) -> Value {
         SettingType::ThrottledReplicas => {
             json!({ "type": "string", "pattern": "^([*]|[0-9]+:[0-9]+( *, *[0-9]+:[0-9]+)*)?$" })
         }
+        SettingType::OffsetReset => json!({ "type": "string", "pattern": super::offset_reset::PATTERN }),
         SettingType::Class => json!({ "type": "string", "maxLength": 0 }),
         SettingType::String | SettingType::List(_) => json!({ "type": "string" }),
     };

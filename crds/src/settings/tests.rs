@@ -12,7 +12,7 @@ fn tables_are_sorted_and_explain_themselves() {
             assert!(setting.doc.ends_with('.'), "{}", setting.name);
         }
     }
-    assert_eq!(TOPIC_SETTINGS.len(), 35, "Kafka 4.3 has 33 settings of topics, and 4.4 two more for tiers");
+    assert_eq!(TOPIC_SETTINGS.len(), 37, "so many has Kafka 4.4");
 }
 
 #[test]
@@ -32,8 +32,18 @@ fn defaults_are_those_of_their_synonyms() {
             let broker = broker.unwrap_or_else(|| panic!("{} has no {}", setting.name, synonym.name));
             let Some(default) = broker.default else { continue };
             let (nothing, broker) = (BTreeMap::new(), config(&[(synonym.name, default)]));
-            assert_eq!(Some(&*effective(setting, &nothing, &broker)), setting.default, "{}", setting.name);
+            // One that has none, a group's assignor, takes the brokers'.
+            let expected = setting.default.unwrap_or(default);
+            assert_eq!(effective(setting, &nothing, &broker), expected, "{}", setting.name);
         }
+    }
+}
+
+#[test]
+fn bounds_of_groups_are_settings_of_brokers() {
+    for (name, least, most) in group_table::BOUNDS {
+        assert!(group_setting(name).is_some(), "{name}");
+        assert!(least.iter().chain(most).all(|bound| broker_setting(bound).is_some()), "{name}");
     }
 }
 
@@ -223,7 +233,7 @@ fn a_broker_setting_shows_all_that_it_could_be() {
 const SESSION: &str = "consumer.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 
-/// Apache Kafka 4.3 says the same, without the numbers.
+/// Apache Kafka 4.4 says the same.
 #[test]
 fn settings_of_groups_stay_within_the_brokers_bounds() {
     let near = [
@@ -236,16 +246,12 @@ fn settings_of_groups_stay_within_the_brokers_bounds() {
         (
             &[],
             &[(HEARTBEAT, "4000")],
-            Some(
-                "consumer.heartbeat.interval.ms must be greater than or equal to group.consumer.min.heartbeat.interval.ms (5000)",
-            ),
+            Some("consumer.heartbeat.interval.ms must be in the range 5000 to 15000 inclusive."),
         ),
         (
             &[],
             &[(SESSION, "60001")],
-            Some(
-                "consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms (60000)",
-            ),
+            Some("consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."),
         ),
         (&near, &[(SESSION, "6000")], None),
         (
@@ -274,10 +280,18 @@ fn settings_of_groups_stay_within_the_brokers_bounds() {
         ),
         (
             &[],
-            &[("share.session.timeout.ms", "50000")],
-            Some(
-                "Unknown group config name: share.session.timeout.ms: there are no share groups; leave it out",
-            ),
+            &[("share.delivery.count.limit", "11")],
+            Some("share.delivery.count.limit must be in the range 2 to 10 inclusive."),
+        ),
+        (
+            &[],
+            &[("streams.num.standby.replicas", "3")],
+            Some("streams.num.standby.replicas must be less than or equal to 2"),
+        ),
+        (
+            &[],
+            &[("errors.deadletterqueue.topic.name", "__dead")],
+            Some("errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'"),
         ),
     ] {
         let checked = check_group_config(&config(group), &config(brokers)).map_err(|error| error.to_string());

@@ -1,6 +1,8 @@
-//! Every setting of topics in Kafka 4.3, and those of tiered storage in 4.4, sorted by name.
+//! Every setting of topics in Kafka 4.4, sorted by name.
 
-use super::row::{CLEANUP, COMPRESSION, GZIP, HOUR, LZ4, MINUTE, TIMESTAMP, ZSTD, int, long, same, setting};
+use super::row::{
+    CLEANUP, COMPRESSION, GZIP, HOUR, LZ4, MINUTE, TIMESTAMP, ZSTD, between, int, long, same, setting,
+};
 use super::{Setting, SettingType, Synonym};
 
 /// Every setting of topics, sorted by name.
@@ -34,6 +36,12 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
          this time sees every deletion.",
     )
     .from(&[same("log.cleaner.delete.retention.ms")]),
+    setting(
+        "errors.deadletterqueue.group.enable",
+        SettingType::Bool,
+        "false",
+        "Let share groups use this topic as their dead-letter topic.",
+    ),
     setting("file.delete.delay.ms", long(0), "60000", "How long the file of a dropped segment stays on disk.")
         .from(&[same("log.segment.delete.delay.ms")]),
     setting(
@@ -86,6 +94,13 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "A record is compacted at the latest after this time.",
     )
     .from(&[same("log.cleaner.max.compaction.lag.ms")]),
+    setting(
+        "max.decompressed.message.bytes",
+        between(1, 2_147_483_639),
+        "2147483639",
+        "Largest record that is taken in a compressed batch, in bytes after decompression.",
+    )
+    .from(&[same("max.decompressed.message.bytes")]),
     setting(
         "max.message.bytes",
         int(0),

@@ -1,4 +1,4 @@
-"""Topic settings, all of them, beside what Apache Kafka 4.3's own LogConfig says; and what some of them do."""
+"""Topic settings, all of them, beside what Apache Kafka 4.4's own LogConfig says; and what some of them do."""
 
 import functools
 import html
@@ -13,14 +13,12 @@ from harness.driver import ClientError
 from harness.records import Record, contents
 
 INVALID_CONFIG = 40
-# What Kafka 4.4 adds (KIP-1241), with its defaults.
-LATER = {"remote.copy.lag.ms": "0", "remote.copy.lag.bytes": "-1"}
 
 
 @functools.cache
 def kafka():
     """Kafka's settings of topics: name to a dictionary of its documentation's rows."""
-    page = tools.must("java", "org.apache.kafka.storage.internals.log.LogConfig")
+    page = tools.must("java", "org.apache.kafka.storage.internals.log.LogConfig", release=tools.NEWEST)
     found = {}
     for name, table in re.findall(r'<h4><a id="([^"]+)">.*?<tbody>(.*?)</tbody>', page, re.DOTALL):
         rows = dict(re.findall(r"<th>(.*?):</th><td>(.*?)</td>", table))
@@ -47,7 +45,6 @@ def described(java, name):
 
 
 def test_every_setting_is_described_as_kafka_does(described):
-    assert {name: described.pop(name)["value"] for name in LATER} == LATER
     assert set(described) == set(kafka())
     for name, shown in described.items():
         facts = kafka()[name]
@@ -72,7 +69,7 @@ def test_the_tool_shows_them_all(broker, described, name):
         "--entity-name", name,
     )  # fmt: skip
     rows = dict(re.findall(r"^  ([a-z0-9.]+)=(.*) sensitive=false synonyms=\{", shown, re.MULTILINE))
-    assert rows == {setting: default(setting) for setting in kafka()} | LATER
+    assert rows == {setting: default(setting) for setting in kafka()}
 
 
 def edges(name):

@@ -143,33 +143,37 @@ def python(environment, script):
 
 
 @functools.cache
-def compiled():
+def compiled(release=tools.RELEASE):
     """The Java driver's class path, compiled once a session and machine."""
     sources = sorted((DRIVERS / "java").glob("*.java"))
     fingerprint = hashlib.sha256(b"".join(source.read_bytes() for source in sources)).hexdigest()[:16]
-    target = venvs.CACHE / "java" / fingerprint
+    target = venvs.CACHE / "java" / f"{release}-{fingerprint}"
     if not target.exists():
         made = Path(f"{target}.{os.getpid()}")
         subprocess.run(
-            ["javac", "-nowarn", "-cp", f"{tools.libs()}/*", "-d", str(made), *map(str, sources)], check=True
+            ["javac", "-nowarn", "-cp", f"{tools.libs(release)}/*", "-d", str(made), *map(str, sources)], check=True
         )
         try:
             made.rename(target)
         except OSError:
             shutil.rmtree(made)  # another worker was first
     # In this order: the tools' classes lie ready for programs that begin as they do.
-    return f"{tools.libs()}/*:{target}"
+    return f"{tools.libs(release)}/*:{target}"
 
 
-def java():
+def java(release=tools.RELEASE):
     return [
         "java",
-        *tools.options().split(),
+        *tools.options(release).split(),
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
         "-cp",
-        compiled(),
+        compiled(release),
         "Driver",
     ]
+
+
+def newest_java():
+    return java(tools.NEWEST)
 
 
 @functools.cache
@@ -236,6 +240,7 @@ CLIENTS = [
     ),
     Library("confluent-kafka 2.16.1", python("confluent-kafka-2.16.1", "confluent.py"), settings=Login.librdkafka),
     Library("Java client 4.3", java, settings=lambda login, _: login.java()),
+    Library("Java client 4.4", newest_java, long=True, settings=lambda login, _: login.java()),
     Library("franz-go 1.22.3", go("franz")),
     # It asks for what the Kafka of that version knows.
     Library("Sarama 1.50.3", go("sarama"), version="4.0.0"),
@@ -248,6 +253,13 @@ CLIENTS = [
         protocol="consumer",
     ),
     Library("Java client 4.3, group.protocol=consumer", java, lacks=EVERYTHING - GROUPS, protocol="consumer"),
+    Library(
+        "Java client 4.4, group.protocol=consumer",
+        newest_java,
+        lacks=EVERYTHING - GROUPS,
+        long=True,
+        protocol="consumer",
+    ),
     Library("franz-go 1.22.3, group.protocol=consumer", go("franz"), lacks=EVERYTHING - GROUPS, protocol="consumer"),
     console.Kcat("kcat 1.7.1", EVERYTHING - {"metadata"}),
     console.Console43("console tools 4.3", EVERYTHING - {"metadata"}),

@@ -25,6 +25,9 @@ transaction.state.log.num.partitions=3
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000
+share.coordinator.state.topic.num.partitions=3
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 log.cleaner.backoff.ms=500
 log.initial.task.delay.ms=500
@@ -34,9 +37,9 @@ log.initial.task.delay.ms=500
 class Kafka:
     """The server. Its output is kept in `log`."""
 
-    def __init__(self, node=7, directories=("data",), more=""):
+    def __init__(self, node=7, directories=("data",), more="", release=tools.RELEASE):
         """`more`: further lines of server.properties."""
-        self.node, self.more = node, more
+        self.node, self.more, self.release = node, more, release
         self.root = Path(tempfile.mkdtemp(prefix="milena-kafka-"))
         self.data_dirs = [self.root / name for name in directories]
         self.data_dir = self.data_dirs[0]
@@ -61,11 +64,11 @@ class Kafka:
             )
         )
         if not self.data_dir.exists():
-            cluster = tools.must("java", "kafka.tools.StorageTool", "random-uuid").split()[-1]
-            tools.must("java", "kafka.tools.StorageTool", "format", "-t", cluster, "-c", properties)
+            cluster = tools.must("java", "kafka.tools.StorageTool", "random-uuid", release=self.release).split()[-1]
+            tools.must("java", "kafka.tools.StorageTool", "format", "-t", cluster, "-c", properties, release=self.release)
         self.begun = len(self.output())
         with self.log.open("ab") as log:
-            self.process = tools.spawn("java", "kafka.Kafka", properties, stdout=log, stderr=log)
+            self.process = tools.spawn("java", "kafka.Kafka", properties, stdout=log, stderr=log, release=self.release)
         wait.until(self._serves, "Apache Kafka", every=0.2)
 
     def _serves(self):

@@ -273,9 +273,8 @@ class ApacheKafka(kafka.Kafka):
 
     def _spawn(self, *arguments):
         # The maps of its cleaner alone take 128 MB by default.
-        env = {**os.environ, "KAFKA_OPTS": tools.SHORT_LIVED.replace("-Xmx256m", "-Xmx512m")}
-        if self.release and not self.zookeeper:
-            env["KAFKA_RELEASE"] = self.release
+        options = tools.SHORT_LIVED.replace("-Xmx256m", "-Xmx512m")
+        env = {**tools.choosing("1.1.0" if self.zookeeper else self.release or tools.RELEASE), "KAFKA_OPTS": options}
         command = [tools.kafka_tools(), "1.1.0" if self.zookeeper else "java", *map(str, arguments)]
         with self.log.open("ab") as log:
             return subprocess.Popen(command, stdout=log, stderr=log, env=env, start_new_session=True)

@@ -1,6 +1,7 @@
-"""Programs that are not libraries: kcat, and the command line tools of Apache Kafka 4.3 and 1.1.0.
+"""Programs that are not libraries: kcat, and the command line tools of Apache Kafka 4 and 1.1.0.
 
 MILENA_KAFKA_TOOLS names a program with the verbs topics, configs, console-producer, java CLASS, 1.1.0 CLASS, libs …
+KAFKA_RELEASE tells it which release to run.
 """
 
 import functools
@@ -12,13 +13,14 @@ import subprocess
 from . import venvs
 from .wait import PATIENCE
 
+USUAL, NEWEST = "4.3.1", "4.4.0"
+# The Kafka of tests that name none.
+RELEASE = os.environ.get("KAFKA_RELEASE") or USUAL
 # A tool lives for two seconds; the optimising compiler would only keep a core busy.
 SHORT_LIVED = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -Xlog:disable"
 # Runs that load what most others do, hear nothing from the server that they are given, and end.
-LOADS_CLASSES = {
-    "4.3": ["console-consumer", "--topic", "none", "--timeout-ms", "1", "--bootstrap-server"],
-    "1.1.0": ["1.1.0", "kafka.tools.ConsoleProducer", "--topic", "none", "--broker-list"],
-}
+LOADS_CLASSES = ["console-consumer", "--topic", "none", "--timeout-ms", "1", "--bootstrap-server"]
+LOADS_OLD_CLASSES = ["1.1.0", "kafka.tools.ConsoleProducer", "--topic", "none", "--broker-list"]
 
 
 def kafka_tools():
@@ -36,26 +38,34 @@ def kcat():
 
 
 @functools.cache
-def libs():
-    """The folder of Kafka 4.3's jars."""
-    return subprocess.run([kafka_tools(), "libs"], check=True, capture_output=True, text=True).stdout.strip()
+def libs(release=RELEASE):
+    """The folder of that Kafka's jars."""
+    command = [kafka_tools(), "libs"]
+    return subprocess.run(command, check=True, capture_output=True, text=True, env=choosing(release)).stdout.strip()
+
+
+def choosing(release):
+    """The environment in which the program runs that release; 1.1.0 is a verb of its own."""
+    return {**os.environ, "KAFKA_RELEASE": USUAL if release == "1.1.0" else release}
 
 
 @functools.cache
-def options(release="4.3"):
+def options(release=RELEASE):
     """Of a JVM that begins with the classes that an earlier one left behind: a third of a tool's time is theirs."""
-    archive = venvs.CACHE / "java" / f"{release}-{os.stat(libs()).st_mtime_ns}.jsa"
+    is_old = release == "1.1.0"
+    archive = venvs.CACHE / "java" / f"{release}-{os.stat(libs(USUAL if is_old else release)).st_mtime_ns}.jsa"
     if not archive.exists():
         archive.parent.mkdir(parents=True, exist_ok=True)
         made = f"{archive}.{os.getpid()}"
+        loading = LOADS_OLD_CLASSES if is_old else LOADS_CLASSES
         with socket.create_server(("127.0.0.1", 0)) as silent:
             subprocess.run(
-                [kafka_tools(), *LOADS_CLASSES[release], f"127.0.0.1:{silent.getsockname()[1]}"],
+                [kafka_tools(), *loading, f"127.0.0.1:{silent.getsockname()[1]}"],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
                 timeout=PATIENCE,
-                env={**os.environ, "KAFKA_OPTS": f"{SHORT_LIVED} -XX:ArchiveClassesAtExit={made}"},
+                env={**choosing(release), "KAFKA_OPTS": f"{SHORT_LIVED} -XX:ArchiveClassesAtExit={made}"},
                 check=False,
             )
         # Another worker may have been first; a JVM that leaves none goes on without.
@@ -64,15 +74,12 @@ def options(release="4.3"):
     return f"{SHORT_LIVED} -XX:SharedArchiveFile={archive}"
 
 
-def environment(release="4.3"):
-    return {**os.environ, "KAFKA_OPTS": options(release)}
+def environment_of(arguments, release):
+    release = "1.1.0" if arguments[0] == "1.1.0" else release
+    return {**choosing(release), "KAFKA_OPTS": options(release)}
 
 
-def environment_of(arguments):
-    return environment(arguments[0] if arguments[0] in LOADS_CLASSES else "4.3")
-
-
-def run(*arguments, stdin=None):
+def run(*arguments, stdin=None, release=RELEASE):
     """Runs one of Kafka's tools to its end; the result has returncode, stdout and stderr as text."""
     return subprocess.run(
         [kafka_tools(), *map(str, arguments)],
@@ -80,7 +87,7 @@ def run(*arguments, stdin=None):
         capture_output=True,
         text=True,
         timeout=PATIENCE,
-        env=environment_of(arguments),
+        env=environment_of(arguments, release),
         check=False,
     )
 
@@ -109,8 +116,7 @@ def abort_transaction(bootstrap, topic, partition, offset):
     transactions(bootstrap, "abort", *place)
 
 
-def spawn(*arguments, **more):
+def spawn(*arguments, release=RELEASE, **more):
     """Starts one of Kafka's tools in a process group of its own, so that all of it can be killed."""
-    return subprocess.Popen(
-        [kafka_tools(), *map(str, arguments)], text=True, env=environment_of(arguments), start_new_session=True, **more
-    )
+    command, env = [kafka_tools(), *map(str, arguments)], environment_of(arguments, release)
+    return subprocess.Popen(command, text=True, env=env, start_new_session=True, **more)

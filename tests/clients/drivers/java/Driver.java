@@ -93,7 +93,14 @@ public class Driver {
         // Where a token is has to be allowed by whoever starts the program.
         System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls",
             SERVER.getProperty("sasl.oauthbearer.token.endpoint.url", ""));
-        return org.apache.kafka.common.utils.AppInfoParser.getVersion();
+        // The class that tells the version has moved between releases; the file that it reads has not.
+        Properties client = new Properties();
+        try (var file = Driver.class.getResourceAsStream("/kafka/kafka-version.properties")) {
+            client.load(file);
+        } catch (java.io.IOException error) {
+            throw new java.io.UncheckedIOException(error);
+        }
+        return client.getProperty("version");
     }
 
     static Properties properties(Object... pairs) {

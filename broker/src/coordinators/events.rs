@@ -10,6 +10,8 @@ pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
     for event in events {
         match event {
             Event::Work(work) => shard.work(|| work.run(), Coordinator::work_done),
+            Event::AssignShares(work) => shard.work(|| work.run(), Coordinator::shares_assigned),
+            Event::ShareJobsDue => shard.news.notify_one(),
             Event::Epoch { group_id, epoch, members } => {
                 info!(group = group_id, epoch, members, "partitions are shared out anew");
             }

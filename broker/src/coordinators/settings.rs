@@ -29,6 +29,8 @@ pub fn of(config: &BrokerConfig) -> Config {
         // The table of settings has the same names.
         consumer_migration: Migration::by_name(&config.group_consumer_migration).unwrap_or(Migration::BOTH),
         consumer_regex_refresh_ms: config.group_consumer_regex_refresh_ms,
+        share: Default::default(),
+        streams: Default::default(),
         offset_metadata_max_bytes: config.offset_metadata_max_bytes,
         offsets_retention_ms: config.offsets_retention_minutes.saturating_mul(60_000),
         // At least a second: the whole of the groups is looked at.

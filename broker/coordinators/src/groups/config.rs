@@ -2,6 +2,7 @@ use std::collections::HashMap;
 
 use crate::groups::consumer::assignor::Assignor;
 use crate::groups::coordinator::Migration;
+use crate::groups::{share, streams};
 
 /// Settings of the group coordinator, under Kafka's names, with Kafka's defaults.
 #[derive(Debug, Clone)]
@@ -26,6 +27,10 @@ pub struct Config {
     pub consumer_migration: Migration,
     /// `group.consumer.regex.refresh.interval.ms`.
     pub consumer_regex_refresh_ms: i64,
+    /// Of share groups.
+    pub share: share::Config,
+    /// Of Streams groups.
+    pub streams: streams::Config,
     /// `offset.metadata.max.bytes`, counted as Kafka counts it: in UTF-16 units.
     pub offset_metadata_max_bytes: usize,
     /// `offsets.retention.minutes`, in milliseconds.
@@ -36,7 +41,7 @@ pub struct Config {
     pub offset_commit_timeout_ms: i64,
 }
 
-/// Times of a group of the consumer protocol.
+/// Times of a group of the consumer protocol. Share groups have the same, with `share` in their names.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
     /// `group.consumer.session.timeout.ms`, or the group's own `consumer.session.timeout.ms`.
@@ -70,6 +75,8 @@ impl Default for Config {
             consumer_assignors: Assignor::ALL.to_vec(),
             consumer_migration: Migration::BOTH,
             consumer_regex_refresh_ms: 600_000,
+            share: share::Config::default(),
+            streams: streams::Config::default(),
             offset_metadata_max_bytes: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             offsets_retention_check_interval_ms: 600_000,

@@ -1,11 +1,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::groups::Error;
 use crate::groups::classic::{JoinResponse, SyncResponse};
 use crate::groups::consumer::{HeartbeatResponse, Work};
 use crate::groups::log::{EncodeError, Record};
 use crate::groups::offsets::{CommitResponse, DeleteOffsetsResponse};
+use crate::groups::{Error, share, streams};
 use crate::transactions::{Marker, Producer};
 use crate::{Guard, LogRecord};
 
@@ -21,6 +21,12 @@ pub enum Response {
     Sync(SyncResponse),
     /// To ConsumerGroupHeartbeat.
     ConsumerHeartbeat(HeartbeatResponse),
+    /// To ShareGroupHeartbeat.
+    ShareHeartbeat(HeartbeatResponse),
+    /// To AlterShareGroupOffsets and DeleteShareGroupOffsets.
+    ShareOffsets(share::OffsetsResponse),
+    /// To StreamsGroupHeartbeat.
+    StreamsHeartbeat(streams::HeartbeatResponse),
     /// To OffsetCommit.
     Commit(CommitResponse),
     /// To OffsetDelete.
@@ -40,6 +46,9 @@ impl Response {
             Self::Join(response) => Self::Join(JoinResponse::failed(error, response.member_id)),
             Self::Sync(_) => Self::Sync(SyncResponse::failed(error)),
             Self::ConsumerHeartbeat(_) => Self::ConsumerHeartbeat(Err(error.into())),
+            Self::ShareHeartbeat(_) => Self::ShareHeartbeat(Err(error.into())),
+            Self::ShareOffsets(_) => Self::ShareOffsets(Err(error.into())),
+            Self::StreamsHeartbeat(_) => Self::StreamsHeartbeat(Err(error.into())),
             Self::Commit(_) => Self::Commit(Err(error)),
             Self::DeleteOffsets(_) => Self::DeleteOffsets(Err(error)),
             Self::DeleteGroup(_) => Self::DeleteGroup(Err(error)),
@@ -97,6 +106,10 @@ pub enum Event {
     },
     /// The broker has to do this, and to say so by [`crate::groups::Coordinator::work_done`].
     Work(Work),
+    /// The broker has to do this, and to say so by [`crate::groups::Coordinator::shares_assigned`].
+    AssignShares(Arc<share::Assigning>),
+    /// [`crate::groups::Coordinator::take_share_jobs`] has something for share coordinators to do.
+    ShareJobsDue,
     /// A member was taken out of the group.
     MemberRemoved {
         /// The group.
@@ -182,6 +195,8 @@ pub(crate) enum Completion<R> {
     Assignment(crate::groups::classic::AssignmentWrite),
     /// A static member under a new member id is answered.
     StaticMember(crate::groups::classic::StaticMemberWrite),
+    /// Share coordinators may do this now.
+    ShareJob(Arc<share::StateJob>),
     /// The group is gone, and the request, if there is one, is answered.
     GroupDeleted(Option<R>),
 }

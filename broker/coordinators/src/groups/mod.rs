@@ -10,6 +10,8 @@
 //! |---|---|
 //! | `classic` | the protocol of JoinGroup and SyncGroup: one group, its members, its rebalances |
 //! | `consumer` | the protocol of ConsumerGroupHeartbeat: the coordinator assigns, members follow |
+//! | `share` | share groups: members, and which partitions have a state in `__share_group_state` |
+//! | `streams` | groups of the Streams protocol: the coordinator assigns tasks |
 //! | `offsets` | committed offsets of a group and when they expire |
 //! | `log` | the records of `__consumer_offsets`, in Kafka's own formats |
 //! | `coordinator` | all groups of a partition: timers, writes under way, loading, clean-up, copies of a mirror's groups |
@@ -26,6 +28,8 @@ mod error;
 pub mod log;
 pub mod offsets;
 mod partition;
+pub mod share;
+pub mod streams;
 
 pub use config::{Config, Timeouts};
 pub use coordinator::{Coordinator, CopiedMember, GroupListing, Migration, OffsetChange, Replay, Told};

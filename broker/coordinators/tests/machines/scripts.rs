@@ -476,7 +476,10 @@ fn show(response: &Response) -> String {
             format!("deleted {}", errors.collect::<Vec<_>>().join(" "))
         }
         Response::DeleteGroup(result) => format!("deleted {}", outcome(result.err())),
-        Response::ConsumerHeartbeat(_) => panic!("nobody here speaks the consumer protocol"),
+        Response::ConsumerHeartbeat(_)
+        | Response::ShareHeartbeat(_)
+        | Response::ShareOffsets(_)
+        | Response::StreamsHeartbeat(_) => panic!("members here speak the classic protocol"),
         Response::Copied(result) => format!("copied {}", outcome(result.err())),
         Response::EndTransaction(result) => format!("ended {}", outcome(result.err())),
     }

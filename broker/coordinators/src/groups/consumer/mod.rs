@@ -45,7 +45,7 @@ pub use requests::{
 use share_out::Lookup;
 pub(crate) use state::State;
 pub use topic_regex::{TopicRegex, Viewer, name_filter};
-pub(crate) use topics::KnownTopics;
+pub(crate) use topics::{KnownTopics, hash_topics};
 pub use topics::{Topic, Topics};
 use work::{Assigning, Resolving};
 pub use work::{Work, WorkDone};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::assignor::Assignor;
-use super::topics::{Topic, Topics};
+use super::topics::{Topic, Topics, hash_topics};
 use crate::groups::log::{
     ConsumerRecord, CurrentAssignment, GroupEpoch, HeldPartitions, MemberMetadata, Partitions, ResolvedRegex,
     Subscription, TargetEpoch,
@@ -183,18 +183,9 @@ impl State {
 
     /// Changes when a topic that members want comes, goes, or gets more partitions. 0 for no topics.
     pub(super) fn metadata_hash(&self, topics: &dyn Topics) -> i64 {
-        let mut found: Vec<Topic> =
-            self.subscriptions().flat_map(|subscription| self.topics_of(subscription, topics)).collect();
-        found.sort_unstable();
-        found.dedup();
-        // FNV-1a: the same in every release, for the log keeps it.
-        let bytes = found
-            .iter()
-            .flat_map(|topic| topic.id.into_bytes().into_iter().chain(topic.partitions.to_be_bytes()));
-        let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-        });
-        if found.is_empty() { 0 } else { i64::from_be_bytes(hash.to_be_bytes()) }
+        hash_topics(
+            self.subscriptions().flat_map(|subscription| self.topics_of(subscription, topics)).collect(),
+        )
     }
 
     pub(super) fn is_resolved(&self, regex: &str) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::offsets::tombstones;
-use super::{Coordinator, Slot};
+use super::{Coordinator, Group, Slot};
 use crate::DeletedTopic;
 use crate::groups::Effects;
 use crate::groups::classic::Context;
@@ -56,6 +56,9 @@ impl<R> Slot<R> {
         undecided: Vec<(Arc<str>, i32)>,
         cx: &mut Context<'_, R>,
     ) {
+        if let Group::Share(group) = &mut self.group {
+            group.topics_deleted(topics, cx);
+        }
         let mut gone = BTreeSet::from_iter(undecided);
         for topic in topics {
             let offsets = self.offsets.of_topic(&topic.name);

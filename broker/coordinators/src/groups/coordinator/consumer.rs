@@ -5,13 +5,12 @@ use std::sync::Arc;
 use super::group::Group;
 use super::{Coordinator, Slot};
 use crate::groups::classic::{self, Context};
-use crate::groups::config::{MAX_GROUPS, MAX_STRING_BYTES};
+use crate::groups::config::MAX_STRING_BYTES;
 use crate::groups::consumer::{
     Description, HeartbeatRequest, JOINING, KnownTopics, Refusal, State, Topics, WorkDone,
 };
 use crate::groups::effects::{Completion, Event};
 use crate::groups::log::Record;
-use crate::groups::offsets::Offsets;
 use crate::groups::{Effects, Error, Response, consumer};
 
 impl<R> Coordinator<R> {
@@ -51,19 +50,19 @@ impl<R> Coordinator<R> {
         if self.topics.is_none() {
             return Err(Error::CoordinatorLoadInProgress.into());
         }
-        if self.groups.contains_key(request.group_id.as_str()) {
-            return Ok(());
+        match self.groups.get(request.group_id.as_str()).map(|slot| &slot.group) {
+            Some(Group::Classic(_) | Group::Consumer(_)) => return Ok(()),
+            Some(Group::Share(_) | Group::Streams(_)) => {
+                let message = format!("Group {} is not a consumer group.", request.group_id);
+                return Err(Refusal::new(Error::GroupIdNotFound, message));
+            }
+            None => {}
         }
         if request.member_epoch != JOINING {
             return Err(Refusal::new(Error::GroupIdNotFound, "there is no such group"));
         }
-        if self.groups.len() >= MAX_GROUPS {
-            return Err(Error::CoordinatorNotAvailable.into());
-        }
-        let group_id: Arc<str> = request.group_id.as_str().into();
-        let group = Group::Consumer(consumer::Group::new(group_id.clone(), State::default()));
-        self.groups.insert(group_id, Slot::new(group, Offsets::default()));
-        Ok(())
+        Ok(self
+            .add_group(&request.group_id, |id| Group::Consumer(consumer::Group::new(id, State::default())))?)
     }
 
     /// Takes back what an [`Event::Work`] asked for.
@@ -72,7 +71,7 @@ impl<R> Coordinator<R> {
         self.run(&group_id, now_ms, effects, |slot, cx| match (&mut slot.group, done) {
             (Group::Consumer(group), WorkDone::Assigned(done)) => group.assigned(done, cx),
             (Group::Consumer(group), WorkDone::Resolved(done)) => group.resolved(done, cx),
-            (Group::Classic(_), _) => {}
+            _ => {}
         });
     }
 
@@ -81,7 +80,7 @@ impl<R> Coordinator<R> {
     pub fn describe_consumer(&self, group_id: &str) -> Option<Description> {
         match &self.groups.get(group_id)?.group {
             Group::Consumer(group) => Some(group.describe(&self.config)),
-            Group::Classic(_) => None,
+            _ => None,
         }
     }
 }
@@ -152,13 +151,11 @@ impl<R> Slot<R> {
         cx.out.write(group_id, records, Completion::None);
     }
 
-    /// A consumer of the classic protocol comes to a group of the other that has no members.
+    /// A consumer of the classic protocol comes to a consumer or Streams group that has no members.
     pub(super) fn make_room_for_classic(&mut self, cx: &mut Context<'_, R>) {
-        if let Group::Consumer(group) = &mut self.group
-            && group.is_deletable()
-        {
-            let group_id = group.group_id().clone();
-            let records = group.delete();
+        if matches!(self.group, Group::Consumer(_) | Group::Streams(_)) && self.group.is_deletable() {
+            let group_id = self.group.group_id().clone();
+            let records = self.group.delete(cx.time_of_day_ms());
             self.group = Group::Classic(classic::Group::new(group_id.clone(), cx.time_of_day_ms()));
             cx.out.write(group_id, records, Completion::None);
         }

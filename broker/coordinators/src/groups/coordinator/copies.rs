@@ -210,6 +210,10 @@ impl<R> Coordinator<R> {
     }
 
     fn admit_copy(&mut self, group_id: &str, now_ms: i64) -> Result<(), Error> {
+        // A share group is this cluster's own: nothing of the source replaces it.
+        if self.groups.get(group_id).is_some_and(|slot| matches!(slot.group, Group::Share(_))) {
+            return Err(Error::GroupIdNotFound);
+        }
         match self.groups.get(group_id).map(|slot| slot.group.validate_delete()) {
             None => self.create_group(group_id, now_ms),
             Some(Err(Error::GroupIdNotFound)) => Err(Error::CoordinatorNotAvailable),

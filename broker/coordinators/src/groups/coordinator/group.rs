@@ -1,30 +1,44 @@
-//! A group of either protocol.
+//! A group of any kind.
 
 use std::sync::Arc;
 
 use crate::groups::classic::{self, Context};
 use crate::groups::log::Record;
 use crate::groups::offsets::{CommitRequest, ExpiryBase};
-use crate::groups::{Error, Response, consumer};
+use crate::groups::{Error, Response, consumer, share, streams};
 
 /// One group.
 #[derive(Debug)]
 pub(super) enum Group<R> {
     Classic(classic::Group<R>),
     Consumer(consumer::Group<R>),
+    Share(Box<share::Group<R>>),
+    Streams(Box<streams::Group<R>>),
 }
 
-/// Asks the group that there is: both kinds have a method of that name.
+/// Asks the group that there is: all kinds have a method of that name.
 macro_rules! either {
     ($group:expr, $name:ident($($argument:expr),*)) => {
         match $group {
             Group::Classic(group) => group.$name($($argument),*),
             Group::Consumer(group) => group.$name($($argument),*),
+            Group::Share(group) => group.$name($($argument),*),
+            Group::Streams(group) => group.$name($($argument),*),
         }
     };
 }
 
 impl<R> Group<R> {
+    /// Kafka's name of the group's type.
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Classic(_) => "classic",
+            Self::Consumer(_) => "consumer",
+            Self::Share(_) => "share",
+            Self::Streams(_) => "streams",
+        }
+    }
+
     pub(super) fn group_id(&self) -> &Arc<str> {
         either!(self, group_id())
     }
@@ -81,6 +95,8 @@ impl<R> Group<R> {
                 vec![Record::Group { group_id: group.group_id().clone(), value: None }]
             }
             Self::Consumer(group) => group.delete(),
+            Self::Share(group) => group.delete(),
+            Self::Streams(group) => group.delete(),
         }
     }
 }

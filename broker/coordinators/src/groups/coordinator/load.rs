@@ -9,7 +9,7 @@ use crate::groups::consumer::{self, State};
 use crate::groups::effects::Outbox;
 use crate::groups::log::{DecodeError, GroupValue, OffsetKey, OffsetValue, Record};
 use crate::groups::offsets::{Offsets, UndecidedOffsets};
-use crate::groups::{Config, Effects};
+use crate::groups::{Config, Effects, share, streams};
 
 /// Builds a [`Coordinator`] from the records of its partition, oldest first.
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub struct Replay {
 struct Loaded {
     value: Option<GroupValue>,
     consumer: State,
+    share: Option<Box<share::State>>,
+    streams: Option<Box<streams::State>>,
     offsets: Offsets,
 }
 
@@ -37,6 +39,18 @@ impl crate::Replay for Replay {
             }
             Record::Consumer { group_id, record } => {
                 self.groups.entry(group_id.clone()).or_default().consumer.apply(record);
+                self.forget_if_gone(&group_id);
+            }
+            Record::Share { group_id, record } => {
+                let loaded = &mut self.groups.entry(group_id.clone()).or_default().share;
+                loaded.get_or_insert_default().apply(record);
+                loaded.take_if(|state| state.is_gone());
+                self.forget_if_gone(&group_id);
+            }
+            Record::Streams { group_id, record } => {
+                let loaded = &mut self.groups.entry(group_id.clone()).or_default().streams;
+                loaded.get_or_insert_default().apply(record);
+                loaded.take_if(|state| state.is_gone());
                 self.forget_if_gone(&group_id);
             }
             Record::Unknown { .. } => {}
@@ -79,7 +93,11 @@ impl Replay {
 
     fn forget_if_gone(&mut self, group_id: &str) {
         let gone = |loaded: &Loaded| {
-            loaded.value.is_none() && loaded.consumer.is_gone() && loaded.offsets.is_empty()
+            loaded.value.is_none()
+                && loaded.consumer.is_gone()
+                && loaded.share.is_none()
+                && loaded.streams.is_none()
+                && loaded.offsets.is_empty()
         };
         if self.groups.get(group_id).is_some_and(gone) {
             self.groups.remove(group_id);
@@ -91,18 +109,23 @@ impl Replay {
         let mut coordinator = Coordinator::new(config, now_ms);
         for (group_id, loaded) in self.groups {
             let generation = loaded.value.as_ref().and_then(CopiedGeneration::from_record);
-            let (group, copied) = match (loaded.value, generation) {
+            let id = || group_id.clone();
+            let share = loaded.share.map(|state| Group::Share(Box::new(share::Group::new(id(), *state))));
+            let streams =
+                loaded.streams.map(|state| Group::Streams(Box::new(streams::Group::new(id(), *state))));
+            let (group, copied) = match (share.or(streams), loaded.value, generation) {
+                (Some(group), ..) => (group, None),
                 _ if !loaded.consumer.is_gone() => {
                     let group = consumer::Group::new(group_id.clone(), loaded.consumer);
                     let copied = group.is_copy().then_some(Copied::Consumer);
                     (Group::Consumer(group), copied)
                 }
-                (_, Some(generation)) => {
+                (_, _, Some(generation)) => {
                     let group = generation.group(group_id.clone(), now_ms);
                     (Group::Classic(group), Some(Copied::Classic { generation, is_written: true }))
                 }
-                (Some(value), _) => (Group::Classic(classic::Group::load(group_id.clone(), value)), None),
-                (None, _) => (Group::Classic(classic::Group::new(group_id.clone(), now_ms)), None),
+                (_, Some(value), _) => (Group::Classic(classic::Group::load(group_id.clone(), value)), None),
+                (_, None, _) => (Group::Classic(classic::Group::new(group_id.clone(), now_ms)), None),
             };
             let mut slot = Slot::new(group, loaded.offsets);
             slot.copied = copied.map(Box::new);

@@ -7,6 +7,8 @@ mod group;
 mod load;
 mod machine;
 mod offsets;
+mod share;
+mod streams;
 mod transactions;
 mod writes;
 
@@ -29,6 +31,7 @@ use crate::groups::config::{MAX_GROUPS, MAX_STRING_BYTES};
 use crate::groups::consumer::KnownTopics;
 use crate::groups::effects::{Completion, Outbox};
 use crate::groups::offsets::{Offsets, UndecidedOffsets};
+use crate::groups::share::StateJob;
 use crate::groups::{Config, Effects, Error, Response};
 
 /// A group and its offsets.
@@ -70,6 +73,8 @@ pub struct Coordinator<R> {
     timers: BTreeSet<(i64, Arc<str>)>,
     writes: Writes<R>,
     undecided: UndecidedOffsets,
+    /// What share coordinators are to do, and the broker has not taken yet.
+    share_jobs: Vec<Arc<StateJob>>,
     cleanup_at_ms: i64,
     /// The cluster's topics, once they are known here.
     topics: Option<KnownTopics>,
@@ -84,7 +89,7 @@ pub struct Coordinator<R> {
 pub struct GroupListing {
     /// The group's id.
     pub group_id: String,
-    /// `classic` or `consumer`: who shares the partitions out.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
     /// Empty for a group that nobody has joined.
     pub protocol_type: String,
@@ -101,6 +106,7 @@ impl<R> Coordinator<R> {
             timers: BTreeSet::new(),
             writes: Writes::default(),
             undecided: UndecidedOffsets::default(),
+            share_jobs: Vec::new(),
             cleanup_at_ms,
             topics: None,
             ahead_ms: 0,
@@ -121,6 +127,10 @@ impl<R> Coordinator<R> {
             match &mut slot.group {
                 Group::Classic(group) => group.join(request, token, cx),
                 Group::Consumer(group) => group.join(request, token, cx),
+                Group::Share(_) | Group::Streams(_) => {
+                    let response = JoinResponse::failed(Error::InconsistentGroupProtocol, String::new());
+                    cx.out.reply(token, Response::Join(response));
+                }
             }
         });
     }
@@ -153,13 +163,24 @@ impl<R> Coordinator<R> {
     }
 
     fn create_group(&mut self, group_id: &str, now_ms: i64) -> Result<(), Error> {
+        let time_of_day_ms = now_ms.saturating_add(self.ahead_ms);
+        self.add_group(group_id, |id| Group::Classic(classic::Group::new(id, time_of_day_ms)))
+    }
+
+    /// Adds a group of an id that none has, if there is room.
+    fn add_group(&mut self, group_id: &str, make: impl FnOnce(Arc<str>) -> Group<R>) -> Result<(), Error> {
         if self.groups.len() >= MAX_GROUPS {
             return Err(Error::CoordinatorNotAvailable);
         }
         let group_id: Arc<str> = group_id.into();
-        let group = classic::Group::new(group_id.clone(), now_ms.saturating_add(self.ahead_ms));
-        self.groups.insert(group_id, Slot::new(Group::Classic(group), Offsets::default()));
+        self.groups.insert(group_id.clone(), Slot::new(make(group_id), Offsets::default()));
         Ok(())
+    }
+
+    /// `classic`, `consumer`, `share` or `streams`; nothing if there is no such group.
+    #[must_use]
+    pub fn kind_of(&self, group_id: &str) -> Option<&'static str> {
+        self.groups.get(group_id).map(|slot| slot.group.kind())
     }
 
     /// SyncGroup. The answer is a [`Response::Sync`].
@@ -176,6 +197,9 @@ impl<R> Coordinator<R> {
         self.run(&group_id, now_ms, effects, |slot, cx| match &mut slot.group {
             Group::Classic(group) => group.sync(request, token, cx),
             Group::Consumer(group) => group.sync(&request, token, cx),
+            Group::Share(_) | Group::Streams(_) => {
+                cx.out.reply(token, Response::Sync(SyncResponse::failed(Error::UnknownMemberId)));
+            }
         });
     }
 
@@ -195,6 +219,7 @@ impl<R> Coordinator<R> {
                 let cx = Context { config, now_ms, ahead_ms: self.ahead_ms, topics, out: &mut out };
                 group.classic_heartbeat(request, &cx)
             }
+            Group::Share(_) | Group::Streams(_) => Err(Error::UnknownMemberId),
         };
         // Hardly ever: a session that began anew ends later than it would have.
         if slot.scheduled_ms.is_none_or(|scheduled_ms| slot.group.wake_at_ms() < scheduled_ms) {
@@ -216,14 +241,15 @@ impl<R> Coordinator<R> {
     ) -> Result<Vec<LeftMember>, Error> {
         check_group_id(group_id)?;
         self.resume_copy(group_id, now_ms, effects);
+        let unknown = |member| LeftMember { member, error: Some(Error::UnknownMemberId) };
         if self.groups.contains_key(group_id) {
             let left = self.run(group_id, now_ms, effects, |slot, cx| match &mut slot.group {
                 Group::Classic(group) => group.leave(members, cx),
                 Group::Consumer(group) => group.classic_leave(members, cx),
+                Group::Share(_) | Group::Streams(_) => Ok(members.into_iter().map(unknown).collect()),
             });
             return left.unwrap_or(Err(Error::CoordinatorNotAvailable));
         }
-        let unknown = |member| LeftMember { member, error: Some(Error::UnknownMemberId) };
         Ok(members.into_iter().map(unknown).collect())
     }
 
@@ -236,7 +262,10 @@ impl<R> Coordinator<R> {
         if let Err(error) = slot.group.validate_delete() {
             return effects.replies.push((token, Response::DeleteGroup(Err(error))));
         }
-        self.run(group_id, now_ms, effects, |slot, cx| slot.delete(Some(token), cx));
+        self.run(group_id, now_ms, effects, |slot, cx| match &mut slot.group {
+            Group::Share(group) => group.begin_deletion(token, cx),
+            _ => slot.delete(Some(token), cx),
+        });
     }
 
     /// DescribeGroups, one group; nothing if there is none of the classic protocol.
@@ -248,9 +277,12 @@ impl<R> Coordinator<R> {
     /// ListGroups, in no order.
     pub fn list(&self) -> impl Iterator<Item = GroupListing> {
         self.groups.iter().map(|(group_id, slot)| {
-            let (kind, protocol_type, state) = match &slot.group {
-                Group::Classic(group) => ("classic", group.protocol_type(), group.state().name()),
-                Group::Consumer(group) => ("consumer", classic::CONSUMER, group.state_name()),
+            let kind = slot.group.kind();
+            let (protocol_type, state) = match &slot.group {
+                Group::Classic(group) => (group.protocol_type(), group.state().name()),
+                Group::Consumer(group) => (classic::CONSUMER, group.state_name()),
+                Group::Share(group) => (kind, group.state_name()),
+                Group::Streams(group) => (kind, group.state_name()),
             };
             let (group_id, protocol_type) = (group_id.to_string(), protocol_type.to_owned());
             GroupListing { group_id, kind, protocol_type, state }
@@ -262,7 +294,7 @@ impl<R> Coordinator<R> {
     pub fn group(&self, group_id: &str) -> Option<&classic::Group<R>> {
         match &self.groups.get(group_id)?.group {
             Group::Classic(group) => Some(group),
-            Group::Consumer(_) => None,
+            _ => None,
         }
     }
 

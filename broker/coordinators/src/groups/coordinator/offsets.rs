@@ -32,6 +32,11 @@ impl<R> Coordinator<R> {
             {
                 Err(Error::UnsupportedVersion)
             }
+            Some(Group::Streams(group))
+                if !request.knows_group_id_not_found && group.has_epochs(&request.member_id) =>
+            {
+                Err(Error::UnsupportedVersion)
+            }
             _ => Ok(()),
         }
     }
@@ -66,7 +71,8 @@ impl<R> Coordinator<R> {
     ) -> Result<(), Error> {
         match self.groups.get(group_id).map(|slot| &slot.group) {
             Some(Group::Consumer(group)) => group.validate_fetch(member_id, member_epoch),
-            Some(Group::Classic(_)) | None => Ok(()),
+            Some(Group::Streams(group)) => group.validate_fetch(member_id, member_epoch),
+            Some(Group::Classic(_) | Group::Share(_)) | None => Ok(()),
         }
     }
 

@@ -7,7 +7,7 @@ use super::{Coordinator, Group};
 use crate::groups::classic::Context;
 use crate::groups::effects::{Completion, Outbox, Part, Submission};
 use crate::groups::log::{OffsetKey, OffsetValue, Record};
-use crate::groups::{Effects, Error, Response};
+use crate::groups::{Effects, Error, Event, Response};
 use crate::{Guard, InTransaction, Write, WriteId};
 
 /// A write that is not committed yet.
@@ -196,6 +196,10 @@ impl<R> Coordinator<R> {
                 if let Group::Classic(group) = &mut slot.group {
                     group.static_member_written(write, &mut cx);
                 }
+            }
+            (Completion::ShareJob(job), _) => {
+                self.share_jobs.push(job);
+                cx.out.events.push(Event::ShareJobsDue);
             }
             (Completion::GroupDeleted(token), _) => {
                 if let Some(token) = token {

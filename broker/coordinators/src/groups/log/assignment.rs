@@ -143,25 +143,35 @@ fn read_list(reader: &mut Reader<'_>) -> Result<Vec<i32>, DecodeError> {
 pub(super) fn encode_target(topics: &Partitions) -> Result<Vec<u8>, EncodeError> {
     let mut out = Vec::with_capacity(64);
     put_i16(&mut out, VERSION);
-    put_compact_length(&mut out, topics.len())?;
-    for (topic_id, partitions) in topics {
-        out.extend_from_slice(topic_id.as_bytes());
-        put_compact_length(&mut out, partitions.len())?;
-        partitions.iter().for_each(|partition| put_i32(&mut out, *partition));
-        put_varint(&mut out, 0);
-    }
+    put_partitions(&mut out, topics)?;
     put_varint(&mut out, 0);
     Ok(out)
 }
 
 pub(super) fn decode_target(bytes: &[u8]) -> Result<Partitions, DecodeError> {
     let mut reader = versioned(bytes, VERSION)?;
+    let topics = read_partitions(&mut reader)?;
+    reader.tagged_fields(|_, _| Ok(()))?;
+    Ok(topics)
+}
+
+pub(super) fn put_partitions(out: &mut Vec<u8>, topics: &Partitions) -> Result<(), EncodeError> {
+    put_compact_length(out, topics.len())?;
+    for (topic_id, partitions) in topics {
+        out.extend_from_slice(topic_id.as_bytes());
+        put_compact_length(out, partitions.len())?;
+        partitions.iter().for_each(|partition| put_i32(out, *partition));
+        put_varint(out, 0);
+    }
+    Ok(())
+}
+
+pub(super) fn read_partitions(reader: &mut Reader<'_>) -> Result<Partitions, DecodeError> {
     let mut topics = Partitions::new();
     for _ in 0..reader.compact_list_length()? {
         let topic_id = reader.uuid()?;
-        topics.entry(topic_id).or_default().extend(read_list(&mut reader)?);
+        topics.entry(topic_id).or_default().extend(read_list(reader)?);
         reader.tagged_fields(|_, _| Ok(()))?;
     }
-    reader.tagged_fields(|_, _| Ok(()))?;
     Ok(topics)
 }

@@ -125,11 +125,11 @@ impl GroupEpoch {
 }
 
 impl TargetEpoch {
-    fn encode(&self) -> Result<Vec<u8>, EncodeError> {
+    pub(super) fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         encode_epoch(self.epoch, self.timestamp_ms)
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (epoch, timestamp_ms) = decode_epoch(bytes)?;
         Ok(Self { epoch, timestamp_ms })
     }

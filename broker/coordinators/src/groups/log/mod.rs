@@ -1,9 +1,11 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka writes them.
 //!
 //! A key begins with a 16-bit version that tells what the record is about: 0 and 1 a committed offset, 2 the
-//! metadata of a classic group, 3 to 8 and 16 a group of the consumer protocol. A value begins with the version of
+//! metadata of a classic group, 3 to 8 and 16 a group of the consumer protocol, 10 to 15 a share group, 17 and above a
+//! Streams group. A value begins with the version of
 //! its own format; a record without a value takes back what its key names. The formats are the schemas
-//! `OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey`, `GroupMetadataValue` and `ConsumerGroup…` of Kafka.
+//! `OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey`, `GroupMetadataValue`, `ConsumerGroup…`, `ShareGroup…` and
+//! `StreamsGroup…` of Kafka.
 
 mod assignment;
 pub(crate) mod codec;
@@ -11,12 +13,15 @@ mod consumer_group;
 mod consumer_member;
 mod group_metadata;
 mod offset_commit;
+mod share_group;
+pub mod streams;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use codec::{Reader, put_i16, put_string};
+use streams::StreamsRecord;
 
 pub use assignment::{CurrentAssignment, HeldPartitions, MemberState, Partitions};
 pub use codec::{DecodeError, EncodeError};
@@ -24,6 +29,7 @@ pub use consumer_group::{ConsumerRecord, GroupEpoch, ResolvedRegex, TargetEpoch}
 pub use consumer_member::{ClassicMember, MemberMetadata, Subscription};
 pub use group_metadata::{GroupValue, MemberValue};
 pub use offset_commit::{OffsetKey, OffsetValue};
+pub use share_group::{NamedPartitions, ShareAssignment, ShareMember, ShareRecord, StatePartitions};
 
 use crate::LogRecord;
 
@@ -55,6 +61,20 @@ pub enum Record {
         /// What the record says of it.
         record: ConsumerRecord,
     },
+    /// Something about a share group.
+    Share {
+        /// The group.
+        group_id: Arc<str>,
+        /// What the record says of it.
+        record: ShareRecord,
+    },
+    /// Something about a Streams group.
+    Streams {
+        /// The group.
+        group_id: Arc<str>,
+        /// What the record says of it.
+        record: StreamsRecord,
+    },
     /// A record of a kind that this coordinator does not keep. It is left alone.
     Unknown {
         /// The version in its key.
@@ -81,6 +101,8 @@ impl Record {
                 value.as_ref().map(GroupValue::encode).transpose()?
             }
             Self::Consumer { group_id, record } => record.encode(group_id, &mut key)?,
+            Self::Share { group_id, record } => record.encode(group_id, &mut key)?,
+            Self::Streams { group_id, record } => record.encode(group_id, &mut key)?,
             Self::Unknown { .. } => return Err(EncodeError),
         };
         Ok(LogRecord { key: Bytes::from(key), value: value.map(Bytes::from) })
@@ -101,10 +123,18 @@ impl Record {
                 group_id: reader.string()?.into(),
                 value: value.map(GroupValue::decode).transpose()?,
             }),
-            key_version => match ConsumerRecord::decode(key_version, &mut reader, value)? {
-                Some((group_id, record)) => Ok(Self::Consumer { group_id, record }),
-                None => Ok(Self::Unknown { key_version }),
-            },
+            key_version => {
+                if let Some((group_id, record)) = ConsumerRecord::decode(key_version, &mut reader, value)? {
+                    return Ok(Self::Consumer { group_id, record });
+                }
+                if let Some((group_id, record)) = ShareRecord::decode(key_version, &mut reader, value)? {
+                    return Ok(Self::Share { group_id, record });
+                }
+                if let Some((group_id, record)) = StreamsRecord::decode(key_version, &mut reader, value)? {
+                    return Ok(Self::Streams { group_id, record });
+                }
+                Ok(Self::Unknown { key_version })
+            }
         }
     }
 }

@@ -1,0 +1,312 @@
+//! What a share group has its share coordinators do: write first states, reset them, delete them.
+//!
+//! A job is handed out once a record that names its partitions is committed, so no state is ever left without a group that
+//! knows of it. Each job has a state epoch above those before it, so one that comes late from a former coordinator is
+//! fenced, and cannot undo what members have acknowledged since.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::{Group, NEVER, StartOffsets};
+use crate::DeletedTopic;
+use crate::groups::Error;
+use crate::groups::classic::Context;
+use crate::groups::consumer::Topics;
+use crate::groups::effects::{Completion, Response};
+use crate::groups::log::{ShareRecord, StatePartitions};
+
+/// The start offset of a partition whose leader is to choose one.
+const NOT_BEGUN: i64 = -1;
+/// How long a request waits for its job at most.
+const MAX_WAIT_MS: i64 = 25_000;
+
+/// Something that share coordinators are to do for a group. [`crate::groups::Coordinator::share_job_done`] follows.
+#[derive(Debug)]
+pub struct StateJob {
+    /// The group.
+    pub group_id: Arc<str>,
+    /// Fences jobs before it.
+    pub state_epoch: i32,
+    /// What is to happen, by topic id and partition.
+    pub changes: BTreeMap<(Uuid, i32), StateChange>,
+}
+
+/// What is to happen to the state of a share partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StateChange {
+    /// It begins anew at this offset; -1 leaves that to `share.auto.offset.reset`.
+    Initialize(i64),
+    /// It goes.
+    Delete,
+}
+
+/// Why the state of a share partition was not changed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    /// Kafka's error code.
+    pub code: i16,
+    /// What people read.
+    pub message: String,
+}
+
+/// By topic id and partition.
+pub type Failures = BTreeMap<(Uuid, i32), Failure>;
+
+/// A job that is under way.
+#[derive(Debug)]
+pub(super) struct Running<R> {
+    job: Arc<StateJob>,
+    purpose: Purpose,
+    /// The client that waits for it, and until when.
+    client: Option<(R, i64)>,
+}
+
+#[derive(Debug)]
+enum Purpose {
+    /// Members subscribe to the partitions.
+    Subscribed,
+    /// The same, after a failure.
+    SubscribedAgain,
+    /// AlterShareGroupOffsets or DeleteShareGroupOffsets, and what of it has failed already.
+    Offsets(Failures),
+    /// DeleteGroups.
+    DeleteGroup,
+}
+
+impl<R> Running<R> {
+    pub(super) fn deadline_ms(&self) -> i64 {
+        self.client.as_ref().map_or(NEVER, |(_, deadline_ms)| *deadline_ms)
+    }
+
+    /// Sends the client away; the job goes on.
+    pub(super) fn give_up(&mut self, error: Error) -> Option<(R, Response)> {
+        let response = match self.purpose {
+            Purpose::DeleteGroup => Response::DeleteGroup(Err(error)),
+            _ => Response::ShareOffsets(Err(error.into())),
+        };
+        Some((self.client.take()?.0, response))
+    }
+}
+
+impl<R> Group<R> {
+    pub(super) fn is_being_deleted(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| matches!(running.purpose, Purpose::DeleteGroup))
+    }
+
+    /// Whether the assignor waits for the job. Partitions that have failed before do not keep members from the others.
+    pub(super) fn holds_up_targets(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| !matches!(running.purpose, Purpose::SubscribedAgain))
+    }
+
+    /// Has a first state written for the partitions that members want and that have none.
+    pub(super) fn initialize_subscribed(&mut self, topics: &dyn Topics, cx: &mut Context<'_, R>) {
+        if self.running.is_some() || self.initialize_at_ms > cx.now_ms {
+            return;
+        }
+        self.initialize_at_ms = NEVER;
+        let mut offsets = StartOffsets::new();
+        for topic in self.state.subscribed(topics).into_values() {
+            let initialized = self.state.initialized(&topic);
+            let missing =
+                (0..topic.partitions).filter(|index| initialized.is_none_or(|all| !all.contains(index)));
+            offsets.extend(missing.map(|index| ((topic.id, index), NOT_BEGUN)));
+        }
+        if !offsets.is_empty() {
+            let tried = self.state.partitions.as_ref().map(|partitions| &partitions.initializing);
+            let is_again =
+                offsets.keys().all(|(topic_id, _)| tried.is_some_and(|all| all.contains_key(topic_id)));
+            let purpose = if is_again { Purpose::SubscribedAgain } else { Purpose::Subscribed };
+            self.initialize(offsets, purpose, None, cx);
+        }
+    }
+
+    /// AlterShareGroupOffsets, for partitions that exist.
+    pub(crate) fn alter_offsets(&mut self, offsets: StartOffsets, token: R, cx: &mut Context<'_, R>) {
+        if offsets.is_empty() {
+            return cx.out.reply(token, Response::ShareOffsets(Ok(Failures::new())));
+        }
+        self.initialize(offsets, Purpose::Offsets(Failures::new()), Some(token), cx);
+    }
+
+    fn initialize(
+        &mut self,
+        offsets: StartOffsets,
+        purpose: Purpose,
+        client: Option<R>,
+        cx: &mut Context<'_, R>,
+    ) {
+        let mut partitions = self.state_partitions();
+        for (topic_id, index) in offsets.keys() {
+            let name = || cx.topics.and_then(|known| known.topics.name(*topic_id)).unwrap_or_default();
+            let topic = partitions.initializing.entry(*topic_id);
+            topic.or_insert_with(|| (name().to_string(), BTreeSet::new())).1.insert(*index);
+            partitions.deleting.remove(topic_id);
+        }
+        let changes = offsets.into_iter().map(|(key, offset)| (key, StateChange::Initialize(offset)));
+        self.start_job(changes.collect(), partitions, purpose, client, cx);
+    }
+
+    /// DeleteShareGroupOffsets, for topics that exist.
+    pub(crate) fn delete_offsets(&mut self, topic_ids: &BTreeSet<Uuid>, token: R, cx: &mut Context<'_, R>) {
+        let known = self.topics_with_state();
+        let nothing = Failure {
+            code: Error::UnknownTopicOrPartition.code(),
+            message: "There is no offset information to delete.".to_owned(),
+        };
+        let failures =
+            topic_ids.difference(&known).map(|topic_id| ((*topic_id, 0), nothing.clone())).collect();
+        if topic_ids.is_disjoint(&known) {
+            return cx.out.reply_when_committed(&self.group_id, token, Response::ShareOffsets(Ok(failures)));
+        }
+        self.delete_states(&(topic_ids & &known), Purpose::Offsets(failures), token, cx);
+    }
+
+    /// DeleteGroups: the states go first, and the group when [`Self::job_done`] says so.
+    pub(crate) fn begin_deletion(&mut self, token: R, cx: &mut Context<'_, R>) {
+        self.delete_states(&self.topics_with_state(), Purpose::DeleteGroup, token, cx);
+    }
+
+    fn delete_states(
+        &mut self,
+        topic_ids: &BTreeSet<Uuid>,
+        purpose: Purpose,
+        token: R,
+        cx: &mut Context<'_, R>,
+    ) {
+        let (mut partitions, mut changes) = (self.state_partitions(), BTreeMap::new());
+        for topic_id in topic_ids {
+            // The record names no partitions of a topic whose deletion has begun: any may have a state.
+            if partitions.deleting.contains_key(topic_id) {
+                let topic = cx.topics.and_then(|known| known.topics.topic(&known.topics.name(*topic_id)?));
+                let all = 0..topic.map_or(0, |topic| topic.partitions);
+                changes.extend(all.map(|index| ((*topic_id, index), StateChange::Delete)));
+            }
+            let known = [partitions.initializing.remove(topic_id), partitions.initialized.remove(topic_id)];
+            for (name, indexes) in known.into_iter().flatten() {
+                changes.extend(indexes.into_iter().map(|index| ((*topic_id, index), StateChange::Delete)));
+                partitions.deleting.insert(*topic_id, name);
+            }
+        }
+        self.start_job(changes, partitions, purpose, Some(token), cx);
+    }
+
+    fn start_job(
+        &mut self,
+        changes: BTreeMap<(Uuid, i32), StateChange>,
+        partitions: StatePartitions,
+        purpose: Purpose,
+        client: Option<R>,
+        cx: &mut Context<'_, R>,
+    ) {
+        let mut records = Vec::new();
+        if self.state.epoch() <= self.last_job_epoch {
+            self.raise_epoch(self.metadata_hash(), &mut records);
+        }
+        self.last_job_epoch = self.state.epoch();
+        self.put(ShareRecord::StatePartitions(Some(partitions)), &mut records);
+        let (group_id, state_epoch) = (self.group_id.clone(), self.last_job_epoch);
+        let job = Arc::new(StateJob { group_id: group_id.clone(), state_epoch, changes });
+        cx.out.write(group_id, self.records(records), Completion::ShareJob(job.clone()));
+        let client = client.map(|token| (token, cx.now_ms.saturating_add(MAX_WAIT_MS)));
+        let running = Running { job, purpose, client };
+        self.arm(running.deadline_ms());
+        self.running = Some(running);
+    }
+
+    /// Notes what has come of a job. Where the group is to be deleted now, returns the client that waits for that, if any.
+    pub(crate) fn job_done(
+        &mut self,
+        job: &Arc<StateJob>,
+        mut failures: Failures,
+        cx: &mut Context<'_, R>,
+    ) -> Option<Option<R>> {
+        let running = self.running.take_if(|running| Arc::ptr_eq(&running.job, job))?;
+        let client = running.client.map(|(token, _)| token);
+        let has_failed = !failures.is_empty();
+        if matches!(running.purpose, Purpose::DeleteGroup) && !has_failed {
+            return Some(client);
+        }
+        self.note_outcome(job, &failures, cx);
+        let response = match running.purpose {
+            Purpose::Subscribed | Purpose::SubscribedAgain => {
+                if has_failed {
+                    let interval_ms = i64::from(self.timeouts(cx).heartbeat_interval_ms);
+                    self.initialize_at_ms = cx.now_ms.saturating_add(interval_ms / 2);
+                }
+                None
+            }
+            Purpose::Offsets(earlier) => {
+                failures.extend(earlier);
+                Some(Response::ShareOffsets(Ok(failures)))
+            }
+            Purpose::DeleteGroup => Some(Response::DeleteGroup(Err(Error::CoordinatorNotAvailable))),
+        };
+        if let Some((token, response)) = client.zip(response) {
+            cx.out.reply_when_committed(&self.group_id, token, response);
+        }
+        self.start_work(cx);
+        None
+    }
+
+    fn note_outcome(&mut self, job: &StateJob, failures: &Failures, cx: &mut Context<'_, R>) {
+        let mut partitions = self.state_partitions();
+        let failed: BTreeSet<Uuid> = failures.keys().map(|(topic_id, _)| *topic_id).collect();
+        for (&(topic_id, index), change) in job.changes.iter().filter(|(key, _)| !failures.contains_key(*key))
+        {
+            match change {
+                StateChange::Initialize(_) => mark_initialized(&mut partitions, topic_id, index),
+                StateChange::Delete if failed.contains(&topic_id) => {}
+                StateChange::Delete => _ = partitions.deleting.remove(&topic_id),
+            }
+        }
+        if self.state.partitions.as_ref() == Some(&partitions) {
+            return;
+        }
+        let mut records = Vec::new();
+        self.put(ShareRecord::StatePartitions(Some(partitions)), &mut records);
+        if !self.is_empty() {
+            self.raise_epoch(self.metadata_hash(), &mut records);
+        }
+        self.write(&records, cx);
+    }
+
+    /// Forgets the states of topics that are gone. Share coordinators drop them by themselves.
+    pub(crate) fn topics_deleted(&mut self, topics: &[DeletedTopic], cx: &mut Context<'_, R>) {
+        let mut partitions = self.state_partitions();
+        for topic_id in topics.iter().filter_map(|topic| topic.topic_id) {
+            partitions.initializing.remove(&topic_id);
+            partitions.initialized.remove(&topic_id);
+            partitions.deleting.remove(&topic_id);
+        }
+        if !self.is_dead && self.state.partitions.as_ref().is_some_and(|last| *last != partitions) {
+            let mut records = Vec::new();
+            self.put(ShareRecord::StatePartitions(Some(partitions)), &mut records);
+            self.write(&records, cx);
+        }
+    }
+
+    fn state_partitions(&self) -> StatePartitions {
+        self.state.partitions.clone().unwrap_or_default()
+    }
+
+    /// The topics of which share coordinators may have a state.
+    fn topics_with_state(&self) -> BTreeSet<Uuid> {
+        let Some(StatePartitions { initializing, initialized, deleting }) = &self.state.partitions else {
+            return BTreeSet::new();
+        };
+        initializing.keys().chain(initialized.keys()).chain(deleting.keys()).copied().collect()
+    }
+}
+
+/// Of a topic that was deleted meanwhile nothing is noted.
+fn mark_initialized(partitions: &mut StatePartitions, topic_id: Uuid, index: i32) {
+    let initializing = &mut partitions.initializing;
+    let Some((name, indexes)) = initializing.get_mut(&topic_id) else { return };
+    indexes.remove(&index);
+    partitions.initialized.entry(topic_id).or_insert_with(|| (name.clone(), BTreeSet::new())).1.insert(index);
+    if indexes.is_empty() {
+        initializing.remove(&topic_id);
+    }
+}

@@ -1,0 +1,135 @@
+//! What the log says of a share group. Every change of it is a record that is applied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::groups::consumer::{Topic, Topics};
+use crate::groups::log::{
+    GroupEpoch, Partitions, ShareAssignment, ShareMember, ShareRecord, StatePartitions, TargetEpoch,
+};
+
+/// The epoch of a group and of its targets before any record: a member without a target needs one above 0.
+const FIRST_EPOCH: i32 = 1;
+
+/// Names of topics.
+pub(super) type Subscription = Arc<BTreeSet<String>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    /// The group's epoch; nothing if the log has no such group.
+    pub(super) epoch: Option<GroupEpoch>,
+    target_epoch: Option<TargetEpoch>,
+    /// In boxes: a tree begins with room for eleven.
+    pub(super) members: BTreeMap<Arc<str>, Box<Member>>,
+    targets: BTreeMap<Arc<str>, Arc<Partitions>>,
+    /// What members subscribe to, and how many subscribe to just that.
+    subscriptions: BTreeMap<Subscription, usize>,
+    pub(super) partitions: Option<StatePartitions>,
+}
+
+/// A member as its records tell.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) metadata: ShareMember,
+    pub(super) current: ShareAssignment,
+}
+
+impl State {
+    /// Takes over a record.
+    pub(crate) fn apply(&mut self, record: ShareRecord) {
+        match record {
+            ShareRecord::Epoch(epoch) => self.epoch = epoch,
+            ShareRecord::TargetEpoch(epoch) => self.target_epoch = epoch,
+            ShareRecord::Member(id, Some(metadata)) => self.set_metadata(id, metadata),
+            ShareRecord::Member(id, None) => {
+                if let Some(member) = self.members.remove(&id) {
+                    self.unsubscribe(&member.metadata.topics);
+                }
+            }
+            ShareRecord::Current(id, current) => {
+                // Compaction may have left a newer record of what the member says about itself: that one comes later.
+                if current.is_some() && !self.members.contains_key(&id) {
+                    self.set_metadata(id.clone(), ShareMember::default());
+                }
+                if let Some(member) = self.members.get_mut(&id) {
+                    member.current = current.unwrap_or_default();
+                }
+            }
+            ShareRecord::Target(id, Some(target)) => _ = self.targets.insert(id, Arc::new(target)),
+            ShareRecord::Target(id, None) => _ = self.targets.remove(&id),
+            ShareRecord::StatePartitions(partitions) => self.partitions = partitions,
+        }
+    }
+
+    fn set_metadata(&mut self, id: Arc<str>, mut metadata: ShareMember) {
+        if let Some((shared, _)) = self.subscriptions.get_key_value(&metadata.topics) {
+            metadata.topics = shared.clone();
+        }
+        *self.subscriptions.entry(metadata.topics.clone()).or_default() += 1;
+        match self.members.get_mut(&id) {
+            Some(member) => {
+                let last = std::mem::replace(&mut member.metadata, metadata);
+                self.unsubscribe(&last.topics);
+            }
+            None => _ = self.members.insert(id, Box::new(Member { metadata, current: Default::default() })),
+        }
+    }
+
+    fn unsubscribe(&mut self, topics: &Subscription) {
+        if let Some(count) = self.subscriptions.get_mut(topics) {
+            *count = count.saturating_sub(1);
+            if *count == 0 {
+                self.subscriptions.remove(topics);
+            }
+        }
+    }
+
+    /// Whether the log has nothing of such a group. After compaction its records come in any order.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.epoch.is_none()
+            && self.target_epoch.is_none()
+            && self.partitions.is_none()
+            && self.members.is_empty()
+            && self.targets.is_empty()
+    }
+
+    pub(super) fn epoch(&self) -> i32 {
+        self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
+    }
+
+    pub(super) fn target_epoch(&self) -> i32 {
+        self.target_epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
+    }
+
+    /// What a member is to have.
+    pub(super) fn target(&self, id: &str) -> Arc<Partitions> {
+        self.targets.get(id).cloned().unwrap_or_default()
+    }
+
+    /// What members subscribe to, each once.
+    pub(super) fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
+        self.subscriptions.keys()
+    }
+
+    /// The topics that members subscribe to and that exist, by name.
+    pub(super) fn subscribed(&self, topics: &dyn Topics) -> BTreeMap<&str, Topic> {
+        let names = self.subscriptions().flat_map(|names| names.iter());
+        names.filter_map(|name| Some((name.as_str(), topics.topic(name)?))).collect()
+    }
+
+    /// The partitions of a topic that have a state.
+    pub(super) fn initialized(&self, topic: &Topic) -> Option<&BTreeSet<i32>> {
+        self.partitions.as_ref()?.initialized.get(&topic.id).map(|(_, partitions)| partitions)
+    }
+
+    /// Takes everything back that the log says.
+    pub(super) fn tombstones(&self) -> Vec<ShareRecord> {
+        let mut records: Vec<ShareRecord> =
+            self.members.keys().map(|id| ShareRecord::Current(id.clone(), None)).collect();
+        records.extend(self.targets.keys().map(|id| ShareRecord::Target(id.clone(), None)));
+        records.push(ShareRecord::TargetEpoch(None));
+        records.extend(self.members.keys().map(|id| ShareRecord::Member(id.clone(), None)));
+        records.extend([ShareRecord::StatePartitions(None), ShareRecord::Epoch(None)]);
+        records
+    }
+}

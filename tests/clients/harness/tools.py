@@ -74,9 +74,12 @@ def options(release=RELEASE):
     return f"{SHORT_LIVED} -XX:SharedArchiveFile={archive}"
 
 
-def environment_of(arguments, release):
-    release = "1.1.0" if arguments[0] == "1.1.0" else release
+def environment(release=RELEASE):
     return {**choosing(release), "KAFKA_OPTS": options(release)}
+
+
+def environment_of(arguments, release):
+    return environment("1.1.0" if arguments[0] == "1.1.0" else release)
 
 
 def run(*arguments, stdin=None, release=RELEASE):

@@ -66,6 +66,7 @@ pub fn accept(
         timestamp_before_max_ms: config.timestamp_before_max_ms,
         timestamp_after_max_ms: config.timestamp_after_max_ms,
         max_decompressed_bytes: MAX_LENGTH,
+        max_decompressed_record_bytes: config.max_decompressed_record_bytes,
     };
     let checked = validate_produce(&records, &rules)?;
     let other_codec = config.compression.filter(|codec| codec.compression != checked.compression);

@@ -79,6 +79,16 @@ pub enum RecordsError {
         /// The limit in bytes.
         limit: usize,
     },
+    /// One record of a compressed batch is larger than its topic allows.
+    #[error(
+        "Invalid record size: {size} exceeds the configured maximum record size of {limit} (max.decompressed.message.bytes)."
+    )]
+    RecordTooLarge {
+        /// The record's size in bytes, decompressed.
+        size: usize,
+        /// The limit in bytes.
+        limit: usize,
+    },
     /// The records would have to be in memory at once, and the process has too little.
     #[error(
         "the records of a batch take more than {limit} bytes, which is all that the broker's memory limit allows: send smaller \
@@ -260,6 +270,7 @@ impl RecordsError {
             | Self::ProducerState { .. }
             | Self::TransactionalWithoutProducer
             | Self::OffsetOrder { .. }
+            | Self::RecordTooLarge { .. }
             // The checksum is right: to send it again does not help.
             | Self::Decompress { .. }
             | Self::Malformed { .. }

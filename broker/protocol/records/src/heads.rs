@@ -93,6 +93,24 @@ impl Batch<'_> {
         }
     }
 
+    /// Checks that no record of a batch of magic 2 has more than `limit` bytes, before it is decompressed further.
+    pub(crate) fn check_record_sizes(&self, limit: usize, batch_limit: usize) -> Result<(), RecordsError> {
+        let encoded = self.bytes.get(HEADER_LEN..).unwrap_or_default();
+        let pieces = Pieces::new(self.header.compression()?, encoded, batch_limit, Lz4Header::Standard)?;
+        let mut input = Input::new(pieces.within_memory(Memory::Decoder));
+        while input.index < self.header.record_count {
+            input.record_left = usize::MAX;
+            let len = input.varint()?;
+            let size = usize::try_from(len).map_err(|_| input.fault(Fault::NegativeLength(len)))?;
+            if size > limit {
+                return Err(RecordsError::RecordTooLarge { size, limit });
+            }
+            input.skip(size)?;
+            input.index += 1;
+        }
+        Ok(())
+    }
+
     /// The greatest timestamp of the records, whatever the header says; the header's where they cannot be read.
     #[must_use]
     pub fn newest_timestamp(&self) -> i64 {

@@ -25,7 +25,12 @@ pub struct ProduceRules {
     pub timestamp_after_max_ms: i64,
     /// The most bytes that compressed records may hold.
     pub max_decompressed_bytes: usize,
+    /// `max.decompressed.message.bytes`: size of one record of a compressed batch.
+    pub max_decompressed_record_bytes: usize,
 }
+
+/// The default of `max.decompressed.message.bytes`, which is no limit: only a lower one costs a pass over the records.
+const ANY_RECORD_BYTES: usize = 2_147_483_639;
 
 impl ProduceRules {
     /// Kafka's defaults for a topic, and as many decompressed bytes as a batch has without compression.
@@ -40,6 +45,7 @@ impl ProduceRules {
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,
             max_decompressed_bytes: MAX_LENGTH,
+            max_decompressed_record_bytes: ANY_RECORD_BYTES,
         }
     }
 
@@ -125,6 +131,9 @@ pub fn validate_produce(bytes: &[u8], rules: &ProduceRules) -> Result<ProduceBat
     if compression == Compression::Lz4 && has_linked_blocks(encoded) {
         let reason = "Kafka's clients cannot read blocks that refer to each other".to_owned();
         return Err(RecordsError::Decompress { codec: compression, reason });
+    }
+    if compression != Compression::None && rules.max_decompressed_record_bytes < ANY_RECORD_BYTES {
+        batch.check_record_sizes(rules.max_decompressed_record_bytes, rules.max_decompressed_bytes)?;
     }
     let Records { newest, is_numbered } = check_records(&batch, rules)?;
     let max_timestamp = match rules.timestamp_type {

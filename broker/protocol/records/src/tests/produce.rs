@@ -212,6 +212,26 @@ fn every_record_at_fault_counts_and_the_first_are_named() {
 }
 
 #[test]
+fn a_compressed_record_is_limited_by_its_own_size() {
+    for codec in Compression::ALL {
+        let mut batch = BatchBuilder::new(0).compression(codec);
+        for length in [900, 900, 1_000] {
+            batch.append(NOW, None, Some(&vec![0; length]), &[]).unwrap();
+        }
+        let bytes = batch.build().unwrap();
+        let limited = |limit| ProduceRules { max_decompressed_record_bytes: limit, ..rules() };
+        // Seven bytes of the last record are not its value.
+        assert!(validate_produce(&bytes, &limited(1_007)).is_ok());
+        if codec == Compression::None {
+            assert!(validate_produce(&bytes, &limited(1)).is_ok());
+        } else {
+            let error = RecordsError::RecordTooLarge { size: 1_007, limit: 1_006 };
+            refused(&bytes, &limited(1_006), error, KafkaError::InvalidRecord);
+        }
+    }
+}
+
+#[test]
 fn compacted_topics_need_keys_of_every_codec() {
     let compacted = ProduceRules { require_keys: true, ..rules() };
     for codec in Compression::ALL {

@@ -31,6 +31,18 @@ pub trait ApiRequest: Request {
         body.schema(last_version::<Self>())
     }
 
+    /// Encodes a response's body of a version after those of its schema.
+    ///
+    /// # Errors
+    /// [`WireError`].
+    fn encode_later(
+        _api_version: i16,
+        response: &Self::Response,
+        out: &mut Writer<impl ByteBufMut>,
+    ) -> Result<(), WireError> {
+        out.schema(response, <Self::Response as Message>::VERSIONS.max)
+    }
+
     /// Encodes a response's body of a version from `FIRST_VERSION` to below `VERSIONS.min`.
     ///
     /// # Errors
@@ -96,7 +108,7 @@ macro_rules! for_each_request {
             ListOffsetsRequest data::LIST_OFFSETS, own;
             OffsetForLeaderEpochRequest data::OFFSET_FOR_LEADER_EPOCH, own;
             DeleteRecordsRequest data::DELETE_RECORDS;
-            ApiVersionsRequest cluster::API_VERSIONS;
+            ApiVersionsRequest ApiVersionsRequest::SHAPE, own;
             SaslAuthenticateRequest cluster::SASL_AUTHENTICATE;
             SaslHandshakeRequest cluster::SASL_HANDSHAKE;
             MetadataRequest cluster::METADATA;
@@ -111,7 +123,7 @@ macro_rules! for_each_request {
             LeaveGroupRequest groups::LEAVE_GROUP;
             DescribeGroupsRequest groups::DESCRIBE_GROUPS;
             ListGroupsRequest groups::LIST_GROUPS;
-            DeleteGroupsRequest groups::DELETE_GROUPS;
+            DeleteGroupsRequest groups::DELETE_GROUPS, own;
             OffsetCommitRequest groups::OFFSET_COMMIT, own;
             OffsetFetchRequest groups::OFFSET_FETCH, own;
             OffsetDeleteRequest groups::OFFSET_DELETE;
@@ -121,8 +133,8 @@ macro_rules! for_each_request {
             AddPartitionsToTxnRequest transactions::ADD_PARTITIONS_TO_TXN;
             AddOffsetsToTxnRequest transactions::ADD_OFFSETS_TO_TXN;
             EndTxnRequest transactions::END_TXN;
-            WriteTxnMarkersRequest transactions::WRITE_TXN_MARKERS;
-            TxnOffsetCommitRequest transactions::TXN_OFFSET_COMMIT;
+            WriteTxnMarkersRequest transactions::WRITE_TXN_MARKERS, own;
+            TxnOffsetCommitRequest TxnOffsetCommitRequest::SHAPE;
             DescribeProducersRequest transactions::DESCRIBE_PRODUCERS;
             DescribeTransactionsRequest transactions::DESCRIBE_TRANSACTIONS;
             ListTransactionsRequest transactions::LIST_TRANSACTIONS;

@@ -98,9 +98,11 @@ pub fn encode_response<R: ApiRequest>(
         return R::encode_legacy(api_version, response, &mut Writer::new(buffer))
             .map_err(|error| unencodable::<R>(api_version, &error));
     }
-    response
-        .encode(buffer, api_version.min(<R::Response as Message>::VERSIONS.max))
-        .map_err(|error| unencodable::<R>(api_version, &error))
+    if api_version > <R::Response as Message>::VERSIONS.max {
+        return R::encode_later(api_version, response, &mut Writer::new(buffer))
+            .map_err(|error| unencodable::<R>(api_version, &error));
+    }
+    response.encode(buffer, api_version).map_err(|error| unencodable::<R>(api_version, &error))
 }
 
 /// Encodes a response as a frame, length first.

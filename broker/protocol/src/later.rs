@@ -1,24 +1,153 @@
 //! Versions that the schemas do not have yet, beside those that look as the last one does.
 
-use kafka_protocol::messages::{InitProducerIdRequest, TransactionalId};
+use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::buf::ByteBufMut;
 
 use crate::api::ApiRequest;
-use crate::legacy::{Reader, WireError};
+use crate::legacy::{Reader, WireError, Writer};
+use crate::messages::wire::{Input, Output};
+use crate::messages::{
+    ApiVersionsRequest, DeleteGroupsRequest, DeleteGroupsResponse, DescribeLogDirsResponse, GroupId,
+    InitProducerIdRequest, OffsetCommitRequest, OffsetFetchRequest, TopicName, TransactionalId,
+    WriteTxnMarkersRequest,
+    offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+    offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
+    write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
+};
+
+/// The response of version 5 is that of version 4.
+impl ApiRequest for ApiVersionsRequest {
+    const LATER_VERSIONS: i16 = 1;
+
+    fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
+        body.schema(version)
+    }
+}
 
 impl ApiRequest for InitProducerIdRequest {
     const LATER_VERSIONS: i16 = 1;
 
     /// Version 6 can ask for transactions that are committed in two phases (KIP-939).
-    fn decode_later(_version: i16, body: &mut Reader) -> Result<Self, WireError> {
-        // Tagged fields follow, of which none is known.
-        Ok(Self::default()
-            .with_transactional_id(body.compact_nullable_string()?.map(TransactionalId))
-            .with_transaction_timeout_ms(body.int32()?)
-            .with_producer_id(body.int64()?.into())
-            .with_producer_epoch(body.int16()?)
-            .with_enable_2_pc(body.int8()? != 0)
-            .with_keep_prepared_txn(body.int8()? != 0))
+    fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
+        body.flexible(version, |input| {
+            Ok(Self::default()
+                .with_transactional_id(input.value::<Option<StrBytes>>()?.map(TransactionalId))
+                .with_transaction_timeout_ms(input.value()?)
+                .with_producer_id(input.value::<i64>()?.into())
+                .with_producer_epoch(input.value()?)
+                .with_enable_2_pc(input.value()?)
+                .with_keep_prepared_txn(input.value()?))
+        })
     }
+}
+
+impl ApiRequest for WriteTxnMarkersRequest {
+    const LATER_VERSIONS: i16 = 1;
+
+    /// Version 2 says which protocol the transaction had (KIP-1228). Kafka's coordinators alone set that; it is dropped.
+    fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
+        let topic = |input: &mut Input| {
+            Ok(WritableTxnMarkerTopic::default()
+                .with_name(TopicName(input.value()?))
+                .with_partition_indexes(input.value()?))
+        };
+        let marker = |input: &mut Input| {
+            let marker = WritableTxnMarker::default()
+                .with_producer_id(input.value::<i64>()?.into())
+                .with_producer_epoch(input.value()?)
+                .with_transaction_result(input.value()?)
+                .with_topics(input.structures(topic)?.unwrap_or_default())
+                .with_coordinator_epoch(input.value()?);
+            let _transaction_version: i8 = input.value()?;
+            Ok(marker)
+        };
+        body.flexible(version, |input| {
+            Ok(Self::default().with_markers(input.structures(marker)?.unwrap_or_default()))
+        })
+    }
+}
+
+impl ApiRequest for DeleteGroupsRequest {
+    const LATER_VERSIONS: i16 = 1;
+
+    /// Version 3 has room for a message. Kafka has one where a plug-in fails, and there are none here.
+    fn encode_later(
+        _version: i16,
+        response: &DeleteGroupsResponse,
+        out: &mut Writer<impl ByteBufMut>,
+    ) -> Result<(), WireError> {
+        out.flexible(|output| {
+            output.value(&response.throttle_time_ms);
+            output.structures(&response.results, |output, result| {
+                output.value(&result.group_id.0);
+                output.value(&result.error_code);
+                output.value(&None::<StrBytes>);
+            });
+        })
+    }
+}
+
+/// Version 10 names topics by their ids (KIP-848).
+pub(crate) fn offset_commit(input: &mut Input) -> Result<OffsetCommitRequest, WireError> {
+    let partition = |input: &mut Input| {
+        Ok(OffsetCommitRequestPartition::default()
+            .with_partition_index(input.value()?)
+            .with_committed_offset(input.value()?)
+            .with_committed_leader_epoch(input.value()?)
+            .with_committed_metadata(input.value()?))
+    };
+    let topic = |input: &mut Input| {
+        Ok(OffsetCommitRequestTopic::default()
+            .with_topic_id(input.value()?)
+            .with_partitions(input.structures(partition)?.unwrap_or_default()))
+    };
+    Ok(OffsetCommitRequest::default()
+        .with_group_id(GroupId(input.value()?))
+        .with_generation_id_or_member_epoch(input.value()?)
+        .with_member_id(input.value()?)
+        .with_group_instance_id(input.value()?)
+        .with_topics(input.structures(topic)?.unwrap_or_default()))
+}
+
+/// Version 10 names topics by their ids (KIP-848).
+pub(crate) fn offset_fetch(input: &mut Input) -> Result<OffsetFetchRequest, WireError> {
+    let topic = |input: &mut Input| {
+        Ok(OffsetFetchRequestTopics::default()
+            .with_topic_id(input.value()?)
+            .with_partition_indexes(input.value()?))
+    };
+    let group = |input: &mut Input| {
+        Ok(OffsetFetchRequestGroup::default()
+            .with_group_id(GroupId(input.value()?))
+            .with_member_id(input.value()?)
+            .with_member_epoch(input.value()?)
+            .with_topics(input.structures(topic)?))
+    };
+    Ok(OffsetFetchRequest::default()
+        .with_groups(input.structures(group)?.unwrap_or_default())
+        .with_require_stable(input.value()?))
+}
+
+/// Version 5 says whether a directory is closed to new replicas (KIP-1066), which none is here.
+pub(crate) fn describe_log_dirs(response: &DescribeLogDirsResponse, output: &mut Output) {
+    output.value(&response.throttle_time_ms);
+    output.value(&response.error_code);
+    output.structures(&response.results, |output, directory| {
+        output.value(&directory.error_code);
+        output.value(&directory.log_dir);
+        output.structures(&directory.topics, |output, topic| {
+            output.value(&topic.name.0);
+            output.structures(&topic.partitions, |output, partition| {
+                output.value(&partition.partition_index);
+                output.value(&partition.partition_size);
+                output.value(&partition.offset_lag);
+                output.value(&partition.is_future_key);
+            });
+        });
+        output.value(&directory.total_bytes);
+        output.value(&directory.usable_bytes);
+        output.value(&false);
+    });
 }
 
 #[cfg(test)]

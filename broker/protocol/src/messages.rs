@@ -4,13 +4,19 @@
 //! Ours have public fields and Kafka's defaults, and no `with_` functions: write `Name { field, ..Default::default() }`.
 //! Unknown tagged fields are passed over.
 
+mod extended;
 mod notation;
 mod share_fetch;
 mod share_groups;
 mod share_state;
 mod streams_groups;
-mod wire;
+pub(crate) mod wire;
 
+pub use extended::{
+    api_versions_request::{self, ApiVersionsRequest},
+    txn_offset_commit_request::{self, TxnOffsetCommitRequest},
+    txn_offset_commit_response::{self, TxnOffsetCommitResponse},
+};
 pub use kafka_protocol::messages::*;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
@@ -63,22 +69,22 @@ use crate::shape::Shape;
 
 /// Gives a structure what the crate's messages have, so that clients and the broker treat all alike.
 macro_rules! message {
-    ($name:ty, $min:literal, $max:literal, header $header:literal) => {
+    ($name:ty, $min:literal, $max:literal, flexible $flexible:literal, header $header:literal) => {
         impl Message for $name {
             const VERSIONS: VersionRange = VersionRange { min: $min, max: $max };
             const DEPRECATED_VERSIONS: Option<VersionRange> = None;
         }
 
         impl HeaderVersion for $name {
-            fn header_version(_version: i16) -> i16 {
-                $header
+            fn header_version(version: i16) -> i16 {
+                $header + i16::from(version >= $flexible)
             }
         }
 
         impl Encodable for $name {
             fn encode<B: ByteBufMut>(&self, buffer: &mut B, version: i16) -> anyhow::Result<()> {
                 check_version(Self::VERSIONS, version)?;
-                let mut output = Output::new(version);
+                let mut output = Output::new(version, version >= $flexible);
                 self.write(&mut output);
                 output.copy_to(buffer)
             }
@@ -94,7 +100,8 @@ macro_rules! message {
             fn decode<B: ByteBuf>(buffer: &mut B, version: i16) -> anyhow::Result<Self> {
                 check_version(Self::VERSIONS, version)?;
                 let length = buffer.remaining();
-                let mut input = Input { rest: buffer.peek_bytes(0..length), version };
+                let mut input =
+                    Input { rest: buffer.peek_bytes(0..length), version, is_flexible: version >= $flexible };
                 let mut message = Self::default();
                 message.read(&mut input)?;
                 buffer.advance(length - input.rest.len());
@@ -104,11 +111,17 @@ macro_rules! message {
     };
 }
 
+/// `as theirs` marks a response that is the crate's.
+macro_rules! response {
+    (theirs; $($arguments:tt)*) => {};
+    (; $($arguments:tt)*) => { message!($($arguments)*); };
+}
+
 macro_rules! apis {
-    ($($key:literal, $min:literal ..= $max:literal: $request:ident => $response:ident;)*) => {
+    ($($key:literal, $min:literal ..= $max:literal, flexible $flexible:literal: $request:ident => $response:ident $(as $whose:ident)?;)*) => {
         $(
-            message!($request, $min, $max, header 2);
-            message!($response, $min, $max, header 1);
+            message!($request, $min, $max, flexible $flexible, header 1);
+            response!($($whose)?; $response, $min, $max, flexible $flexible, header 0);
 
             impl Request for $request {
                 const KEY: i16 = $key;
@@ -116,11 +129,11 @@ macro_rules! apis {
             }
 
             impl $request {
-                pub(crate) const SHAPE: Shape = Shape::of_flexible(<Self as Wire>::KIND);
+                pub(crate) const SHAPE: Shape = Shape::of_structure($flexible, <Self as Wire>::KIND);
             }
         )*
 
-        /// Whether the messages of an API are defined here. All their versions are flexible.
+        /// Whether the messages of an API are defined here. Those that the crate does not know are flexible in all versions.
         pub(crate) fn is_defined_here(api_key: i16) -> bool {
             [$($key),*].contains(&api_key)
         }
@@ -128,21 +141,23 @@ macro_rules! apis {
 }
 
 apis! {
-    76, 1..=1: ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
-    77, 1..=1: ShareGroupDescribeRequest => ShareGroupDescribeResponse;
-    90, 0..=1: DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
-    91, 0..=0: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
-    92, 0..=0: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
-    78, 1..=2: ShareFetchRequest => ShareFetchResponse;
-    79, 1..=2: ShareAcknowledgeRequest => ShareAcknowledgeResponse;
-    83, 0..=0: InitializeShareGroupStateRequest => InitializeShareGroupStateResponse;
-    84, 0..=0: ReadShareGroupStateRequest => ReadShareGroupStateResponse;
-    85, 0..=1: WriteShareGroupStateRequest => WriteShareGroupStateResponse;
-    86, 0..=0: DeleteShareGroupStateRequest => DeleteShareGroupStateResponse;
-    87, 0..=1: ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse;
-    88, 0..=1: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
-    89, 0..=1: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
-    93, 0..=0: StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse;
+    18, 0..=5, flexible 3: ApiVersionsRequest => ApiVersionsResponse as theirs;
+    28, 0..=6, flexible 3: TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+    76, 1..=1, flexible 0: ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
+    77, 1..=1, flexible 0: ShareGroupDescribeRequest => ShareGroupDescribeResponse;
+    90, 0..=1, flexible 0: DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
+    91, 0..=0, flexible 0: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
+    92, 0..=0, flexible 0: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
+    78, 1..=2, flexible 0: ShareFetchRequest => ShareFetchResponse;
+    79, 1..=2, flexible 0: ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+    83, 0..=0, flexible 0: InitializeShareGroupStateRequest => InitializeShareGroupStateResponse;
+    84, 0..=0, flexible 0: ReadShareGroupStateRequest => ReadShareGroupStateResponse;
+    85, 0..=1, flexible 0: WriteShareGroupStateRequest => WriteShareGroupStateResponse;
+    86, 0..=0, flexible 0: DeleteShareGroupStateRequest => DeleteShareGroupStateResponse;
+    87, 0..=1, flexible 0: ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse;
+    88, 0..=1, flexible 0: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
+    89, 0..=1, flexible 0: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
+    93, 0..=0, flexible 0: StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse;
 }
 
 fn check_version(known: VersionRange, version: i16) -> anyhow::Result<()> {
@@ -161,3 +176,6 @@ impl ShareFetchResponse {
         output.into_frame()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,13 +5,13 @@ use std::sync::LazyLock;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        ApiVersionsRequest, ApiVersionsResponse,
+        ApiVersionsResponse,
         api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey},
     },
     protocol::StrBytes,
 };
 use milena_control::cluster::Features;
-use milena_protocol::response_frame;
+use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
 use super::{Answer, Call, other_protocols, table::TABLE};
 use crate::mirrors::coordinators::Relay;
@@ -35,14 +35,21 @@ fn served(call: &Call) -> &'static [ApiVersion] {
 /// From this version on a feature may begin at level 0: Java clients before Kafka 4.0 fail at such an answer.
 const KNOWS_LEVEL_0: i16 = 4;
 
+/// What a client sends that does not know which broker it connects to.
+const NO_NODE: i32 = -1;
+
 /// Answers one request.
 pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
     if call.head.api_version >= 3 {
         let (name, version) = (&request.client_software_name, &request.client_software_version);
-        if !(is_software(name) && is_software(version)) {
+        let names_both_or_neither = request.cluster_id.is_some() == (request.node_id != NO_NODE);
+        if !(is_software(name) && is_software(version) && names_both_or_neither) {
             return ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
         }
         *call.peer().software.lock() = Some((name.to_string(), version.to_string()));
+    }
+    if is_misrouted(call, &request) {
+        return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
     }
     let own = Features::own();
     let shown = own.iter().filter(|_| call.head.api_version >= KNOWS_LEVEL_0);
@@ -70,6 +77,13 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         .with_supported_features(supported.collect())
         .with_finalized_features(finalized.collect())
         .with_finalized_features_epoch(epoch)
+}
+
+/// Whether the client meant another cluster or another broker, whose address this one has now (KIP-1242).
+fn is_misrouted(call: &Call, request: &ApiVersionsRequest) -> bool {
+    request.cluster_id.as_ref().is_some_and(|meant| {
+        request.node_id != call.node.id || meant.as_str() != &*call.node.view().image.cluster_id
+    })
 }
 
 fn name_of(feature: &str) -> StrBytes {

@@ -210,10 +210,14 @@ fn group_settings(broker: &BrokerConfig, group: &str) -> Vec<DescribeConfigsReso
     let own = Layer { source: Source::Group, config: broker.layers.groups.get(group).unwrap_or(&nothing) };
     let described = |setting: &Setting| {
         let value = settings::effective(setting, own.config, broker.values.all());
-        let synonyms = with_defaults(settings::synonyms(setting, own, &layers), &broker.values);
-        result(setting, Some(&value), synonyms)
+        let mut synonyms = with_defaults(settings::synonyms(setting, own, &layers), &broker.values);
+        if let ([], Some(default)) = (setting.synonyms, setting.default) {
+            synonyms.push(Effective { name: setting.name, value: default.into(), source: Source::Default });
+        }
+        let is_set = synonyms.iter().any(|synonym| synonym.source != Source::Default);
+        (is_set || !setting.is_internal).then(|| result(setting, Some(&value), synonyms))
     };
-    GROUP_SETTINGS.iter().map(described).collect()
+    GROUP_SETTINGS.iter().filter_map(described).collect()
 }
 
 /// These, with the defaults that this cluster has.

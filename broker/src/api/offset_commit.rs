@@ -3,7 +3,7 @@
 use kafka_protocol::{
     ResponseError,
     messages::{
-        OffsetCommitRequest, OffsetCommitResponse,
+        OffsetCommitRequest, OffsetCommitResponse, TopicName,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
     },
@@ -14,10 +14,12 @@ use milena_coordinators::groups::{
     offsets::{CommitPartition, CommitRequest, CommitTopic, CommittedTopic},
 };
 use milena_replicas::View;
+use uuid::Uuid;
 
 use super::{
     Call,
     group_text::{code, owned},
+    metadata::topic_name,
 };
 use crate::{
     coordinators::{Codes, Coordinators},
@@ -26,6 +28,8 @@ use crate::{
 
 /// From this version on GROUP_ID_NOT_FOUND is understood (KIP-848).
 const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;
+/// From this version on topics are named by their ids.
+const TOPIC_IDS: i16 = 10;
 /// The retention of a client that does not choose one.
 const DEFAULT_RETENTION: i64 = -1;
 
@@ -34,16 +38,20 @@ pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,
-    request: OffsetCommitRequest,
+    mut request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let view = call.node.view();
+    let by_id = call.head.api_version >= TOPIC_IDS;
+    if by_id {
+        request.topics.iter_mut().for_each(|topic| topic.name = name_by_id(&view, topic.topic_id));
+    }
     let may = call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await;
     let refused = (!may).then_some(ResponseError::GroupAuthorizationFailed);
     learn_to_read(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut answers = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let refused = refused.or_else(|| may_not_read(call, &topic.name));
+        let refused = refused.or_else(|| may_not_commit(call, &topic.name, by_id));
         let (known, answer) = split(&view, topic, refused);
         topics.extend(known);
         answers.push(answer);
@@ -88,6 +96,16 @@ pub fn may_not_read(call: &Call, topic: &str) -> Option<ResponseError> {
     (!may).then_some(ResponseError::TopicAuthorizationFailed)
 }
 
+/// The name of the topic with this id; empty where there is none.
+pub fn name_by_id(view: &View, id: Uuid) -> TopicName {
+    view.image.topic_by_id(id).map(|topic| topic_name(&topic.name)).unwrap_or_default()
+}
+
+/// Why no offset of a topic is taken. `by_id`: its name is that of [`name_by_id`].
+pub fn may_not_commit(call: &Call, topic: &str, by_id: bool) -> Option<ResponseError> {
+    if by_id && topic.is_empty() { Some(ResponseError::UnknownTopicId) } else { may_not_read(call, topic) }
+}
+
 /// The offsets of partitions that exist, and the answer as it is without them: those that do not are refused. `refused`: all are.
 pub fn split(
     view: &View,
@@ -104,6 +122,7 @@ pub fn split(
     };
     let answers = OffsetCommitResponseTopic::default()
         .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
         .with_partitions(topic.partitions.iter().map(answer).collect());
     let partitions: Vec<CommitPartition> = topic
         .partitions

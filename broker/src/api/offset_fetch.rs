@@ -1,9 +1,10 @@
 //! OffsetFetch: from where a group goes on consuming.
 
 use kafka_protocol::{
+    ResponseError,
     messages::{
         GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName,
-        offset_fetch_request::OffsetFetchRequestTopic,
+        offset_fetch_request::{OffsetFetchRequestTopic, OffsetFetchRequestTopics},
         offset_fetch_response::{
             OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
             OffsetFetchResponseTopic, OffsetFetchResponseTopics,
@@ -21,6 +22,7 @@ use milena_replicas::View;
 use super::{
     Call,
     group_text::{code, text},
+    offset_commit::name_by_id,
 };
 use crate::{
     coordinators::Coordinators,
@@ -31,6 +33,8 @@ use crate::{
 const GROUP_ERROR: i16 = 2;
 /// From this version on a request names several groups (KIP-709).
 const BATCHED: i16 = 8;
+/// From this version on topics are named by their ids.
+const TOPIC_IDS: i16 = 10;
 
 /// Answers one request.
 pub async fn handle(
@@ -43,9 +47,15 @@ pub async fn handle(
     if call.head.api_version < BATCHED {
         return one_group(call, coordinators, mirrors, request.group_id, request.topics, stable).await;
     }
+    let (view, by_id) = (call.node.view(), call.head.api_version >= TOPIC_IDS);
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in request.groups {
-        let topics = group.topics.map(|topics| {
+        let mut unknown = Vec::new();
+        let topics = group.topics.map(|mut topics| {
+            if by_id {
+                topics.iter_mut().for_each(|topic| topic.name = name_by_id(&view, topic.topic_id));
+                (unknown, topics) = topics.into_iter().partition(|topic| topic.name.is_empty());
+            }
             topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
         });
         let answer = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
@@ -53,6 +63,10 @@ pub async fn handle(
         groups.push(
             match fetch(call, coordinators, mirrors, &group.group_id, member, topics.as_deref(), stable).await
             {
+                Ok(topics) if by_id => {
+                    let known = topics.into_iter().filter_map(|topic| topic_by_id(&view, topic));
+                    answer.with_topics(known.chain(unknown.iter().map(unknown_id)).collect())
+                }
                 Ok(topics) => answer.with_topics(topics.into_iter().map(topic_of_group).collect()),
                 Err(error) => answer.with_error_code(error.code()),
             },
@@ -164,6 +178,24 @@ fn topic(topic: FetchedTopic) -> OffsetFetchResponseTopic {
     OffsetFetchResponseTopic::default()
         .with_name(TopicName(StrBytes::from_string(topic.name)))
         .with_partitions(topic.partitions.into_iter().map(partition).collect())
+}
+
+/// None for a topic that is gone: it has no id to be named by.
+fn topic_by_id(view: &View, topic: FetchedTopic) -> Option<OffsetFetchResponseTopics> {
+    let id = view.image.topic(&topic.name)?.id;
+    Some(topic_of_group(topic).with_topic_id(id))
+}
+
+fn unknown_id(topic: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+    let partition = |index: &i32| {
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(*index)
+            .with_committed_offset(-1)
+            .with_error_code(ResponseError::UnknownTopicId.code())
+    };
+    OffsetFetchResponseTopics::default()
+        .with_topic_id(topic.topic_id)
+        .with_partitions(topic.partition_indexes.iter().map(partition).collect())
 }
 
 fn topic_of_group(topic: FetchedTopic) -> OffsetFetchResponseTopics {

@@ -108,9 +108,9 @@ apis! {
     ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(), needs [Describe Topic];
     Metadata 0..=13 MetadataRequest => metadata::handle(peers, mirrors),
         needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
-    OffsetCommit 0..=9 OffsetCommitRequest => offset_commit::handle(coordinators, mirrors),
+    OffsetCommit 0..=10 OffsetCommitRequest => offset_commit::handle(coordinators, mirrors),
         needs [Read Group, Read Topic];
-    OffsetFetch 0..=9 OffsetFetchRequest => offset_fetch::handle(coordinators, mirrors),
+    OffsetFetch 0..=10 OffsetFetchRequest => offset_fetch::handle(coordinators, mirrors),
         needs [Describe Group, Describe Topic];
     FindCoordinator 0..=6 FindCoordinatorRequest => find_coordinator::handle(peers),
         needs [Describe Group, Describe TransactionalId];
@@ -123,7 +123,7 @@ apis! {
     ListGroups 0..=5 ListGroupsRequest => list_groups::handle(coordinators, mirrors),
         needs [Describe Cluster, Describe Group];
     SaslHandshake 0..=1 SaslHandshakeRequest => sasl_handshake::handle();
-    ApiVersions 0..=4 ApiVersionsRequest => api_versions::handle();
+    ApiVersions 0..=5 ApiVersionsRequest => api_versions::handle();
     CreateTopics 0..=7 CreateTopicsRequest => create_topics::handle(mirrors),
         needs [Create Cluster, Create Topic, DescribeConfigs Topic, Describe Topic, Read Topic, Delete Cluster,
             Delete Topic];
@@ -140,9 +140,9 @@ apis! {
     AddOffsetsToTxn 0..=4 AddOffsetsToTxnRequest => transactions::add_offsets(coordinators, mirrors),
         needs [Write TransactionalId, Read Group];
     EndTxn 0..=5 EndTxnRequest => transactions::end(coordinators, mirrors), needs [Write TransactionalId];
-    WriteTxnMarkers 1..=1 WriteTxnMarkersRequest => write_txn_markers::handle(coordinators),
+    WriteTxnMarkers 1..=2 WriteTxnMarkersRequest => write_txn_markers::handle(coordinators),
         needs [Alter Cluster, ClusterAction Cluster];
-    TxnOffsetCommit 0..=5 TxnOffsetCommitRequest => txn_offset_commit::handle(coordinators, mirrors),
+    TxnOffsetCommit 0..=6 TxnOffsetCommitRequest => txn_offset_commit::handle(coordinators, mirrors),
         needs [Write TransactionalId, Read Group, Read Topic];
     DescribeAcls 0..=3 DescribeAclsRequest => acls::describe(), only for Describe;
     CreateAcls 0..=3 CreateAclsRequest => acls::create(), only for Alter;
@@ -153,10 +153,10 @@ apis! {
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
     AlterReplicaLogDirs 0..=2 AlterReplicaLogDirsRequest => alter_replica_log_dirs::handle(moves),
         only for Alter;
-    DescribeLogDirs 0..=4 DescribeLogDirsRequest => describe_log_dirs::handle(moves), only for Describe;
+    DescribeLogDirs 0..=5 DescribeLogDirsRequest => describe_log_dirs::handle(moves), only for Describe;
     SaslAuthenticate 0..=2 SaslAuthenticateRequest => sasl_authenticate::handle();
     CreatePartitions 0..=3 CreatePartitionsRequest => create_partitions::handle(mirrors), needs [Alter Topic];
-    DeleteGroups 0..=2 DeleteGroupsRequest => delete_groups::handle(coordinators, mirrors), needs [Delete Group];
+    DeleteGroups 0..=3 DeleteGroupsRequest => delete_groups::handle(coordinators, mirrors), needs [Delete Group];
     ElectLeaders 0..=2 ElectLeadersRequest => elect_leaders::handle(), only for Alter;
     IncrementalAlterConfigs 0..=1 IncrementalAlterConfigsRequest => incremental_alter_configs::handle(mirrors),
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];

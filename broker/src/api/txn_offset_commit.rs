@@ -5,11 +5,9 @@ use std::collections::BTreeSet;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+        TopicName,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_commit_response::OffsetCommitResponseTopic,
-        txn_offset_commit_request::TxnOffsetCommitRequestTopic,
-        txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic},
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
@@ -22,11 +20,16 @@ use milena_coordinators::{
     transactions,
     transactions::{Generation, Producer, Topics},
 };
+use milena_protocol::messages::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    txn_offset_commit_request::TxnOffsetCommitRequestTopic,
+    txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic},
+};
 
 use super::{
     Call,
     group_text::owned,
-    offset_commit::{fill, fill_passed, learn_to_read, may_not_read, split},
+    offset_commit::{fill, fill_passed, learn_to_read, may_not_commit, name_by_id, split},
 };
 use crate::{
     coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join},
@@ -40,15 +43,21 @@ use crate::{
 const ADDS_PARTITIONS: i16 = 5;
 /// From this version on TRANSACTION_ABORTABLE is understood.
 const KNOWS_ABORTABLE: i16 = 4;
+/// From this version on topics are named by their ids, and GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH are understood (KIP-1319).
+const TOPIC_IDS: i16 = 6;
 
 /// Answers one request.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,
-    request: TxnOffsetCommitRequest,
+    mut request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     let view = call.node.view();
+    let by_id = call.head.api_version >= TOPIC_IDS;
+    if by_id {
+        request.topics.iter_mut().for_each(|topic| topic.name = name_by_id(&view, topic.topic_id).0);
+    }
     let (mut topics, mut answers) = (Vec::new(), Vec::with_capacity(request.topics.len()));
     let refused = if !call
         .may(AclOperation::Write, AclResourceType::TransactionalId, &request.transactional_id)
@@ -62,23 +71,22 @@ pub async fn handle(
         None
     };
     for topic in request.topics {
-        let refused = refused.or_else(|| may_not_read(call, &topic.name));
+        let refused = refused.or_else(|| may_not_commit(call, &topic.name, by_id));
         let (known, answer) = split(&view, plain(topic), refused);
         topics.extend(known);
         answers.push(answer);
     }
     if refused.is_some() {
-        return TxnOffsetCommitResponse::default()
-            .with_topics(answers.into_iter().map(transactional).collect());
+        return response(answers);
     }
-    let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
+    let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let commit = CommitRequest {
         group_id: request.group_id.to_string(),
-        generation_id: request.generation_id,
+        generation_id: request.generation_id_or_member_epoch,
         member_id: request.member_id.to_string(),
         group_instance_id: owned(request.group_instance_id),
         retention_time_ms: None,
-        knows_group_id_not_found: false,
+        knows_group_id_not_found: by_id,
         topics,
     };
     let (id, version) = (request.transactional_id.as_str(), call.head.api_version);
@@ -99,7 +107,7 @@ pub async fn handle(
         }
         Err(code) => _ = fill_passed(&mut answers, Err(NotPassed::Failed(code))),
     }
-    TxnOffsetCommitResponse::default().with_topics(answers.into_iter().map(transactional).collect())
+    response(answers)
 }
 
 /// The group's partition of `__consumer_offsets` has to be part of the transaction. The answer is what its records there
@@ -180,14 +188,23 @@ fn plain(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
             .with_committed_leader_epoch(partition.committed_leader_epoch)
             .with_committed_metadata(partition.committed_metadata)
     });
-    OffsetCommitRequestTopic::default().with_name(topic.name).with_partitions(partitions.collect())
+    OffsetCommitRequestTopic::default()
+        .with_name(TopicName(topic.name))
+        .with_topic_id(topic.topic_id)
+        .with_partitions(partitions.collect())
 }
 
-fn transactional(topic: OffsetCommitResponseTopic) -> TxnOffsetCommitResponseTopic {
-    let partitions = topic.partitions.into_iter().map(|partition| {
-        TxnOffsetCommitResponsePartition::default()
-            .with_partition_index(partition.partition_index)
-            .with_error_code(partition.error_code)
-    });
-    TxnOffsetCommitResponseTopic::default().with_name(topic.name).with_partitions(partitions.collect())
+fn response(answers: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse {
+    let topic = |topic: OffsetCommitResponseTopic| {
+        let partitions = topic.partitions.iter().map(|partition| TxnOffsetCommitResponsePartition {
+            partition_index: partition.partition_index,
+            error_code: partition.error_code,
+        });
+        TxnOffsetCommitResponseTopic {
+            name: topic.name.0,
+            topic_id: topic.topic_id,
+            partitions: partitions.collect(),
+        }
+    };
+    TxnOffsetCommitResponse { throttle_time_ms: 0, topics: answers.into_iter().map(topic).collect() }
 }

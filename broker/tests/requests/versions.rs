@@ -116,8 +116,8 @@ fn features_are_supported_from_the_version_on_that_can_say_so() {
         .with_client_software_version(StrBytes::from_static_str("1"));
     let answers = [3, 4].map(|version| broker.connect().ask(version, &request));
     let levels = answers.each_ref().map(|answer| answer.supported_features.iter().map(|one| one.min_version));
-    assert_eq!(levels.map(Iterator::collect::<Vec<i16>>), [vec![], vec![0, 0]]);
-    assert!(answers.iter().all(|answer| answer.finalized_features.len() == 2));
+    assert_eq!(levels.map(Iterator::collect::<Vec<i16>>), [vec![], vec![0; 4]]);
+    assert!(answers.iter().all(|answer| answer.finalized_features.len() == 4));
 }
 
 #[test]
@@ -310,7 +310,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let mut body = client.exchange(ApiKey::ApiVersions as i16, 99, &[1, 2, 3]).unwrap();
     let answer: ApiVersionsResponse = kafka_protocol::protocol::Decodable::decode(&mut body, 0).unwrap();
     assert_eq!(answer.error_code, ResponseError::UnsupportedVersion.code());
-    assert!(answer.api_keys.iter().any(|row| row.api_key == 18 && row.max_version == 4));
+    assert!(answer.api_keys.iter().any(|row| row.api_key == 18 && row.max_version == 5));
     assert!(!served(&mut client).is_empty(), "the connection goes on");
 }
 

@@ -19,6 +19,7 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "Whether partitions are shared out in a thread of its own.",
     )
     .from(&[same("group.consumer.assignor.offload.enable")])
+    .internal()
     .without_effect(OFFLOADED),
     setting("consumer.heartbeat.interval.ms", int(1), "5000", "How often the group's members are heard of.")
         .from(&[same("group.consumer.heartbeat.interval.ms")]),
@@ -120,14 +121,8 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "Tasks are assigned again only so long after the last time.",
     )
     .from(&[same("group.streams.assignment.interval.ms")]),
-    setting(
-        "streams.assignor.name",
-        SettingType::Enum(&["sticky"]),
-        "",
-        "The group's assignor; left out, the first of group.streams.assignors.",
-    )
-    .unset()
-    .from(&[same("group.streams.assignors")]),
+    setting("streams.assignor.name", SettingType::Enum(&["sticky"]), "sticky", "The group's assignor.")
+        .from(&[same("group.streams.assignors")]),
     setting(
         "streams.assignor.offload.enable",
         SettingType::Bool,

@@ -32,9 +32,7 @@ fn defaults_are_those_of_their_synonyms() {
             let broker = broker.unwrap_or_else(|| panic!("{} has no {}", setting.name, synonym.name));
             let Some(default) = broker.default else { continue };
             let (nothing, broker) = (BTreeMap::new(), config(&[(synonym.name, default)]));
-            // One that has none, a group's assignor, takes the brokers'.
-            let expected = setting.default.unwrap_or(default);
-            assert_eq!(effective(setting, &nothing, &broker), expected, "{}", setting.name);
+            assert_eq!(Some(&*effective(setting, &nothing, &broker)), setting.default, "{}", setting.name);
         }
     }
 }

@@ -12,13 +12,13 @@ fn legacy_versions_extend_the_schemas() {
     assert_eq!(versions(ApiKey::ListOffsets), (0, 11));
     assert_eq!(versions(ApiKey::CreateTopics), (0, 7));
     assert_eq!(versions(ApiKey::OffsetForLeaderEpoch), (0, 4));
-    assert_eq!(versions(ApiKey::ApiVersions), (0, 4));
+    assert_eq!(versions(ApiKey::ApiVersions), (0, 5));
 }
 
 #[test]
-fn versions_that_the_crate_names_but_cannot_encode_are_not_supported() {
-    assert_eq!(versions(ApiKey::OffsetCommit), (0, 9));
-    assert_eq!(versions(ApiKey::OffsetFetch), (0, 9));
+fn later_versions_extend_the_schemas() {
+    assert_eq!(versions(ApiKey::OffsetCommit), (0, 10));
+    assert_eq!(versions(ApiKey::OffsetFetch), (0, 10));
 }
 
 #[test]

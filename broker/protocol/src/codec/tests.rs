@@ -1,9 +1,9 @@
 use bytes::BytesMut;
-use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, StrBytes};
 
 use super::*;
 use crate::gather::FramePiece;
+use crate::messages::*;
 
 fn encoded<R: ApiRequest>(version: i16, response: &R::Response) -> Bytes {
     let mut buffer = BytesMut::new();
@@ -25,7 +25,7 @@ fn a_request_is_decoded_whole() {
 
 #[test]
 fn versions_without_codec_are_refused_before_anything_is_read() {
-    for version in [i16::MIN, -1, 10, i16::MAX] {
+    for version in [i16::MIN, -1, 11, i16::MAX] {
         let error = decode_request::<OffsetCommitRequest>(version, &mut Bytes::new()).unwrap_err();
         assert_eq!(error, DecodeError::UnsupportedVersion { api_key: 8, api_version: version });
     }

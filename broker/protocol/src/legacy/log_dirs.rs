@@ -25,6 +25,15 @@ impl ApiRequest for AlterReplicaLogDirsRequest {
 
 impl ApiRequest for DescribeLogDirsRequest {
     const FIRST_VERSION: i16 = 0;
+    const LATER_VERSIONS: i16 = 1;
+
+    fn encode_later(
+        _version: i16,
+        response: &Self::Response,
+        out: &mut Writer<impl ByteBufMut>,
+    ) -> Result<(), WireError> {
+        out.flexible(|output| crate::later::describe_log_dirs(response, output))
+    }
 
     fn decode_legacy(_version: i16, body: &mut Reader) -> Result<Self, WireError> {
         decode_as_oldest(body)

@@ -14,6 +14,11 @@ use crate::api::ApiRequest;
 
 impl ApiRequest for OffsetCommitRequest {
     const FIRST_VERSION: i16 = 0;
+    const LATER_VERSIONS: i16 = 1;
+
+    fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
+        body.flexible(version, crate::later::offset_commit)
+    }
 
     fn decode_legacy(version: i16, body: &mut Reader) -> Result<Self, WireError> {
         let partition = |body: &mut Reader| {
@@ -49,6 +54,11 @@ impl ApiRequest for OffsetCommitRequest {
 
 impl ApiRequest for OffsetFetchRequest {
     const FIRST_VERSION: i16 = 0;
+    const LATER_VERSIONS: i16 = 1;
+
+    fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
+        body.flexible(version, crate::later::offset_fetch)
+    }
 
     fn decode_legacy(_version: i16, body: &mut Reader) -> Result<Self, WireError> {
         decode_as_oldest(body)

@@ -5,6 +5,8 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use thiserror::Error;
 
+use crate::messages::wire::{Input, Output};
+
 /// Why a legacy request cannot be read or a legacy response not be written.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum WireError {
@@ -43,7 +45,20 @@ impl Reader {
         self.0.len()
     }
 
-    pub(crate) fn int8(&mut self) -> Result<i8, WireError> {
+    /// Hands what is left to `read`, as a structure of a flexible version.
+    pub(crate) fn flexible<T>(
+        &mut self,
+        version: i16,
+        read: impl FnOnce(&mut Input) -> Result<T, WireError>,
+    ) -> Result<T, WireError> {
+        let mut input = Input { rest: std::mem::take(&mut self.0), version, is_flexible: true };
+        let value = read(&mut input)?;
+        input.skip_tagged_fields()?;
+        self.0 = input.rest;
+        Ok(value)
+    }
+
+    pub(super) fn int8(&mut self) -> Result<i8, WireError> {
         self.0.try_get_i8().map_err(|_| WireError::Short)
     }
 
@@ -62,21 +77,6 @@ impl Reader {
     pub(super) fn nullable_string(&mut self) -> Result<Option<StrBytes>, WireError> {
         let length = i32::from(self.int16()?);
         let Some(bytes) = self.nullable(length)? else { return Ok(None) };
-        StrBytes::from_utf8(bytes).map(Some).map_err(|_| WireError::Utf8)
-    }
-
-    /// A text whose length is compact (KIP-482).
-    pub(crate) fn compact_nullable_string(&mut self) -> Result<Option<StrBytes>, WireError> {
-        let mut length = 0_i32;
-        for shift in (0..32).step_by(7) {
-            let [byte] = self.int8()?.to_be_bytes();
-            length |= i32::from(byte & 0x7f).wrapping_shl(shift);
-            if byte & 0x80 == 0 {
-                break;
-            }
-        }
-        // One more than the length, 0 for null.
-        let Some(bytes) = self.nullable(length.wrapping_sub(1))? else { return Ok(None) };
         StrBytes::from_utf8(bytes).map(Some).map_err(|_| WireError::Utf8)
     }
 
@@ -137,6 +137,14 @@ impl<'a, B: ByteBufMut> Writer<'a, B> {
         Self(buffer)
     }
 
+    /// Writes the fields of a structure of a flexible version.
+    pub(crate) fn flexible(&mut self, write: impl FnOnce(&mut Output)) -> Result<(), WireError> {
+        let mut output = Output::new(0, true);
+        write(&mut output);
+        output.no_tagged_fields();
+        output.copy_to(self.0).map_err(|error| WireError::Schema(error.to_string()))
+    }
+
     pub(super) fn int8(&mut self, value: i8) {
         self.0.put_i8(value);
     }
@@ -189,7 +197,7 @@ impl<'a, B: ByteBufMut> Writer<'a, B> {
         elements.iter().try_for_each(|each| element(self, each))
     }
 
-    pub(super) fn schema<T: Encodable>(&mut self, value: &T, version: i16) -> Result<(), WireError> {
+    pub(crate) fn schema<T: Encodable>(&mut self, value: &T, version: i16) -> Result<(), WireError> {
         value.encode(self.0, version).map_err(|error| WireError::Schema(error.to_string()))
     }
 

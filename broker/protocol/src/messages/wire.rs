@@ -1,4 +1,4 @@
-//! How the fields of a message are read and written. All versions here are flexible (KIP-482).
+//! How the fields of a message are read and written.
 
 use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::codec::EncodeError;
 use crate::fetch_response::Records;
-use crate::form::varint;
+use crate::form::Form;
 use crate::gather::{FramePiece, FrameWriter, ResponseFrame};
 use crate::head;
 use crate::legacy::WireError;
@@ -19,12 +19,17 @@ const RESERVED_ELEMENTS: usize = 16;
 pub(crate) struct Input {
     pub rest: Bytes,
     pub version: i16,
+    /// Compact lengths and tagged fields (KIP-482).
+    pub is_flexible: bool,
 }
 
 /// A message that is being written.
 pub(crate) struct Output {
     frame: FrameWriter,
     pub version: i16,
+    form: Form,
+    /// The first value that could not be written.
+    error: Option<EncodeError>,
 }
 
 /// A field's value. The functions are not inlined: there are hundreds of fields, and few kinds.
@@ -51,28 +56,67 @@ impl Input {
         Ok(bytes)
     }
 
+    /// The length or count of a value of that kind; -1 is null.
+    #[inline(never)]
+    fn nullable_length(&mut self, kind: &WireType) -> Result<i64, WireError> {
+        Ok(match kind {
+            _ if self.is_flexible => {
+                i64::from(head::varint(&mut self.rest, "a length").map_err(|_| WireError::Short)?) - 1
+            }
+            WireType::Text => i16::from_be_bytes(self.fixed()?).into(),
+            _ => i32::from_be_bytes(self.fixed()?).into(),
+        })
+    }
+
     /// A length or count that is not null. Every element takes a byte at least.
     #[inline(never)]
-    fn length(&mut self) -> Result<usize, WireError> {
-        let announced = head::varint(&mut self.rest, "a length").map_err(|_| WireError::Short)?;
-        let length = announced.checked_sub(1).ok_or(WireError::Length(-1))?;
+    fn length(&mut self, kind: &WireType) -> Result<usize, WireError> {
+        let length = self.nullable_length(kind)?;
+        if length < 0 {
+            return Err(WireError::Length(i32::try_from(length).unwrap_or(-1)));
+        }
         usize::try_from(length).ok().filter(|length| *length <= self.rest.len()).ok_or(WireError::Short)
     }
 
     #[inline(never)]
     pub fn skip_tagged_fields(&mut self) -> Result<(), WireError> {
-        head::skip_tagged_fields(&mut self.rest).map_err(|_| WireError::Short)
+        if self.is_flexible {
+            head::skip_tagged_fields(&mut self.rest).map_err(|_| WireError::Short)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The value that comes next.
+    pub fn value<T: Wire>(&mut self) -> Result<T, WireError> {
+        let mut value = T::default();
+        value.read(self)?;
+        Ok(value)
+    }
+
+    /// The array of structures that comes next, for types without a notation; none for null. `fields` reads one of them.
+    pub fn structures<T>(
+        &mut self,
+        fields: impl Fn(&mut Input) -> Result<T, WireError>,
+    ) -> Result<Option<Vec<T>>, WireError> {
+        let count = self.nullable_length(&WireType::Array(&[]))?;
+        let mut structures = Vec::new();
+        for _ in 0..count {
+            structures.push(fields(self)?);
+            self.skip_tagged_fields()?;
+        }
+        Ok((count >= 0).then_some(structures))
     }
 }
 
 impl Output {
-    pub fn new(version: i16) -> Self {
-        Self { frame: FrameWriter::default(), version }
+    pub fn new(version: i16, is_flexible: bool) -> Self {
+        Self { frame: FrameWriter::default(), version, form: Form { flexible: is_flexible }, error: None }
     }
 
-    /// Begins with the header of a response.
+    /// Begins with the header of a flexible response.
     pub fn for_response(version: i16, correlation_id: i32) -> Self {
-        let mut output = Self::new(version);
+        let mut output = Self::new(version, true);
         output.put(&correlation_id.to_be_bytes());
         output.no_tagged_fields();
         output
@@ -85,15 +129,29 @@ impl Output {
 
     #[inline(never)]
     fn length(&mut self, length: usize) {
-        varint(self.frame.tail(), length + 1);
+        self.form.array(self.frame.tail(), length);
     }
 
+    #[inline(never)]
     pub fn no_tagged_fields(&mut self) {
-        self.put(&[0]);
+        self.form.no_tags(self.frame.tail());
+    }
+
+    pub fn value(&mut self, value: &impl Wire) {
+        value.write(self);
+    }
+
+    /// An array of structures, for types without a notation. `fields` writes one of them.
+    pub fn structures<T>(&mut self, structures: &[T], fields: impl Fn(&mut Output, &T)) {
+        self.length(structures.len());
+        for structure in structures {
+            fields(self, structure);
+            self.no_tagged_fields();
+        }
     }
 
     pub fn into_frame(self) -> Result<ResponseFrame, EncodeError> {
-        self.frame.into_frame()
+        self.error.map_or_else(|| self.frame.into_frame(), Err)
     }
 
     /// Copies what was written, which has to be in memory.
@@ -163,7 +221,7 @@ impl Wire for StrBytes {
 
     #[inline(never)]
     fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
-        let length = input.length()?;
+        let length = input.length(&Self::KIND)?;
         // Kafka's limit, which the records of coordinators rely on.
         if i16::try_from(length).is_err() {
             return Err(WireError::TooLong(length));
@@ -174,8 +232,9 @@ impl Wire for StrBytes {
 
     #[inline(never)]
     fn write(&self, output: &mut Output) {
-        output.length(self.len());
-        output.put(self.as_bytes());
+        if let Err(error) = output.form.string(output.frame.tail(), self.as_bytes()) {
+            output.error.get_or_insert(error);
+        }
     }
 }
 
@@ -184,12 +243,10 @@ impl<T: Wire> Wire for Vec<T> {
 
     #[inline(never)]
     fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
-        let count = input.length()?;
+        let count = input.length(&Self::KIND)?;
         *self = Vec::with_capacity(count.min(RESERVED_ELEMENTS));
         for _ in 0..count {
-            let mut element = T::default();
-            element.read(input)?;
-            self.push(element);
+            self.push(input.value()?);
         }
         Ok(())
     }
@@ -203,7 +260,7 @@ impl<T: Wire> Wire for Vec<T> {
     }
 }
 
-/// Null is a length of 0, and for a structure a byte of -1 where one that is there has 1.
+/// Null is a length of -1, and for a structure a byte of -1 where one that is there has 1.
 impl<T: Wire> Wire for Option<T> {
     const KIND: WireType = T::KIND;
     const IS_NULLABLE: bool = true;
@@ -213,11 +270,10 @@ impl<T: Wire> Wire for Option<T> {
         let is_null = if matches!(T::KIND, WireType::Structure(_)) {
             i8::from_be_bytes(input.fixed()?) < 0
         } else {
-            // A length may be written in more bytes than it needs.
-            let mut after = input.rest.clone();
-            let is_null = head::varint(&mut after, "a length") == Ok(0);
-            if is_null {
-                input.rest = after;
+            let before = input.rest.clone();
+            let is_null = input.nullable_length(&T::KIND)? == -1;
+            if !is_null {
+                input.rest = before;
             }
             is_null
         };
@@ -229,7 +285,12 @@ impl<T: Wire> Wire for Option<T> {
     fn write(&self, output: &mut Output) {
         let is_structure = matches!(T::KIND, WireType::Structure(_));
         match self {
-            None => output.put(if is_structure { &[0xff] } else { &[0] }),
+            None => output.put(match T::KIND {
+                WireType::Structure(_) => &[0xff],
+                _ if output.form.flexible => &[0],
+                WireType::Text => &[0xff; 2],
+                _ => &[0xff; 4],
+            }),
             Some(value) => {
                 if is_structure {
                     output.put(&[1]);
@@ -269,7 +330,7 @@ impl Wire for RecordPieces {
     const KIND: WireType = WireType::Blob;
 
     fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
-        let length = input.length()?;
+        let length = input.length(&Self::KIND)?;
         if length > 0 {
             self.0.push(Records::Memory(input.take(length)?));
         }

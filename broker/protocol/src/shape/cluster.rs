@@ -2,11 +2,6 @@
 
 use super::notation::*;
 
-pub(super) const API_VERSIONS: Shape = shape(
-    3,
-    &[field("clientSoftwareName", STRING).since(3), field("clientSoftwareVersion", STRING).since(3)],
-);
-
 pub(super) const SASL_AUTHENTICATE: Shape = shape(2, &[field("authBytes", BYTES)]);
 
 pub(super) const SASL_HANDSHAKE: Shape = shape(NEVER, &[field("mechanism", STRING)]);

@@ -86,7 +86,8 @@ pub(super) const OFFSET_COMMIT: Shape = shape(
         field(
             "topics",
             array(&[
-                field("name", STRING),
+                field("name", STRING).until(9),
+                field("topicId", UUID).since(10),
                 field(
                     "partitions",
                     array(&[
@@ -121,7 +122,8 @@ pub(super) const OFFSET_FETCH: Shape = shape(
                 field(
                     "topics",
                     array(&[
-                        field("name", STRING).since(8),
+                        field("name", STRING).since(8).until(9),
+                        field("topicId", UUID).since(10),
                         field("partitionIndexes", array_of(&INT32)).since(8),
                     ]),
                 )

@@ -69,11 +69,11 @@ pub(crate) const fn field(name: &'static str, kind: WireType) -> Field {
 }
 
 impl Shape {
-    /// Of a request that is a structure, and flexible in all versions.
-    pub(crate) const fn of_flexible(request: WireType) -> Shape {
+    /// Of a request that is a structure.
+    pub(crate) const fn of_structure(flexible_since: i16, request: WireType) -> Shape {
         match request {
-            WireType::Structure(fields) => shape(0, fields),
-            _ => shape(0, &[]),
+            WireType::Structure(fields) => shape(flexible_since, fields),
+            _ => shape(flexible_since, &[]),
         }
     }
 }

@@ -62,15 +62,15 @@ struct Agreement;
 impl Visit for Agreement {
     fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: i16) {
         let shape = shape_of(api_key).unwrap();
-        for version in R::FIRST_VERSION..=last_version::<R>() {
+        for version in R::FIRST_VERSION..=last_version::<R>() + R::LATER_VERSIONS {
             run(64, &entropy(), |entropy| {
                 let body = Bytes::from(sample(shape, version, &entropy));
                 let context = format!("{api_key:?} {version}: {body:?}");
                 assert_eq!(check(R::KEY, version, &body), Some(Ok(())), "{context}");
-                if version < R::VERSIONS.min {
+                if version < R::VERSIONS.min || version > last_version::<R>() {
                     let mut reader = Reader::new(body.clone());
-                    R::decode_legacy(version, &mut reader)
-                        .unwrap_or_else(|error| panic!("{context}: {error}"));
+                    let decode = if version < R::VERSIONS.min { R::decode_legacy } else { R::decode_later };
+                    decode(version, &mut reader).unwrap_or_else(|error| panic!("{context}: {error}"));
                     assert_eq!(reader.remaining(), 0, "{context}");
                     return;
                 }
@@ -120,7 +120,7 @@ fn mutations() -> impl Strategy<Value = Vec<(prop::sample::Index, Vec<u8>)>> {
 impl Visit for Mutations {
     fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: i16) {
         let shape = shape_of(api_key).unwrap();
-        for version in R::FIRST_VERSION..=last_version::<R>() {
+        for version in R::FIRST_VERSION..=last_version::<R>() + R::LATER_VERSIONS {
             run(64, &(entropy(), mutations()), |(entropy, mutations)| {
                 let mut body = sample(shape, version, &entropy);
                 for (at, bytes) in mutations {
@@ -162,7 +162,7 @@ struct Noise;
 
 impl Visit for Noise {
     fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, _api_key: i16) {
-        for version in R::FIRST_VERSION..=last_version::<R>() {
+        for version in R::FIRST_VERSION..=last_version::<R>() + R::LATER_VERSIONS {
             run(64, &prop::collection::vec(any::<u8>(), 0..80), |body| {
                 costs_no_more_than_allowed::<R>(version, &body);
             });

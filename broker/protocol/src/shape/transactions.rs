@@ -67,36 +67,9 @@ pub(super) const WRITE_TXN_MARKERS: Shape = shape(
             field("transactionResult", BOOL),
             field("topics", array(&[field("name", STRING), field("partitionIndexes", array_of(&INT32))])),
             field("coordinatorEpoch", INT32),
+            field("transactionVersion", INT8).since(2),
         ]),
     )],
-);
-
-pub(super) const TXN_OFFSET_COMMIT: Shape = shape(
-    3,
-    &[
-        field("transactionalId", STRING),
-        field("groupId", STRING),
-        field("producerId", INT64),
-        field("producerEpoch", INT16),
-        field("generationId", INT32).since(3),
-        field("memberId", STRING).since(3),
-        field("groupInstanceId", STRING).since(3).nullable(),
-        field(
-            "topics",
-            array(&[
-                field("name", STRING),
-                field(
-                    "partitions",
-                    array(&[
-                        field("partitionIndex", INT32),
-                        field("committedOffset", INT64),
-                        field("committedLeaderEpoch", INT32).since(2),
-                        field("committedMetadata", STRING).nullable(),
-                    ]),
-                ),
-            ]),
-        ),
-    ],
 );
 
 pub(super) const DESCRIBE_PRODUCERS: Shape = shape(

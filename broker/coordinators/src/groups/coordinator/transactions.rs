@@ -19,8 +19,9 @@ impl<R> Coordinator<R> {
         effects: &mut Effects<R>,
     ) {
         if let Err(error) = self.admit_commit(&request, true, now_ms) {
-            // Producers know of generations alone.
-            let error = if error == Error::StaleMemberEpoch { Error::IllegalGeneration } else { error };
+            // Before TxnOffsetCommit 6 producers know of generations alone.
+            let is_unknown = error == Error::StaleMemberEpoch && !request.knows_group_id_not_found;
+            let error = if is_unknown { Error::IllegalGeneration } else { error };
             return effects.replies.push((token, Response::Commit(Err(error))));
         }
         let group_id = request.group_id.clone();

@@ -5,7 +5,7 @@ import pytest
 from harness import clients, tools, wire
 from harness.records import Record, contents
 
-WITH_OFFSETS = ("Java client 4.3", "confluent-kafka 2.16.1")
+WITH_OFFSETS = ("Java client 4.3", "Java client 4.4", "confluent-kafka 2.16.1")
 # Their drivers commit no offsets within a transaction.
 WITHOUT_OFFSETS = (
     "Sarama 1.50.3",

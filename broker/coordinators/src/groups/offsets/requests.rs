@@ -15,7 +15,7 @@ pub struct CommitRequest {
     pub group_instance_id: Option<String>,
     /// How long the offsets are to be kept, in versions 2 to 4, if the client says so.
     pub retention_time_ms: Option<i64>,
-    /// Whether the client understands GROUP_ID_NOT_FOUND: version 9 and above.
+    /// Whether the client understands GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH: OffsetCommit from 9, TxnOffsetCommit from 6.
     pub knows_group_id_not_found: bool,
     /// The offsets.
     pub topics: Vec<CommitTopic>,

@@ -1,0 +1,141 @@
+//! What consumers say of the records that they have.
+
+use std::ops::Range;
+
+use super::{Cause, Limits, RecordState, SharePartition};
+
+/// What a consumer says of a record. The discriminants are the protocol's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AcknowledgeType {
+    /// There is no record for consumers at that offset.
+    Gap = 0,
+    /// It is processed.
+    Accept = 1,
+    /// It is to be delivered again.
+    Release = 2,
+    /// It cannot be processed.
+    Reject = 3,
+    /// The consumer needs more time (KIP-1222).
+    Renew = 4,
+}
+
+impl AcknowledgeType {
+    /// All, by their numbers.
+    pub const ALL: [Self; 5] = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
+}
+
+/// Why acknowledgements are refused, in Kafka's words. None of them counts then.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum AcknowledgeError {
+    /// They are malformed, or name records that were never delivered.
+    #[error("{0}")]
+    InvalidRequest(&'static str),
+    /// The consumer does not have the records: their lock has ended, mostly.
+    #[error("{0}")]
+    InvalidRecordState(&'static str),
+}
+
+/// The acknowledgements of one request for one partition.
+#[derive(Debug, Clone, Default)]
+pub struct Acknowledgements {
+    /// They rise and do not overlap.
+    offsets: Vec<Range<i64>>,
+    types: Vec<AcknowledgeType>,
+}
+
+impl Acknowledgements {
+    /// Adds a batch as the protocol has it: with one type for all its offsets, or one for each.
+    ///
+    /// # Errors
+    /// It is malformed, or does not follow those before.
+    pub fn push(&mut self, first: i64, last: i64, types: &[i8], may_renew: bool) -> Result<(), AcknowledgeError> {
+        let invalid = AcknowledgeError::InvalidRequest;
+        if first < self.offsets.last().map_or(0, |before| before.end) || last < first || last == i64::MAX {
+            return Err(invalid("Acknowledgement batches must rise, and must not overlap."));
+        }
+        if types.len() != 1 && usize::try_from(last - first + 1) != Ok(types.len()) {
+            return Err(invalid("An acknowledgement batch needs one type, or one for each offset."));
+        }
+        for (offset, number) in (first..=last).zip(types) {
+            let known = usize::try_from(*number).ok().and_then(|number| AcknowledgeType::ALL.get(number));
+            let kind = *known
+                .filter(|kind| may_renew || **kind != AcknowledgeType::Renew)
+                .ok_or(invalid("Invalid acknowledge type."))?;
+            let end = 1 + if types.len() == 1 { last } else { offset };
+            match self.offsets.last_mut() {
+                Some(before) if offset > first && self.types.last() == Some(&kind) => before.end = end,
+                _ => {
+                    self.offsets.push(offset..end);
+                    self.types.push(kind);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Offsets, and what is said of them.
+    pub fn iter(&self) -> impl Iterator<Item = (&Range<i64>, AcknowledgeType)> {
+        self.offsets.iter().zip(self.types.iter().copied())
+    }
+}
+
+impl SharePartition {
+    /// Takes a consumer's acknowledgements, all or none. Those of records before the start offset are passed over.
+    ///
+    /// # Errors
+    /// The consumer does not have all of the records.
+    pub fn acknowledge(
+        &mut self,
+        member_id: &str,
+        acknowledgements: &Acknowledgements,
+        now_ms: i64,
+        limits: &Limits,
+    ) -> Result<(), AcknowledgeError> {
+        for (offsets, kind) in acknowledgements.iter().filter(|(offsets, _)| offsets.end > self.start_offset()) {
+            self.check_held(member_id, offsets)?;
+            if kind == AcknowledgeType::Renew && !limits.may_renew {
+                let why = "Renewing acquisition locks is not enabled for the group.";
+                return Err(AcknowledgeError::InvalidRecordState(why));
+            }
+        }
+        self.change(&acknowledgements.offsets, &mut |run, index| match acknowledgements.types.get(index) {
+            Some(AcknowledgeType::Gap) => run.set_state(RecordState::Archived),
+            Some(AcknowledgeType::Accept) => run.set_state(RecordState::Acknowledged),
+            Some(AcknowledgeType::Release) => run.release(limits),
+            Some(AcknowledgeType::Reject) => run.give_up(Cause::Rejected, limits),
+            Some(AcknowledgeType::Renew) | None => {
+                if let RecordState::Acquired { until_ms, .. } = &mut run.state {
+                    *until_ms = now_ms.saturating_add(limits.lock_ms);
+                }
+            }
+        });
+        self.version += u64::from(acknowledgements.types.iter().any(|kind| *kind != AcknowledgeType::Renew));
+        Ok(())
+    }
+
+    fn check_held(&self, member_id: &str, offsets: &Range<i64>) -> Result<(), AcknowledgeError> {
+        use AcknowledgeError::{InvalidRecordState, InvalidRequest};
+        if self.runs.is_empty() {
+            let why = "Batch record not found. The request batch offsets are not found in the cache.";
+            return Err(InvalidRecordState(why));
+        }
+        if offsets.start >= self.end_offset {
+            let why = "Batch record not found. The first offset in request is past acquired records.";
+            return Err(InvalidRequest(why));
+        }
+        if offsets.end > self.end_offset {
+            let why = "Batch record not found. The last offset in request is past acquired records.";
+            return Err(InvalidRequest(why));
+        }
+        let before = self.runs.partition_point(|run| run.offsets.end <= offsets.start);
+        let mut named = self.runs.iter().skip(before).take_while(|run| run.offsets.start < offsets.end);
+        match named.find(|run| !run.is_held_by(member_id)).map(|run| &run.state) {
+            None => Ok(()),
+            Some(RecordState::Acquired { .. }) => Err(InvalidRecordState("Member is not the owner of batch record")),
+            Some(_) => {
+                let why = "The batch cannot be acknowledged. The batch is not in the acquired state.";
+                Err(InvalidRecordState(why))
+            }
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Which records a consumer gets.
+
+use std::{ops::Range, sync::Arc};
+
+use super::{Limits, RecordState, Run, SharePartition};
+
+/// What a consumer asks for.
+#[derive(Debug, Clone, Copy)]
+pub struct Wish {
+    /// So many records.
+    pub max_records: i64,
+    /// New records are handed out in spans of about so many.
+    pub batch_size: i64,
+    /// Whether it gets no more than `max_records` even where that splits a batch (KIP-1206).
+    pub is_strict: bool,
+}
+
+/// A batch that was read from the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogBatch {
+    /// Its offsets.
+    pub offsets: Range<i64>,
+    /// Whether its transaction was aborted, and the group reads only what is committed.
+    pub is_aborted: bool,
+}
+
+/// Records that a consumer has got.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acquired {
+    /// Their offsets.
+    pub offsets: Range<i64>,
+    /// Which delivery this is, from 1.
+    pub deliveries: i16,
+}
+
+impl SharePartition {
+    /// The first record that can be acquired, if the log has it; none while too many are in flight.
+    #[must_use]
+    pub fn next_offset(&self, limits: &Limits) -> Option<i64> {
+        let again = self.runs.iter().find(|run| run.is_available()).map(|run| run.offsets.start);
+        again.or((self.room(limits) > 0).then_some(self.end_offset))
+    }
+
+    /// The offsets that have to be read for a wish.
+    #[must_use]
+    pub fn offsets_to_read(&self, wish: &Wish, limits: &Limits) -> Option<Range<i64>> {
+        let (start, mut missing) = (self.next_offset(limits)?, wish.max_records);
+        let mut end = start;
+        for run in self.runs.iter().filter(|run| run.is_available()) {
+            if run.count() >= missing {
+                let takes_span = !wish.is_strict && run.deliveries > 0;
+                return Some(start..if takes_span { run.span.end } else { run.offsets.start + missing });
+            }
+            missing -= run.count();
+            end = run.offsets.end;
+        }
+        let new = missing.min(self.room(limits));
+        Some(start..if new > 0 { self.end_offset.saturating_add(new) } else { end })
+    }
+
+    /// Locks records for a consumer. `batches` is what the log has from the offset `from` on; others may have acquired some of it
+    /// since it was read.
+    pub fn acquire(
+        &mut self,
+        member_id: &Arc<str>,
+        wish: &Wish,
+        (from, batches): (i64, &[LogBatch]),
+        now_ms: i64,
+        limits: &Limits,
+    ) -> Vec<Acquired> {
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Vec::new() };
+        let read = first.offsets.start..last.offsets.end;
+        self.skip_missing(from..read.start);
+        if let Some(wanted) = self.offsets_to_read(wish, limits).filter(|_| read.start <= self.end_offset) {
+            self.put_in_flight(end_for(wish, wanted.end, batches).min(read.end), wish, batches);
+        }
+        let aborted = batches.iter().filter(|batch| batch.is_aborted).map(|batch| batch.offsets.clone());
+        self.archive_available(&aborted.collect::<Vec<_>>());
+        let acquired = self.choose(wish, &read, batches, limits);
+        let offsets: Vec<_> = acquired.iter().map(|acquired| acquired.offsets.clone()).collect();
+        let until_ms = now_ms.saturating_add(limits.lock_ms);
+        self.change(&offsets, &mut |run, _| {
+            run.state = RecordState::Acquired { member_id: member_id.clone(), until_ms };
+            run.deliveries = run.deliveries.saturating_add(1);
+        });
+        acquired
+    }
+
+    /// How many more records may be in flight.
+    fn room(&self, limits: &Limits) -> i64 {
+        limits.max_in_flight - (self.end_offset - self.start_offset())
+    }
+
+    /// Moves the end offset, in spans that end with batches.
+    fn put_in_flight(&mut self, end: i64, wish: &Wish, batches: &[LogBatch]) {
+        let starts = batches.iter().map(|batch| batch.offsets.start);
+        for start in starts.filter(|start| !wish.is_strict && *start < end) {
+            if start - self.end_offset >= wish.batch_size.max(1) {
+                self.runs.push(Run::unseen(self.end_offset..start));
+                self.end_offset = start;
+            }
+        }
+        if self.end_offset < end {
+            self.runs.push(Run::unseen(self.end_offset..end));
+            self.end_offset = end;
+        }
+    }
+
+    /// Records that have failed often come alone, in half as many each time and one by one the last time: one record that ends
+    /// its consumer does not take its neighbours to the dead letters.
+    fn choose(&self, wish: &Wish, read: &Range<i64>, batches: &[LogBatch], limits: &Limits) -> Vec<Acquired> {
+        let often = (limits.max_deliveries.saturating_add(1) / 2).max(2);
+        let (mut chosen, mut count) = (Vec::<Acquired>::new(), 0);
+        for span in self.runs.chunk_by(|one, next| one.span == next.span) {
+            let part = |run: &Run| run.offsets.start.max(read.start)..run.offsets.end.min(read.end);
+            let available = span.iter().filter(|run| run.is_available() && !part(run).is_empty());
+            let fails_often = available.clone().any(|run| run.deliveries >= often);
+            if count >= wish.max_records || (fails_often && count > 0) {
+                break;
+            }
+            let (before, mut share) = (count, None);
+            for run in available {
+                let (Range { start, mut end }, taken) = (part(run), count - before);
+                let deliveries = run.deliveries.saturating_add(1);
+                let is_last_time = limits.max_deliveries > 2 && deliveries == limits.max_deliveries;
+                if run.deliveries >= often {
+                    let halvings = (run.deliveries - often + 1).min(62);
+                    share.get_or_insert(((run.span.end - run.span.start) >> halvings).max(1));
+                }
+                if let Some(share) = if is_last_time { Some(1) } else { share } {
+                    end = end.min(start.saturating_add(share - taken));
+                }
+                if wish.is_strict || run.deliveries == 0 {
+                    let missing = wish.max_records - count;
+                    let most = end_for(wish, start.saturating_add(missing), batches);
+                    end = end.min(if missing > 0 { most } else { start });
+                }
+                if end <= start {
+                    return chosen;
+                }
+                count += end - start;
+                match chosen.last_mut() {
+                    Some(last) if taken > 0 && (last.offsets.end, last.deliveries) == (start, deliveries) => {
+                        last.offsets.end = end;
+                    }
+                    _ => chosen.push(Acquired { offsets: start..end, deliveries }),
+                }
+                if is_last_time {
+                    return chosen;
+                }
+            }
+            if fails_often {
+                break;
+            }
+        }
+        chosen
+    }
+}
+
+/// Where records end that are wanted up to `end`: with their batch, which is sent whole anyway.
+fn end_for(wish: &Wish, end: i64, batches: &[LogBatch]) -> i64 {
+    let begun = batches.partition_point(|batch| batch.offsets.start < end);
+    let last = begun.checked_sub(1).and_then(|last| batches.get(last));
+    last.filter(|_| !wish.is_strict).map_or(end, |batch| batch.offsets.end.max(end))
+}

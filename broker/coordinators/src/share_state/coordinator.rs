@@ -1,0 +1,364 @@
+//! All share partitions of one partition of `__share_group_state`.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use uuid::Uuid;
+
+use super::{
+    Error, NO_START_OFFSET, Replay, Request, Response, SharePartitionKey, State, Summary, merge_batches,
+    record::{Stored, tombstone},
+};
+use crate::{DeletedTopic, LogRecord, Machine, Unavailable, Write, WriteId, groups::log::EncodeError};
+
+/// The format counts the bytes of a group id in 16 bits.
+const MAX_GROUP_ID_BYTES: usize = 32_767;
+
+/// What the coordinator asks of the one that runs it.
+pub type Effects<T> = crate::Effects<T, Response, Event>;
+
+/// The coordinator's settings.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// After so many updates of a share partition a snapshot is written.
+    pub updates_per_snapshot: u32,
+    /// How long a request waits for its record to be committed.
+    pub write_timeout_ms: i64,
+    /// How often records are deleted that later snapshots have replaced.
+    pub prune_interval_ms: i64,
+    /// How often share partitions get a new snapshot whose last one keeps those records from being deleted.
+    pub cold_snapshot_interval_ms: i64,
+}
+
+/// What happened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Event {
+    /// No record before that offset is needed any more.
+    Prunable(i64),
+}
+
+/// What a record is to the log's beginning, once it is committed.
+#[derive(Debug)]
+enum Written {
+    Snapshot(SharePartitionKey),
+    Tombstone(SharePartitionKey),
+    Update,
+}
+
+/// An answer that rests on records which are not committed yet.
+#[derive(Debug)]
+struct Waiting<T> {
+    write: WriteId,
+    until_ms: i64,
+    token: T,
+    response: Response,
+}
+
+/// The share partitions of one partition of `__share_group_state`, while this broker leads it.
+#[derive(Debug)]
+pub struct Coordinator<T> {
+    config: Arc<Config>,
+    /// With what is not committed yet.
+    partitions: BTreeMap<SharePartitionKey, Stored>,
+    /// Of committed snapshots alone.
+    snapshot_offsets: BTreeMap<SharePartitionKey, i64>,
+    committed_end: i64,
+    /// Where the log ended when cold snapshots were last looked for.
+    cold_before: i64,
+    /// Whether anything but cold snapshots was written since: an idle log is left alone.
+    has_grown: bool,
+    uncommitted: VecDeque<Written>,
+    waiting: VecDeque<Waiting<T>>,
+    next_write: u64,
+    pruned_ms: i64,
+    cold_snapshots_ms: i64,
+    ahead_ms: i64,
+}
+
+impl<T> Coordinator<T> {
+    /// Does what is asked, and answers once everything that the answer rests on is committed.
+    pub fn ask(
+        &mut self,
+        key: &SharePartitionKey,
+        request: &Request,
+        token: T,
+        now_ms: i64,
+        effects: &mut Effects<T>,
+    ) {
+        let response = check(key, request).and_then(|()| self.serve(key, request, now_ms, effects));
+        if self.uncommitted.is_empty() {
+            effects.replies.push((token, response));
+        } else {
+            let write = WriteId(self.next_write.wrapping_sub(1));
+            let until_ms = now_ms.saturating_add(self.config.write_timeout_ms);
+            self.waiting.push_back(Waiting { write, until_ms, token, response });
+        }
+    }
+
+    /// Deletes the share partitions of topics that are no more.
+    pub fn delete_topics(&mut self, is_deleted: &dyn Fn(Uuid) -> bool, now_ms: i64, effects: &mut Effects<T>) {
+        let keys: Vec<_> = self.partitions.keys().filter(|key| is_deleted(key.topic_id)).cloned().collect();
+        for key in keys {
+            self.delete(&key, now_ms, effects);
+        }
+    }
+
+    fn serve(
+        &mut self,
+        key: &SharePartitionKey,
+        request: &Request,
+        now_ms: i64,
+        effects: &mut Effects<T>,
+    ) -> Response {
+        let current = self.partitions.get(key).map(|stored| stored.state.summary);
+        match (request, current) {
+            (&Request::Initialize { state_epoch, start_offset }, _) => {
+                self.initialize(key, state_epoch, start_offset, now_ms, effects)?;
+            }
+            (Request::Read { .. }, None) => {
+                return Err(Error::Invalid("Read operation on uninitialized share partition not allowed."));
+            }
+            (&Request::Read { leader_epoch }, Some(current)) => {
+                if leader_epoch < current.leader_epoch {
+                    return Err(Error::FencedLeaderEpoch);
+                }
+                if leader_epoch > current.leader_epoch {
+                    let update = State { summary: Summary { leader_epoch, ..current }, batches: Vec::new() };
+                    self.update(key, &update, now_ms, effects);
+                }
+                return Ok(self.partitions.get(key).map(|stored| stored.state.clone()).unwrap_or_default());
+            }
+            (Request::Write(_), None) => {
+                return Err(Error::Invalid("Write operation on uninitialized share partition not allowed."));
+            }
+            (Request::Write(written), Some(current)) => {
+                let update = update_of(current, written)?;
+                if update.summary != current || !update.batches.is_empty() {
+                    self.update(key, &update, now_ms, effects);
+                }
+            }
+            (Request::Delete, _) => self.delete(key, now_ms, effects),
+            (Request::Summarize, _) => {
+                return Ok(State { summary: current.unwrap_or_default(), batches: Vec::new() });
+            }
+        }
+        Ok(State::default())
+    }
+
+    fn initialize(
+        &mut self,
+        key: &SharePartitionKey,
+        state_epoch: i32,
+        start_offset: i64,
+        now_ms: i64,
+        effects: &mut Effects<T>,
+    ) -> Result<(), Error> {
+        let before = self.partitions.get(key);
+        match before.map(|stored| stored.state.summary.state_epoch) {
+            Some(epoch) if epoch > state_epoch => return Err(Error::FencedStateEpoch),
+            // A request that comes twice must not undo what consumers have done since the first.
+            Some(epoch) if epoch == state_epoch && start_offset == NO_START_OFFSET => return Ok(()),
+            _ => {}
+        }
+        let delivery_complete_count = if start_offset == NO_START_OFFSET { -1 } else { 0 };
+        let summary = Summary { state_epoch, leader_epoch: 0, start_offset, delivery_complete_count };
+        let stored = Stored {
+            state: State { summary, batches: Vec::new() },
+            snapshot_epoch: before.map_or(-1, |stored| stored.snapshot_epoch),
+            created_ms: now_ms.saturating_add(self.ahead_ms),
+            updates: 0,
+        };
+        self.partitions.insert(key.clone(), stored);
+        self.has_grown = true;
+        self.snapshot(key, now_ms, effects);
+        Ok(())
+    }
+
+    fn update(&mut self, key: &SharePartitionKey, update: &State, now_ms: i64, effects: &mut Effects<T>) {
+        let Some(stored) = self.partitions.get_mut(key) else { return };
+        self.has_grown = true;
+        stored.apply(update);
+        if stored.updates > self.config.updates_per_snapshot {
+            stored.created_ms = now_ms.saturating_add(self.ahead_ms);
+            self.snapshot(key, now_ms, effects);
+        } else {
+            let record = stored.update(key, update);
+            self.append(record, Written::Update, now_ms, effects);
+        }
+    }
+
+    fn snapshot(&mut self, key: &SharePartitionKey, now_ms: i64, effects: &mut Effects<T>) {
+        let Some(stored) = self.partitions.get_mut(key) else { return };
+        stored.snapshot_epoch = stored.snapshot_epoch.wrapping_add(1);
+        stored.updates = 0;
+        let record = stored.snapshot(key, now_ms.saturating_add(self.ahead_ms));
+        self.append(record, Written::Snapshot(key.clone()), now_ms, effects);
+    }
+
+    fn delete(&mut self, key: &SharePartitionKey, now_ms: i64, effects: &mut Effects<T>) {
+        if self.partitions.remove(key).is_some() {
+            self.has_grown = true;
+            self.append(tombstone(key), Written::Tombstone(key.clone()), now_ms, effects);
+        }
+    }
+
+    fn append(
+        &mut self,
+        record: Result<LogRecord, EncodeError>,
+        written: Written,
+        now_ms: i64,
+        effects: &mut Effects<T>,
+    ) {
+        let id = WriteId(self.next_write);
+        self.next_write = self.next_write.wrapping_add(1);
+        self.uncommitted.push_back(written);
+        let timestamp_ms = now_ms.saturating_add(self.ahead_ms);
+        match record {
+            Ok(record) => effects.writes.push(Write { id, timestamp_ms, records: vec![record], transaction: None }),
+            Err(_) => effects.is_unwritable = true,
+        }
+    }
+
+    /// Writes the snapshots anew that are older than the last round of this.
+    fn snapshot_cold_partitions(&mut self, now_ms: i64, effects: &mut Effects<T>) {
+        // While nothing can be committed, more records would only pile up.
+        if self.uncommitted.len() > self.partitions.len() || !std::mem::take(&mut self.has_grown) {
+            return;
+        }
+        let before = std::mem::replace(&mut self.cold_before, self.committed_end);
+        let cold = self.snapshot_offsets.iter().filter(|(_, offset)| **offset < before);
+        for key in cold.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.snapshot(&key, now_ms, effects);
+        }
+    }
+
+    fn prune_at_ms(&self) -> i64 {
+        self.pruned_ms.saturating_add(self.config.prune_interval_ms)
+    }
+
+    fn cold_snapshots_at_ms(&self) -> i64 {
+        self.cold_snapshots_ms.saturating_add(self.config.cold_snapshot_interval_ms)
+    }
+}
+
+fn check(key: &SharePartitionKey, request: &Request) -> Result<(), Error> {
+    let (leader_epoch, state_epoch) = match request {
+        Request::Initialize { state_epoch, .. } => (0, *state_epoch),
+        Request::Read { leader_epoch } => (*leader_epoch, 0),
+        Request::Write(state) => (state.summary.leader_epoch, state.summary.state_epoch),
+        Request::Delete | Request::Summarize => (0, 0),
+    };
+    let faults = [
+        (key.group_id.is_empty() || key.group_id.len() > MAX_GROUP_ID_BYTES, "The group id is not valid."),
+        (key.partition < 0, "The partition id cannot be a negative number."),
+        (leader_epoch < 0, "The leader epoch cannot be a negative number."),
+        (state_epoch < 0, "The state epoch cannot be a negative number."),
+    ];
+    faults.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, why)| Err(Error::Invalid(why)))
+}
+
+/// What a leader's write changes. One that comes late takes nothing back.
+fn update_of(current: Summary, written: &State) -> Result<State, Error> {
+    let new = written.summary;
+    if new.leader_epoch < current.leader_epoch {
+        return Err(Error::FencedLeaderEpoch);
+    }
+    // A higher one is of a group that was deleted and made anew.
+    if new.state_epoch != current.state_epoch {
+        return Err(Error::FencedStateEpoch);
+    }
+    let (start_offset, delivery_complete_count) = (current.start_offset, current.delivery_complete_count)
+        .max((new.start_offset, new.delivery_complete_count));
+    Ok(State {
+        summary: Summary { start_offset, delivery_complete_count, ..current },
+        batches: merge_batches(&written.batches, start_offset),
+    })
+}
+
+impl<T> Machine for Coordinator<T> {
+    type Token = T;
+    type Response = Response;
+    type Event = Event;
+    type Error = Error;
+    type Config = Config;
+    type Replay = Replay;
+
+    fn start(replay: Replay, config: Arc<Config>, _: i32, now_ms: i64, _: &mut Effects<T>) -> Self {
+        Self {
+            config,
+            partitions: replay.partitions,
+            snapshot_offsets: replay.snapshot_offsets,
+            committed_end: replay.end_offset,
+            cold_before: replay.end_offset,
+            has_grown: true,
+            uncommitted: VecDeque::new(),
+            waiting: VecDeque::new(),
+            next_write: 0,
+            pruned_ms: now_ms,
+            cold_snapshots_ms: now_ms,
+            ahead_ms: 0,
+        }
+    }
+
+    fn set_config(&mut self, config: Arc<Config>) {
+        self.config = config;
+    }
+
+    fn set_ahead(&mut self, ahead_ms: i64) {
+        self.ahead_ms = ahead_ms;
+    }
+
+    /// Nothing expires here.
+    fn set_doubted(&mut self, _: i64) {}
+
+    fn next_deadline(&self) -> i64 {
+        let answer_ms = self.waiting.front().map_or(i64::MAX, |waiting| waiting.until_ms);
+        answer_ms.min(self.prune_at_ms()).min(self.cold_snapshots_at_ms())
+    }
+
+    fn tick(&mut self, now_ms: i64, effects: &mut Effects<T>) {
+        while self.waiting.front().is_some_and(|waiting| waiting.until_ms <= now_ms) {
+            let late = self.waiting.pop_front();
+            effects.replies.extend(late.map(|late| (late.token, Err(Error::NotAvailable))));
+        }
+        if self.prune_at_ms() <= now_ms {
+            self.pruned_ms = now_ms;
+            let needed = self.snapshot_offsets.values().copied().min().unwrap_or(self.committed_end);
+            effects.events.extend((needed > 0).then_some(Event::Prunable(needed)));
+        }
+        if self.cold_snapshots_at_ms() <= now_ms {
+            self.cold_snapshots_ms = now_ms;
+            self.snapshot_cold_partitions(now_ms, effects);
+        }
+    }
+
+    fn written(&mut self, id: WriteId, base_offset: i64, _: i64, effects: &mut Effects<T>) {
+        self.committed_end = base_offset.saturating_add(1);
+        match self.uncommitted.pop_front() {
+            Some(Written::Snapshot(key)) => {
+                self.snapshot_offsets.insert(key, base_offset);
+            }
+            Some(Written::Tombstone(key)) => {
+                self.snapshot_offsets.remove(&key);
+            }
+            Some(Written::Update) | None => {}
+        }
+        while self.waiting.front().is_some_and(|waiting| waiting.write <= id) {
+            effects.replies.extend(self.waiting.pop_front().map(|done| (done.token, done.response)));
+        }
+    }
+
+    fn topics_deleted(&mut self, topics: &[DeletedTopic], now_ms: i64, effects: &mut Effects<T>) {
+        self.delete_topics(&|id| topics.iter().any(|topic| topic.topic_id == Some(id)), now_ms, effects);
+    }
+
+    fn unload(self, why: Unavailable) -> Vec<(T, Response)> {
+        self.waiting.into_iter().map(|waiting| (waiting.token, Err(why.into()))).collect()
+    }
+
+    fn count(&self) -> usize {
+        self.partitions.len()
+    }
+}

@@ -16,6 +16,7 @@ use crate::{
     mirrors::Mirrors,
     node::Node,
     peers::{Identity, Peers},
+    queues::{QueueMetrics, Queues},
 };
 
 /// A broker.
@@ -26,6 +27,8 @@ pub struct Broker {
     pub peers: Arc<Peers>,
     /// Groups and transactions whose coordinator this broker is.
     pub coordinators: Arc<Coordinators>,
+    /// Partitions as queues for share groups.
+    pub queues: Arc<Queues>,
     /// Finds out which user is at the other end of a connection.
     pub logins: Arc<Logins>,
     /// What clients fetch again and again.
@@ -50,6 +53,7 @@ impl Broker {
     ) -> Broker {
         let (mut metrics, lags) = (Metrics::new(apis), Arc::<Lags>::default());
         lags.register(metrics.registry());
+        let queue_metrics = QueueMetrics::register(metrics.registry());
         let node = Arc::new(Node::new(id, advertised, config, control, dirs, metrics));
         let config = node.config();
         let limits =
@@ -60,6 +64,7 @@ impl Broker {
         let coordinators = Arc::new(Coordinators::new(peers.clone()));
         Broker {
             mirrors: Arc::new(Mirrors::new(node.clone(), coordinators.clone())),
+            queues: Arc::new(Queues::new(coordinators.clone(), queue_metrics)),
             coordinators,
             logins: Arc::new(Logins::new(node.clone())),
             moves: Arc::new(Moves::new(node.throttles.directories.clone())),
@@ -73,6 +78,7 @@ impl Broker {
     /// All metrics in the Prometheus text format.
     pub fn metrics_text(&self) -> String {
         self.lags.refresh(&self.coordinators);
+        self.queues.refresh_metrics();
         let (metrics, view) = (&self.node.metrics, self.node.view());
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         metrics.connections.set(count(self.node.limits.connections.open()));

@@ -27,6 +27,7 @@ pub mod node;
 mod page;
 pub mod peers;
 mod process;
+mod queues;
 mod reassign;
 mod reports;
 pub mod run;

@@ -117,6 +117,7 @@ impl Running {
         for kind in &coordinators::KINDS {
             tokio::spawn((kind.follow)(broker.coordinators.clone(), stop.subscribe()));
         }
+        broker.queues.end_at(stop.subscribe());
         tokio::spawn(broker.mirrors.clone().follow_plans(stop.subscribe()));
         let members =
             internal.map(|listener| serve_internal_port(listener, broker.clone(), stop.subscribe()));

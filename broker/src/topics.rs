@@ -211,6 +211,26 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
                 config: settings,
             }
         }
+        names::SHARE_STATE_TOPIC => {
+            let replicas = affordable(&node.view(), config.share_state_topic_replicas);
+            let least = config.share_state_topic_min_isr.min(replicas.into());
+            // Its coordinator deletes what snapshots have replaced.
+            let settings = [
+                ("cleanup.policy", "delete".to_owned()),
+                ("compression.type", "producer".to_owned()),
+                ("min.insync.replicas", least.to_string()),
+                ("retention.bytes", "-1".to_owned()),
+                ("retention.ms", "-1".to_owned()),
+                ("segment.bytes", config.share_state_topic_segment_bytes.to_string()),
+            ];
+            TopicRequest {
+                name: name.to_owned(),
+                partitions: Some(config.share_state_topic_partitions),
+                replicas: Some(replicas),
+                assignment: Vec::new(),
+                config: settings.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect(),
+            }
+        }
         _ => TopicRequest { name: name.to_owned(), ..TopicRequest::default() },
     };
     match create(node, check_new(node, request)?, BY_THE_WAY).await {

@@ -6,6 +6,7 @@ mod json_list;
 mod mirrors;
 mod offsets_reached;
 mod peer_cluster;
+mod share_partitions;
 
 use std::borrow::Cow;
 
@@ -32,7 +33,7 @@ use milena_crds::{
 };
 
 use super::{Call, broker_identity, broker_loggers};
-use crate::{auth::rights::unauthorized, coordinators::Coordinators};
+use crate::{auth::rights::unauthorized, coordinators::Coordinators, queues::Queues};
 
 /// Resource types (KIP-133).
 pub const TOPIC: i8 = 2;
@@ -52,6 +53,7 @@ pub const DEFAULT_SOURCE: i8 = 5;
 /// Answers one request.
 pub async fn handle(
     call: &Call,
+    queues: &Queues,
     coordinators: &Coordinators,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
@@ -66,6 +68,8 @@ pub async fn handle(
             connections::describe(call, &resource).await
         } else if mirrors::is_asked(&resource) {
             mirrors::describe(call, &resource).await
+        } else if share_partitions::is_asked(&resource) {
+            share_partitions::describe(call, queues, &resource).await
         } else if offsets_reached::is_asked(&resource) {
             offsets_reached::describe(call, coordinators, &resource).await
         } else {

@@ -7,9 +7,9 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_auth::acl::AclOperation;
+use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::Refusal;
-use milena_coordinators::groups::partition_for;
+use milena_coordinators::{groups::partition_for, share_state::SharePartitionKey};
 
 use super::{Call, endpoint};
 use crate::{
@@ -21,6 +21,8 @@ use crate::{
 
 /// From this version on a request names several groups (KIP-699).
 const BATCHED: i16 = 4;
+/// From this version on it may name share partitions (KIP-932).
+const SHARE_KEYS: i16 = 6;
 
 /// Answers one request.
 pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
@@ -52,7 +54,9 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
         return Err(Refusal::new(ResponseError::InvalidRequest, message));
     };
     let name = kind.topic;
-    if !call.may(AclOperation::Describe, kind.resource, key).await {
+    if kind.resource == AclResourceType::Cluster {
+        check_share_key(call, key).await?;
+    } else if !call.may(AclOperation::Describe, kind.resource, key).await {
         return Err(unauthorized(kind.resource));
     }
     let unavailable = |message: String| Refusal::new(ResponseError::CoordinatorNotAvailable, message);
@@ -79,6 +83,19 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
         .with_node_id(BrokerId(leader))
         .with_host(endpoint.host)
         .with_port(endpoint.port))
+}
+
+/// Only brokers look for the coordinators of share partitions.
+async fn check_share_key(call: &Call, key: &str) -> Result<(), Refusal> {
+    let invalid = |message: &str| Err(Refusal::new(ResponseError::InvalidRequest, message));
+    if call.head.api_version < SHARE_KEYS {
+        return invalid("share coordinators are looked for from version 6 on");
+    }
+    if !call.may(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
+        return Err(unauthorized(AclResourceType::Cluster));
+    }
+    SharePartitionKey::parse(key)
+        .map_or_else(|| invalid("the key must be GROUP:TOPIC_ID:PARTITION"), |_| Ok(()))
 }
 
 fn refused(key: StrBytes, refusal: Refusal) -> Coordinator {

@@ -68,6 +68,9 @@ mod produce;
 mod refused;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod share_acknowledge;
+mod share_fetch;
+mod share_state;
 mod sync_group;
 mod table;
 mod throttle;
@@ -271,6 +274,8 @@ const SMALL_ANSWERS: &[(ApiKey, i16)] = &[
     (ApiKey::EndTxn, 0),
     (ApiKey::WriteTxnMarkers, 0),
     (ApiKey::TxnOffsetCommit, 0),
+    (ApiKey::ShareAcknowledge, 0),
+    (ApiKey::WriteShareGroupState, 0),
 ];
 
 /// Whether a frame is a Produce request, which has appended all that it brings when its answer is first waited for.

@@ -113,7 +113,7 @@ apis! {
     OffsetFetch 0..=10 OffsetFetchRequest => offset_fetch::handle(coordinators, mirrors),
         needs [Describe Group, Describe Topic];
     FindCoordinator 0..=6 FindCoordinatorRequest => find_coordinator::handle(peers),
-        needs [Describe Group, Describe TransactionalId];
+        needs [Describe Group, Describe TransactionalId, ClusterAction Cluster];
     JoinGroup 0..=9 JoinGroupRequest => join_group::handle(coordinators, mirrors), needs [Read Group];
     Heartbeat 0..=4 HeartbeatRequest => heartbeat::handle(coordinators, mirrors), needs [Read Group];
     LeaveGroup 0..=5 LeaveGroupRequest => leave_group::handle(coordinators, mirrors), needs [Read Group];
@@ -147,7 +147,7 @@ apis! {
     DescribeAcls 0..=3 DescribeAclsRequest => acls::describe(), only for Describe;
     CreateAcls 0..=3 CreateAclsRequest => acls::create(), only for Alter;
     DeleteAcls 0..=3 DeleteAclsRequest => acls::delete(), only for Alter;
-    DescribeConfigs 0..=4 DescribeConfigsRequest => describe_configs::handle(coordinators),
+    DescribeConfigs 0..=4 DescribeConfigsRequest => describe_configs::handle(queues, coordinators),
         needs [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Topic, Describe Group];
     AlterConfigs 0..=2 AlterConfigsRequest => alter_configs::handle(mirrors),
         needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
@@ -194,6 +194,18 @@ apis! {
     // Share groups: members and offsets.
 
     // Share groups: records and their state.
+    ShareFetch 1..=2 ShareFetchRequest => share_fetch::handle(queues) as records, needs [Read Group, Read Topic];
+    ShareAcknowledge 1..=2 ShareAcknowledgeRequest => share_acknowledge::handle(queues), needs [Read Group, Read Topic];
+    InitializeShareGroupState 0..=0 InitializeShareGroupStateRequest => share_state::initialize(coordinators),
+        needs [ClusterAction Cluster];
+    ReadShareGroupState 0..=0 ReadShareGroupStateRequest => share_state::read(coordinators),
+        needs [ClusterAction Cluster];
+    WriteShareGroupState 0..=1 WriteShareGroupStateRequest => share_state::write(coordinators),
+        needs [ClusterAction Cluster];
+    DeleteShareGroupState 0..=0 DeleteShareGroupStateRequest => share_state::delete(coordinators),
+        needs [ClusterAction Cluster];
+    ReadShareGroupStateSummary 0..=1 ReadShareGroupStateSummaryRequest => share_state::summarize(coordinators),
+        needs [ClusterAction Cluster];
 
     // Streams groups.
 }

@@ -18,6 +18,8 @@ use crate::{
 /// Clients of others only notice that they are answered later.
 const TELLS_FIRST: &[(ApiKey, i16, i16)] = &[
     (ApiKey::Fetch, 1, 12),
+    (ApiKey::ShareFetch, 0, 0),
+    (ApiKey::ShareAcknowledge, 0, 0),
     (ApiKey::ListOffsets, 2, 6),
     (ApiKey::Metadata, 3, 9),
     (ApiKey::OffsetCommit, 3, 8),
@@ -55,7 +57,7 @@ pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> Box
     Box::pin(async move {
         let (answer, spent) = answer.await;
         let mut frame = answer?;
-        let is_fetch = call.head.api_key == ApiKey::Fetch as i16;
+        let is_fetch = [ApiKey::Fetch as i16, ApiKey::ShareFetch as i16].contains(&call.head.api_key);
         let read = if is_fetch { bytes(frame.pieces().map(|piece| piece.len()).sum()) } else { 0.0 };
         call.pay(&[(Quota::ConsumerByteRate, read), (Quota::RequestPercentage, percent_seconds(spent))]);
         tell(&call, &mut frame);

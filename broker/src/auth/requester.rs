@@ -1,6 +1,9 @@
 //! A connection's other end as requests see it.
 
-use std::sync::Arc;
+use std::{
+    any::Any,
+    sync::{Arc, OnceLock},
+};
 
 use milena_net::Peer;
 
@@ -16,13 +19,20 @@ pub struct Requester {
     pub peer: Arc<Peer>,
     /// What it may use, and has used.
     pub spending: Spending,
+    /// What has to end with its connection: share sessions.
+    pub held: OnceLock<Box<dyn Any + Send + Sync>>,
     rights: KnownRights,
 }
 
 impl Requester {
     /// One that has asked for nothing yet.
     pub fn new(peer: Arc<Peer>) -> Arc<Requester> {
-        Arc::new(Requester { peer, spending: Spending::default(), rights: KnownRights::default() })
+        Arc::new(Requester {
+            peer,
+            spending: Spending::default(),
+            held: OnceLock::new(),
+            rights: KnownRights::default(),
+        })
     }
 
     /// What it may do now.

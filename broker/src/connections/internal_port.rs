@@ -20,7 +20,7 @@ use crate::{
         session, wire,
     },
     reports,
-    write::write_frame,
+    write::{write_bytes, write_frame},
 };
 
 /// Connections that have not proven anything yet: in all, and from one address. Those from addresses of other brokers do not
@@ -138,8 +138,16 @@ async fn serve_member(
 }
 
 async fn answer_broker(connection: &Connection, frame: Bytes, broker: &Arc<Broker>) -> io::Result<()> {
-    let answer =
-        api::answer(broker, &Requester::new(connection.peer().clone()), frame).await.map_err(invalid)?;
+    let requester = Requester::new(connection.peer().clone());
+    // Dead letters of share groups.
+    if api::is_produce(&frame) {
+        let appended = api::begin_produce(&broker.node, &requester, frame, api::Outcomes::default());
+        let (mut appended, mut answer) = (appended.map_err(invalid)?, Vec::new());
+        appended.acknowledged(&Arc::default()).await;
+        appended.answer(&mut answer).map_err(invalid)?;
+        return write_bytes(connection, &broker.node, &answer).await;
+    }
+    let answer = api::answer(broker, &requester, frame).await.map_err(invalid)?;
     write_frame(connection, answer, &broker.node, &mut FairShare::default()).await
 }
 

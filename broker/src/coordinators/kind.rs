@@ -5,23 +5,26 @@ use std::{collections::BTreeSet, future::pending, sync::Arc};
 use futures::future::BoxFuture;
 use milena_auth::acl::AclResourceType;
 use milena_config::BrokerConfig;
+use milena_control::cluster::SHARE_VERSION;
 use milena_coordinators::{Machine, groups};
 use milena_crds::partition::PartitionKey;
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    Coordinators, GroupCoordinator, Shards, TransactionCoordinator, events, follow, settings, shard::Shard,
+    Coordinators, GroupCoordinator, Shards, ShareCoordinator, TransactionCoordinator, events, follow,
+    settings, shard::Shard,
 };
 
 /// Every kind that there is. Clients find their coordinators by this list, and a broker loads them, and reports what it
 /// cannot read, as it says.
-pub static KINDS: [CoordinatorKind; 2] = [
+pub static KINDS: [CoordinatorKind; 3] = [
     CoordinatorKind::of::<GroupCoordinator>(0, AclResourceType::Group, None),
     CoordinatorKind::of::<TransactionCoordinator>(
         1,
         AclResourceType::TransactionalId,
         Some("transaction.version"),
     ),
+    CoordinatorKind::of::<ShareCoordinator>(2, AclResourceType::Cluster, Some(SHARE_VERSION)),
 ];
 
 /// One kind of coordinator.

@@ -16,6 +16,7 @@ mod membership;
 mod mirrored;
 mod settings;
 mod shard;
+mod share_state;
 mod topics;
 mod transactions;
 mod writer;
@@ -43,6 +44,7 @@ pub use markers::{Codes, write_all as write_markers};
 pub use membership::{Membership, join};
 pub use mirrored::{Orphans, PartitionRelay};
 use shard::Shard;
+use share_state::{ShareCoordinator, Turns};
 pub use topics::show_topics;
 pub use transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator, new_producer_id};
 
@@ -66,6 +68,9 @@ pub struct Coordinators {
     pub groups: Shards<GroupCoordinator>,
     /// Those of transactions.
     pub transactions: Shards<TransactionCoordinator>,
+    /// Those of share partitions.
+    pub share_state: Shards<ShareCoordinator>,
+    share_turns: Turns,
     node: Arc<Node>,
     peers: Arc<Peers>,
     relay: OnceLock<Weak<dyn PartitionRelay>>,
@@ -77,6 +82,8 @@ impl Coordinators {
         Coordinators {
             groups: Shards::new(&peers),
             transactions: Shards::new(&peers),
+            share_state: Shards::new(&peers),
+            share_turns: Turns::default(),
             node: peers.node.clone(),
             peers,
             relay: OnceLock::new(),

@@ -18,5 +18,8 @@ mod large_group;
 mod mutate;
 mod mutations;
 mod scripts;
+mod share_partitions;
+mod share_simulation;
+mod share_state;
 mod support;
 mod transactions;

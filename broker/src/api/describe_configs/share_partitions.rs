@@ -1,0 +1,85 @@
+//! `milena.share.partitions`: a share group's records in flight. Each broker tells what it knows, as the leader of a partition that
+//! consumers read or as its share coordinator, and asks for the same rights as DescribeShareGroupOffsets does.
+
+use kafka_protocol::messages::{
+    describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::DescribeConfigsResourceResult,
+};
+use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::Refusal;
+use milena_coordinators::share_partition::{RecordState, Run};
+use serde::Serialize;
+
+use super::{
+    Call, GROUP,
+    json_list::{is_asked_alone, json_list},
+};
+use crate::{auth::rights::unauthorized, queues::Queues};
+
+const SHARE_PARTITIONS_SETTING: &str = "milena.share.partitions";
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Row {
+    topic: String,
+    partition: i32,
+    /// Whether the leader tells. Its row counts where there are two.
+    live: bool,
+    start_offset: i64,
+    end_offset: i64,
+    in_flight: Vec<Records>,
+}
+
+#[derive(Serialize)]
+struct Records {
+    first: i64,
+    last: i64,
+    state: &'static str,
+    deliveries: i16,
+    member: Option<String>,
+}
+
+/// Whether the client asks for this list.
+pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
+    is_asked_alone(resource, GROUP, SHARE_PARTITIONS_SETTING)
+}
+
+/// The list, of the topics that the client may describe.
+pub async fn describe(
+    call: &Call,
+    queues: &Queues,
+    resource: &DescribeConfigsResource,
+) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    let (describe, group) = (AclOperation::Describe, resource.resource_name.as_str());
+    if !call.may(describe, AclResourceType::Group, group).await {
+        return Err(unauthorized(AclResourceType::Group));
+    }
+    let (view, mut rows) = (call.node.view(), Vec::new());
+    queues.look_at_group(group, &mut |key, records, live| {
+        rows.extend(view.image.topic_by_id(key.topic_id).map(|topic| Row {
+            topic: topic.name.to_string(),
+            partition: key.partition,
+            live,
+            start_offset: records.start_offset(),
+            end_offset: records.end_offset(),
+            in_flight: records.runs().iter().map(shown).collect(),
+        }));
+    });
+    let topics: Vec<&str> = rows.iter().map(|row| row.topic.as_str()).collect();
+    call.learn(describe, AclResourceType::Topic, topics).await;
+    rows.retain(|row| call.would_allow(describe, AclResourceType::Topic, &row.topic));
+    let documentation =
+        "The records of each partition that are in flight: their state, and how often they were delivered.";
+    Ok(json_list(call, SHARE_PARTITIONS_SETTING, documentation, rows.iter()))
+}
+
+fn shown(run: &Run) -> Records {
+    let (state, member) = match &run.state {
+        RecordState::Available => ("available", None),
+        RecordState::Acquired { member_id, .. } => ("acquired", Some(member_id.to_string())),
+        RecordState::Acknowledged => ("acknowledged", None),
+        RecordState::Archiving(_) => ("archiving", None),
+        RecordState::Archived => ("archived", None),
+    };
+    Records { first: run.offsets.start, last: run.offsets.end - 1, state, deliveries: run.deliveries, member }
+}

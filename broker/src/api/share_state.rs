@@ -1,0 +1,161 @@
+//! The five APIs by which brokers ask the share coordinator (KIP-932). They have one form, and types of their own.
+
+use futures::future::join_all;
+use kafka_protocol::ResponseError;
+use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use milena_control::Refusal;
+use milena_coordinators::share_state::{Request, SharePartitionKey, State, StateBatch, Summary};
+use milena_protocol::{StrBytes, messages::*};
+use uuid::Uuid;
+
+use super::Call;
+use crate::{auth::rights::unauthorized, coordinators::Coordinators};
+
+/// Defines a handler by what it asks for a partition, and by what it fills into that partition's result.
+macro_rules! handler {
+    (
+        $(#[$doc:meta])* $name:ident($request:ident) -> $module:ident::$response:ident, $topic:ident,
+        |$data:pat_param| $asked:expr $(, |$result:ident, $state:ident| $fill:block)?
+    ) => {
+        $(#[$doc])*
+        pub async fn $name(call: &Call, coordinators: &Coordinators, request: $request) -> $response {
+            let mut asked = Vec::new();
+            for topic in &request.topics {
+                for partition in &topic.partitions {
+                    let $data = partition;
+                    asked.push((topic.topic_id, partition.partition, $asked));
+                }
+            }
+            let mut answers = ask_all(call, coordinators, &request.group_id, &asked).await.into_iter();
+            let mut results = Vec::new();
+            for topic in &request.topics {
+                let mut partitions = Vec::new();
+                for (data, answer) in topic.partitions.iter().zip(answers.by_ref()) {
+                    let mut result = $module::PartitionResult { partition: data.partition, ..Default::default() };
+                    $(if let Ok($state) = &answer {
+                        let $result = &mut result;
+                        $fill
+                    })?
+                    if let Err(refusal) = answer {
+                        result.error_code = refusal.code.code();
+                        result.error_message = Some(StrBytes::from_string(refusal.message));
+                    }
+                    partitions.push(result);
+                }
+                results.push($module::$topic { topic_id: topic.topic_id, partitions });
+            }
+            $response { results }
+        }
+    };
+}
+
+handler! {
+    /// InitializeShareGroupState.
+    initialize(InitializeShareGroupStateRequest)
+        -> initialize_share_group_state_response::InitializeShareGroupStateResponse, InitializeStateResult,
+    |data| Request::Initialize { state_epoch: data.state_epoch, start_offset: data.start_offset }
+}
+
+handler! {
+    /// ReadShareGroupState.
+    read(ReadShareGroupStateRequest) -> read_share_group_state_response::ReadShareGroupStateResponse, ReadStateResult,
+    |data| Request::Read { leader_epoch: data.leader_epoch },
+    |result, state| {
+        (result.state_epoch, result.start_offset) = (state.summary.state_epoch, state.summary.start_offset);
+        result.state_batches.extend(state.batches.iter().map(|batch| read_share_group_state_response::StateBatch {
+            first_offset: batch.first_offset,
+            last_offset: batch.last_offset,
+            delivery_state: batch.delivery_state,
+            delivery_count: batch.delivery_count,
+        }));
+    }
+}
+
+handler! {
+    /// WriteShareGroupState.
+    write(WriteShareGroupStateRequest)
+        -> write_share_group_state_response::WriteShareGroupStateResponse, WriteStateResult,
+    |data| Request::Write(written(data))
+}
+
+handler! {
+    /// DeleteShareGroupState.
+    delete(DeleteShareGroupStateRequest)
+        -> delete_share_group_state_response::DeleteShareGroupStateResponse, DeleteStateResult,
+    |_| Request::Delete
+}
+
+handler! {
+    /// ReadShareGroupStateSummary.
+    summarize(ReadShareGroupStateSummaryRequest)
+        -> read_share_group_state_summary_response::ReadShareGroupStateSummaryResponse, ReadStateSummaryResult,
+    |_| Request::Summarize,
+    |result, state| {
+        result.state_epoch = state.summary.state_epoch;
+        result.leader_epoch = state.summary.leader_epoch;
+        result.start_offset = state.summary.start_offset;
+        result.delivery_complete_count = state.summary.delivery_complete_count;
+    }
+}
+
+fn written(data: &write_share_group_state_request::PartitionData) -> State {
+    let summary = Summary {
+        state_epoch: data.state_epoch,
+        leader_epoch: data.leader_epoch,
+        start_offset: data.start_offset,
+        delivery_complete_count: data.delivery_complete_count,
+    };
+    let batches = data.state_batches.iter().map(|batch| StateBatch {
+        first_offset: batch.first_offset,
+        last_offset: batch.last_offset,
+        delivery_state: batch.delivery_state,
+        delivery_count: batch.delivery_count,
+    });
+    State { summary, batches: batches.collect() }
+}
+
+/// So many partitions of a request are asked about at a time.
+const AT_A_TIME: usize = 30;
+
+async fn ask_all(
+    call: &Call,
+    coordinators: &Coordinators,
+    group_id: &str,
+    asked: &[(Uuid, i32, Request)],
+) -> Vec<Result<State, Refusal>> {
+    if !call.may(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
+        return vec![Err(unauthorized(AclResourceType::Cluster)); asked.len()];
+    }
+    let mut answers = Vec::with_capacity(asked.len());
+    for some in asked.chunks(AT_A_TIME) {
+        let mut asking = Vec::with_capacity(some.len());
+        for (topic_id, partition, request) in some {
+            let key =
+                SharePartitionKey { group_id: group_id.into(), topic_id: *topic_id, partition: *partition };
+            asking.push(ask(call, coordinators, key, request));
+        }
+        answers.extend(join_all(asking).await);
+    }
+    answers
+}
+
+async fn ask(
+    call: &Call,
+    coordinators: &Coordinators,
+    key: SharePartitionKey,
+    request: &Request,
+) -> Result<State, Refusal> {
+    // Another broker may know of a topic before this one does, or delete the state of one that is gone.
+    let is_known = call.peer().member.get().is_some()
+        || call
+            .node
+            .view()
+            .image
+            .topic_by_id(key.topic_id)
+            .is_some_and(|topic| key.partition < topic.partition_count());
+    if !is_known {
+        let message = "This server does not host this topic-partition.";
+        return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message));
+    }
+    coordinators.ask_share_coordinator_here(&key, request).await
+}

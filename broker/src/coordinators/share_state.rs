@@ -1,0 +1,204 @@
+//! The state of share partitions in `__share_group_state`, and the way to its coordinator from any broker.
+
+mod remote;
+
+use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
+
+use futures::future::BoxFuture;
+use kafka_protocol::ResponseError;
+use milena_config::BrokerConfig;
+use milena_control::Refusal;
+use milena_coordinators::share_state::{
+    Config, Coordinator, Error, Event, Request, Response, SharePartitionKey, State, Summary,
+};
+use milena_crds::names::SHARE_STATE_TOPIC;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Semaphore, oneshot},
+    time::{Instant, sleep},
+};
+use tracing::debug;
+
+use super::{Coordinators, HostedMachine, Shards, shard::Shard};
+use crate::topics;
+
+/// For so long a coordinator that moves or loads is asked again.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The first and the longest pause before it is.
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
+/// Most requests on their way to one broker: each takes a connection.
+const MAX_REQUESTS_PER_BROKER: usize = 32;
+
+/// All share partitions of a partition of `__share_group_state`.
+pub type ShareCoordinator = Coordinator<oneshot::Sender<Response>>;
+
+/// Turns to ask other brokers' share coordinators, by broker.
+#[derive(Default)]
+pub struct Turns(Mutex<HashMap<i32, Arc<Semaphore>>>);
+
+impl HostedMachine for ShareCoordinator {
+    const TOPIC: &'static str = SHARE_STATE_TOPIC;
+    const SUBJECT: &'static str = "share partitions";
+
+    fn all(coordinators: &Coordinators) -> &Shards<Self> {
+        &coordinators.share_state
+    }
+
+    fn settings(config: &BrokerConfig) -> Config {
+        Config {
+            updates_per_snapshot: config.share_state_updates_per_snapshot,
+            write_timeout_ms: i64::try_from(config.share_state_write_timeout.as_millis()).unwrap_or(i64::MAX),
+            // At least a second: all share partitions are looked at.
+            prune_interval_ms: config.share_state_prune_interval_ms.max(1_000),
+            cold_snapshot_interval_ms: config.share_state_cold_snapshot_interval_ms.max(1_000),
+        }
+    }
+
+    fn happened(shard: &Shard<Self>, events: Vec<Event>) {
+        for Event::Prunable(offset) in events {
+            if offset > shard.partition.reader().log_start_offset() {
+                let partition = shard.partition.clone();
+                tokio::task::spawn_blocking(move || {
+                    if let Err(error) = partition.delete_records(offset) {
+                        debug!(partition = partition.name(), %error, "not pruned this time");
+                    }
+                });
+            }
+        }
+    }
+
+    fn look_after(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
+        // Topics that were deleted while no coordinator was loaded.
+        let image = coordinators.node.view().image.clone();
+        let _ = shard.act(|coordinator, now_ms, effects| {
+            coordinator.delete_topics(&|id| image.deleted.contains(&id), now_ms, effects);
+        });
+        Box::pin(pending())
+    }
+}
+
+impl Coordinators {
+    /// Has a share partition begin anew: at an offset, or at -1 where `share.auto.offset.reset` is to decide.
+    ///
+    /// # Errors
+    /// As [`Coordinators::ask_share_coordinator`].
+    pub async fn initialize_share_state(
+        &self,
+        key: &SharePartitionKey,
+        state_epoch: i32,
+        start_offset: i64,
+    ) -> Result<(), Refusal> {
+        self.ask_share_coordinator(key, &Request::Initialize { state_epoch, start_offset }).await.map(drop)
+    }
+
+    /// Has a share partition forgotten.
+    ///
+    /// # Errors
+    /// As [`Coordinators::ask_share_coordinator`].
+    pub async fn delete_share_state(&self, key: &SharePartitionKey) -> Result<(), Refusal> {
+        self.ask_share_coordinator(key, &Request::Delete).await.map(drop)
+    }
+
+    /// Where a share partition stands.
+    ///
+    /// # Errors
+    /// As [`Coordinators::ask_share_coordinator`].
+    pub async fn summarize_share_state(&self, key: &SharePartitionKey) -> Result<Summary, Refusal> {
+        Ok(self.ask_share_coordinator(key, &Request::Summarize).await?.summary)
+    }
+
+    /// Asks the coordinator of a share partition, on whichever broker it is.
+    ///
+    /// # Errors
+    /// Its refusal; COORDINATOR_NOT_AVAILABLE where none has answered for a while, and the request may yet be acted on.
+    pub async fn ask_share_coordinator(
+        &self,
+        key: &SharePartitionKey,
+        request: &Request,
+    ) -> Result<State, Refusal> {
+        let (began, mut delay) = (Instant::now(), RETRY_DELAYS.0);
+        loop {
+            match self.ask_share_coordinator_once(key, request).await {
+                Err(refusal) if is_passing(refusal.code) && began.elapsed() < PATIENCE => sleep(delay).await,
+                Err(refusal) if is_passing(refusal.code) => return Err(unavailable(refusal.message)),
+                answer => return answer,
+            }
+            delay = delay.saturating_mul(2).min(RETRY_DELAYS.1);
+        }
+    }
+
+    /// Asks the coordinator of a share partition if it is on this broker.
+    ///
+    /// # Errors
+    /// Its refusal, or NOT_COORDINATOR.
+    pub async fn ask_share_coordinator_here(
+        &self,
+        key: &SharePartitionKey,
+        request: &Request,
+    ) -> Result<State, Refusal> {
+        self.ask_share_shard(self.share_state.index(&key.coordinator_key()), key, request).await
+    }
+
+    async fn ask_share_shard(
+        &self,
+        index: i32,
+        key: &SharePartitionKey,
+        request: &Request,
+    ) -> Result<State, Refusal> {
+        let asked = self.share_state.ask_at(index, |coordinator, token, now_ms, effects| {
+            coordinator.ask(key, request, token, now_ms, effects);
+        });
+        asked.await.and_then(|answer| answer).map_err(refusal)
+    }
+
+    async fn ask_share_coordinator_once(
+        &self,
+        key: &SharePartitionKey,
+        request: &Request,
+    ) -> Result<State, Refusal> {
+        if self.node.view().image.topic(SHARE_STATE_TOPIC).is_none() {
+            match request {
+                // In memory of its own, which the frequent requests need not carry.
+                Request::Initialize { .. } => {
+                    Box::pin(topics::ensure(&self.node, SHARE_STATE_TOPIC))
+                        .await
+                        .map_err(|why| unavailable(format!("{SHARE_STATE_TOPIC} cannot be made: {why}")))?
+                }
+                Request::Delete | Request::Summarize => return Ok(State::default()),
+                Request::Read { .. } | Request::Write(_) => {
+                    return Err(refusal(Error::Invalid("The share partition is not initialized.")));
+                }
+            };
+        }
+        let index = self.share_state.index(&key.coordinator_key());
+        let leader = self.node.view().image.leader(SHARE_STATE_TOPIC, index);
+        match leader {
+            None => Err(unavailable(format!("{SHARE_STATE_TOPIC}-{index} has no leader"))),
+            Some(leader) if leader == self.node.id => self.ask_share_shard(index, key, request).await,
+            Some(leader) => {
+                let new = || Arc::new(Semaphore::new(MAX_REQUESTS_PER_BROKER));
+                let turns = self.share_turns.0.lock().entry(leader).or_insert_with(new).clone();
+                let _turn = turns.acquire().await;
+                // The wait may have been for requests to a broker that has died.
+                if self.node.view().image.leader(SHARE_STATE_TOPIC, index) != Some(leader) {
+                    return Err(refusal(Error::NotCoordinator));
+                }
+                Box::pin(remote::ask(&self.peers, leader, key, request)).await
+            }
+        }
+    }
+}
+
+fn is_passing(code: ResponseError) -> bool {
+    use ResponseError::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+    matches!(code, CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator)
+}
+
+fn unavailable(message: String) -> Refusal {
+    Refusal::new(ResponseError::CoordinatorNotAvailable, message)
+}
+
+fn refusal(error: Error) -> Refusal {
+    let code = ResponseError::try_from_code(error.code()).unwrap_or(ResponseError::UnknownServerError);
+    Refusal::new(code, error.to_string())
+}

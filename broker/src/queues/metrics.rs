@@ -1,0 +1,94 @@
+//! What is counted of share groups' records.
+
+use std::ops::Range;
+
+use milena_coordinators::share_partition::{Acknowledgements, Cause};
+use prometheus_client::{
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
+    registry::Registry,
+};
+
+/// Names of the types of acknowledgement, by their numbers.
+const TYPES: [&str; 5] = ["gap", "accept", "release", "reject", "renew"];
+
+type Labelled = Family<[(&'static str, &'static str); 1], Counter>;
+
+/// Counters and gauges of all queues of a broker.
+#[derive(Default)]
+pub struct QueueMetrics {
+    pub(super) delivered: Counter,
+    pub(super) expired: Counter,
+    pub(super) lost_dead_letters: Counter,
+    acknowledged: Labelled,
+    dead_letters: Labelled,
+    sessions: Gauge,
+    partitions: Gauge,
+    in_flight: Gauge,
+}
+
+impl QueueMetrics {
+    /// All at zero.
+    pub fn register(registry: &mut Registry) -> QueueMetrics {
+        let metrics = QueueMetrics::default();
+        let counters = [
+            ("share_delivered_records", "Records handed to share consumers, each time", &metrics.delivered),
+            ("share_expired_locks", "Records that a share consumer has held for too long", &metrics.expired),
+            (
+                "share_lost_dead_letters",
+                "Records that no dead-letter topic has taken",
+                &metrics.lost_dead_letters,
+            ),
+        ];
+        for (name, help, counter) in counters {
+            registry.register(name, help, counter.clone());
+        }
+        let (acknowledged, dead_letters) = (metrics.acknowledged.clone(), metrics.dead_letters.clone());
+        registry.register(
+            "share_acknowledged_records",
+            "Records that share consumers acknowledged",
+            acknowledged,
+        );
+        registry.register("share_dead_letters", "Records written to dead-letter topics", dead_letters);
+        let gauges = [
+            ("share_sessions", "Share consumers that fetch from this broker", &metrics.sessions),
+            (
+                "share_partitions",
+                "Partitions led here that share groups read, for each group",
+                &metrics.partitions,
+            ),
+            ("share_in_flight_records", "Records between their start and end offsets", &metrics.in_flight),
+        ];
+        for (name, help, gauge) in gauges {
+            registry.register(name, help, gauge.clone());
+        }
+        metrics
+    }
+
+    pub(super) fn show(&self, sessions: usize, partitions: usize, in_flight: i64) {
+        self.sessions.set(i64::try_from(sessions).unwrap_or(i64::MAX));
+        self.partitions.set(i64::try_from(partitions).unwrap_or(i64::MAX));
+        self.in_flight.set(in_flight);
+    }
+
+    pub(super) fn count_acknowledged(&self, acknowledgements: &Acknowledgements) {
+        let mut counts = [0_u64; TYPES.len()];
+        for (offsets, kind) in acknowledgements.iter() {
+            if let Some(count) = counts.get_mut(kind as usize) {
+                *count = count.saturating_add(records_in(offsets));
+            }
+        }
+        for (name, count) in TYPES.into_iter().zip(counts).filter(|(_, count)| *count > 0) {
+            self.acknowledged.get_or_create(&[("type", name)]).inc_by(count);
+        }
+    }
+
+    pub(super) fn count_dead_letter(&self, cause: Cause) {
+        let cause = if cause == Cause::Rejected { "rejected" } else { "delivery_limit" };
+        self.dead_letters.get_or_create(&[("cause", cause)]).inc();
+    }
+}
+
+/// How many offsets a range has.
+pub(super) fn records_in(offsets: &Range<i64>) -> u64 {
+    offsets.end.abs_diff(offsets.start)
+}

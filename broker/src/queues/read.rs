@@ -1,0 +1,124 @@
+//! Records out of the log, for one fetch from one queue.
+
+use std::{ops::Range, sync::Arc};
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use milena_coordinators::share_partition::{Acquired, LogBatch, Wish};
+use milena_protocol::Records;
+use milena_records::{BatchHeader, Batches};
+use milena_replicas::{FetchFrom, Partition, PartitionError, Reach, ReadLimits};
+
+use super::{Settings, queue::Queue};
+
+/// Records that a consumer gets of one partition.
+#[derive(Default)]
+pub struct Delivery {
+    /// The batches that have them.
+    pub batches: Vec<Records>,
+    /// Which of the records in those are the consumer's.
+    pub acquired: Vec<Acquired>,
+}
+
+/// How many bytes an answer has room for.
+#[derive(Clone, Copy)]
+pub(super) struct Room {
+    pub(super) bytes: usize,
+    /// The first batch of an answer is given even where it is larger.
+    pub(super) is_empty: bool,
+}
+
+pub(super) fn fetch_from(offset: i64, reach: Reach) -> FetchFrom {
+    FetchFrom { offset, leader_epoch: -1, last_fetched_epoch: -1, reach, any_replica: false }
+}
+
+/// Whole batches from an offset on, at least one if there is one now, and the aborted transactions among them.
+pub(super) fn read_batches(
+    replica: &Partition,
+    from: FetchFrom,
+    max_bytes: usize,
+) -> Result<(Bytes, Vec<(i64, i64)>), PartitionError> {
+    let found = replica.fetch(from, ReadLimits { max_bytes, whole_batch: true, in_memory: usize::MAX })?;
+    let aborted = replica.aborted(from, &found)?;
+    Ok((if let Records::Memory(bytes) = found.records { bytes } else { Bytes::new() }, aborted))
+}
+
+/// Reads these offsets and acquires of them what is still available. None: nothing could be read for now.
+pub(super) fn deliver(
+    queue: &Queue,
+    member_id: &Arc<str>,
+    (offsets, room): (Range<i64>, Room),
+    wish: &Wish,
+    settings: &Settings,
+) -> Result<Option<Delivery>, PartitionError> {
+    let (batches, bytes) = match read_offsets(&queue.replica, &offsets, room, settings.reach) {
+        Err(error) if error.code == ResponseError::OffsetOutOfRange => {
+            let start = queue.replica.earliest_offset()?.offset;
+            queue.change(settings, |records| records.skip_missing(offsets.start..start));
+            return Ok((offsets.start < start).then(Delivery::default));
+        }
+        Ok((batches, _)) if batches.is_empty() => return Ok(None),
+        read => read?,
+    };
+    let acquired = queue.change(settings, |records| {
+        records.acquire(member_id, wish, (offsets.start, &batches), queue.now_ms(), &settings.limits)
+    });
+    let acquired = acquired.unwrap_or_default();
+    let is_needed = |batch: &LogBatch| {
+        let before = acquired.partition_point(|acquired| acquired.offsets.end <= batch.offsets.start);
+        acquired.get(before).is_some_and(|acquired| acquired.offsets.start < batch.offsets.end)
+    };
+    let needed = batches.iter().zip(bytes).filter(|(batch, _)| is_needed(batch));
+    let batches = needed.map(|(_, bytes)| Records::Memory(bytes)).collect();
+    Ok(Some(Delivery { batches, acquired }))
+}
+
+/// The log is read by bytes, and a consumer asks for records: the first batch tells about how many bytes those are.
+fn read_offsets(
+    replica: &Partition,
+    offsets: &Range<i64>,
+    mut room: Room,
+    reach: Reach,
+) -> Result<(Vec<LogBatch>, Vec<Bytes>), PartitionError> {
+    let (mut batches, mut pieces) = (Vec::new(), Vec::new());
+    let (mut next, mut guess, mut total) = (offsets.start, 1, 0_usize);
+    while next < offsets.end {
+        let (bytes, mut aborted) = match read_batches(replica, fetch_from(next, reach), guess) {
+            // The consumer gets what lies before, and the error the next time.
+            Err(_) if !batches.is_empty() => break,
+            read => read?,
+        };
+        let before = next;
+        for batch in Batches::new(&bytes) {
+            let batch = batch.map_err(|error| PartitionError::records(replica.index, &error))?;
+            let size = batch.bytes.len();
+            if next >= offsets.end || (size > room.bytes && !room.is_empty) {
+                return Ok((batches, pieces));
+            }
+            next = batch.header.next_offset();
+            let is_aborted = is_aborted(&batch.header, &mut aborted);
+            batches.push(LogBatch { offsets: batch.header.base_offset..next, is_aborted });
+            pieces.push(bytes.slice_ref(batch.bytes));
+            room = Room { bytes: room.bytes.saturating_sub(size), is_empty: false };
+            total += size;
+        }
+        let (Some(first), true) = (batches.first(), next > before) else { break };
+        let count = |offsets: i64| usize::try_from(offsets).unwrap_or(0).max(1);
+        let for_each_offset = total.div_ceil(count(next - first.offsets.start));
+        guess = for_each_offset.saturating_mul(count(offsets.end - next)).min(room.bytes).max(1);
+    }
+    Ok((batches, pieces))
+}
+
+/// `aborted`: producer id and first offset of transactions that have not ended before this batch.
+fn is_aborted(header: &BatchHeader, aborted: &mut Vec<(i64, i64)>) -> bool {
+    let is_of = |(producer_id, first_offset): &(i64, i64)| {
+        header.is_transactional()
+            && *producer_id == header.producer_id
+            && *first_offset <= header.last_offset()
+    };
+    if header.is_control() {
+        aborted.retain(|transaction| !is_of(transaction));
+    }
+    aborted.iter().any(is_of)
+}

@@ -1,0 +1,359 @@
+//! Share sessions: the partitions that one consumer reads here. A session ends with its last request or with the connection that
+//! opened it, and the consumer's records are released then.
+
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{Arc, Weak},
+};
+
+use kafka_protocol::ResponseError;
+use milena_control::Refusal;
+use milena_coordinators::{share_partition::Wish, share_state::SharePartitionKey};
+use milena_replicas::{PartitionError, View};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+use super::{
+    Delivery, Queues, Settings, led_replica,
+    metrics::records_in,
+    queue::{Place, Queue},
+    read::{Room, deliver, fetch_from},
+};
+
+/// The epoch of the request that opens a session.
+pub const INITIAL_EPOCH: i32 = 0;
+/// The epoch of the request that closes it.
+pub const FINAL_EPOCH: i32 = -1;
+/// Most partitions that a session names and that this broker does not have.
+const MAX_STRANGE_PARTITIONS: usize = 10_000;
+
+/// Topic id and number.
+pub type PartitionId = (Uuid, i32);
+/// Group and member.
+pub(super) type SessionKey = (Arc<str>, Arc<str>);
+/// What a consumer is told of a partition.
+pub type Outcome = Result<Delivery, Refusal>;
+
+/// One consumer at this broker.
+pub struct Session {
+    group_id: Arc<str>,
+    pub(super) member_id: Arc<str>,
+    /// Wakes its fetch.
+    wake: Arc<Notify>,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// Of the next request; none once the session is closed.
+    epoch: Option<i32>,
+    entries: BTreeMap<PartitionId, Entry>,
+}
+
+#[derive(Default)]
+struct Entry {
+    /// Else it is kept for the records that the consumer still has.
+    is_fetched: bool,
+    /// Whether the consumer knows that all is well with it.
+    is_told: bool,
+    /// Whether the consumer was last told of an error.
+    has_failed: bool,
+    place: Option<Place>,
+}
+
+/// What a fetch asks for.
+pub struct Asking<'a> {
+    /// How many records.
+    pub wish: Wish,
+    /// It waits while there are fewer bytes.
+    pub min_bytes: usize,
+    /// Most bytes.
+    pub max_bytes: usize,
+    /// Which of its partitions comes first: another one each time.
+    pub turn: usize,
+    /// Whether it waits no longer.
+    pub is_late: bool,
+    /// Whether the consumer may read a topic.
+    pub may_read: &'a dyn Fn(&str) -> bool,
+}
+
+/// What a look at a session's partitions has found.
+pub enum Look {
+    /// The answer.
+    Answer(Vec<(PartitionId, Outcome)>),
+    /// Records that turned out to be aborted, gone or another's; more may follow.
+    Again,
+    /// Nothing, until the session is [woken](Session::woken).
+    Wait,
+}
+
+/// The sessions that one connection has opened.
+#[derive(Default)]
+pub struct ConnectionSessions(Mutex<Vec<(Weak<Queues>, Weak<Session>)>>);
+
+impl Drop for ConnectionSessions {
+    fn drop(&mut self) {
+        for (queues, session) in self.0.get_mut().drain(..) {
+            if let Some((queues, session)) = queues.upgrade().zip(session.upgrade()) {
+                queues.close_session(&session);
+            }
+        }
+    }
+}
+
+impl Queues {
+    /// Opens a consumer's session. It replaces an earlier one, whose records stay the consumer's.
+    ///
+    /// # Errors
+    /// SHARE_SESSION_LIMIT_REACHED
+    pub fn open_session(
+        self: &Arc<Self>,
+        group_id: &str,
+        member_id: &str,
+        connection: &ConnectionSessions,
+    ) -> Result<Arc<Session>, ResponseError> {
+        let key: SessionKey = (group_id.into(), member_id.into());
+        let state = Mutex::new(State { epoch: Some(INITIAL_EPOCH + 1), entries: BTreeMap::new() });
+        let session = Arc::new(Session {
+            group_id: key.0.clone(),
+            member_id: key.1.clone(),
+            wake: Arc::default(),
+            state,
+        });
+        let earlier = {
+            let mut sessions = self.sessions.lock();
+            if sessions.len() >= self.node.config().group_share_max_sessions && !sessions.contains_key(&key) {
+                return Err(ResponseError::ShareSessionLimitReached);
+            }
+            sessions.insert(key, session.clone())
+        };
+        if let Some(earlier) = earlier {
+            let mut entries = earlier.end(&self.settings(group_id));
+            entries.values_mut().for_each(|entry| entry.is_fetched = false);
+            session.state.lock().entries.extend(entries);
+        }
+        let mut opened = connection.0.lock();
+        opened.retain(|(_, session)| session.strong_count() > 0);
+        opened.push((Arc::downgrade(self), Arc::downgrade(&session)));
+        Ok(session)
+    }
+
+    /// The session that a request of that epoch goes on with.
+    ///
+    /// # Errors
+    /// SHARE_SESSION_NOT_FOUND or INVALID_SHARE_SESSION_EPOCH.
+    pub fn continue_session(
+        &self,
+        group_id: &str,
+        member_id: &str,
+        epoch: i32,
+    ) -> Result<Arc<Session>, ResponseError> {
+        let key: SessionKey = (group_id.into(), member_id.into());
+        let session = self.sessions.lock().get(&key).cloned().ok_or(ResponseError::ShareSessionNotFound)?;
+        if epoch != FINAL_EPOCH {
+            let mut state = session.state.lock();
+            if state.epoch != Some(epoch) {
+                return Err(ResponseError::InvalidShareSessionEpoch);
+            }
+            state.epoch = Some(epoch.checked_add(1).unwrap_or(INITIAL_EPOCH + 1));
+        }
+        Ok(session)
+    }
+
+    /// Ends a session, and releases the records that its consumer has.
+    pub fn close_session(&self, session: &Arc<Session>) {
+        {
+            let (mut sessions, key) =
+                (self.sessions.lock(), (session.group_id.clone(), session.member_id.clone()));
+            if sessions.get(&key).is_some_and(|known| Arc::ptr_eq(known, session)) {
+                sessions.remove(&key);
+            }
+        }
+        let settings = self.settings(&session.group_id);
+        for place in session.end(&settings).into_values().filter_map(|entry| entry.place) {
+            place
+                .queue
+                .change(&settings, |records| records.release_member(&session.member_id, &settings.limits));
+            place.queue.wake_next(&settings);
+        }
+    }
+}
+
+impl Session {
+    pub(super) fn key_of(&self, (topic_id, partition): PartitionId) -> SharePartitionKey {
+        SharePartitionKey { group_id: self.group_id.clone(), topic_id, partition }
+    }
+
+    fn end(&self, settings: &Settings) -> BTreeMap<PartitionId, Entry> {
+        let mut state = self.state.lock();
+        self.leave_lines_of(&state, settings);
+        state.epoch = None;
+        self.wake.notify_one();
+        std::mem::take(&mut state.entries)
+    }
+
+    /// Adds partitions, and forgets others.
+    ///
+    /// # Errors
+    /// INVALID_REQUEST where they are far more than this broker has.
+    pub fn update(
+        &self,
+        view: &View,
+        added: &mut dyn Iterator<Item = PartitionId>,
+        forgotten: &mut dyn Iterator<Item = PartitionId>,
+    ) -> Result<(), ResponseError> {
+        let entries = &mut self.state.lock().entries;
+        let mut most = None;
+        for id in added {
+            // Counted for a large session alone: that looks at every replica.
+            if entries.len() >= MAX_STRANGE_PARTITIONS
+                && entries.len()
+                    >= *most.get_or_insert_with(|| MAX_STRANGE_PARTITIONS + view.hosted.counts().0)
+            {
+                return Err(ResponseError::InvalidRequest);
+            }
+            let entry = entries.entry(id).or_default();
+            entry.is_told &= entry.is_fetched;
+            entry.is_fetched = true;
+        }
+        for id in forgotten {
+            entries.entry(id).and_modify(|entry| entry.is_fetched = false);
+        }
+        let has_records = |place: &Place| {
+            let inner = place.queue.inner.lock();
+            inner.records.as_ref().is_some_and(|records| records.is_held_by(&self.member_id))
+        };
+        entries.retain(|_, entry| entry.is_fetched || entry.place.as_ref().is_some_and(has_records));
+        Ok(())
+    }
+
+    /// The topics of its partitions.
+    pub fn topic_ids(&self) -> Vec<Uuid> {
+        let mut ids: Vec<Uuid> = self.state.lock().entries.keys().map(|(id, _)| *id).collect();
+        ids.dedup();
+        ids
+    }
+
+    /// Ends when another look may find something.
+    pub async fn woken(&self) {
+        self.wake.notified().await;
+    }
+
+    /// Has to follow the last look of each fetch, however that ends.
+    pub fn leave_lines(&self, settings: &Settings) {
+        self.leave_lines_of(&self.state.lock(), settings);
+    }
+
+    fn leave_lines_of(&self, state: &State, settings: &Settings) {
+        for place in state.entries.values().filter_map(|entry| entry.place.as_ref()) {
+            place.queue.leave_line(&self.wake, settings);
+        }
+    }
+
+    /// Acquires records of its partitions, if there are enough or the fetch waits no longer.
+    pub fn look(&self, queues: &Arc<Queues>, view: &View, asking: &Asking<'_>) -> Look {
+        let settings = queues.settings(&self.group_id);
+        let state = &mut *self.state.lock();
+        let (mut found, mut ready) = (BTreeMap::<PartitionId, Outcome>::new(), Vec::new());
+        // An error that the consumer knows already is no reason to answer before the other partitions have records.
+        let (mut is_urgent, mut can_wait) = (asking.is_late, false);
+        for (id, entry) in state.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {
+            match self.place(queues, view, (*id, &mut entry.place), asking) {
+                Ok(place) => {
+                    can_wait = true;
+                    let offsets = place.offsets_to_read(&self.wake, &asking.wish, &settings);
+                    ready.extend(offsets.map(|offsets| (*id, offsets)));
+                }
+                Err(refusal) => {
+                    is_urgent |= !entry.has_failed;
+                    found.insert(*id, Err(refusal));
+                }
+            }
+        }
+        is_urgent |= !can_wait;
+        let place_of = |id: &PartitionId| state.entries.get(id).and_then(|entry| entry.place.as_ref());
+        let mut places: Vec<_> =
+            ready.into_iter().filter_map(|(id, offsets)| Some((id, place_of(&id)?, offsets))).collect();
+        if !is_urgent && asking.min_bytes > 1 {
+            let bytes = |(_, place, offsets): &(_, &Place, Range<i64>)| {
+                waiting_bytes(&place.queue, offsets, asking, &settings)
+            };
+            if places.iter().map(bytes).fold(0, usize::saturating_add) < asking.min_bytes {
+                return Look::Wait;
+            }
+        }
+        let first = asking.turn.checked_rem(places.len()).unwrap_or(0);
+        places.rotate_left(first);
+        let (mut wish, mut room) = (asking.wish, Room { bytes: asking.max_bytes, is_empty: true });
+        let mut has_missed = false;
+        for (id, place, _) in places {
+            if wish.max_records <= 0 || room.bytes == 0 {
+                break;
+            }
+            let Some(offsets) = place.offsets_to_read(&self.wake, &wish, &settings) else { continue };
+            match deliver(&place.queue, &self.member_id, (offsets, room), &wish, &settings) {
+                Ok(None) => {}
+                Ok(Some(delivery)) if delivery.acquired.is_empty() => has_missed = true,
+                Ok(Some(delivery)) => {
+                    let count = delivery.acquired.iter().map(|acquired| records_in(&acquired.offsets)).sum();
+                    queues.metrics.delivered.inc_by(count);
+                    wish.max_records = wish.max_records.saturating_sub_unsigned(count);
+                    let bytes: usize = delivery.batches.iter().map(|batch| batch.len()).sum();
+                    room = Room { bytes: room.bytes.saturating_sub(bytes), is_empty: false };
+                    found.insert(id, Ok(delivery));
+                    is_urgent = true;
+                }
+                Err(PartitionError { code, message, .. }) => {
+                    found.insert(id, Err(Refusal::new(code, message)));
+                    is_urgent = true;
+                }
+            }
+        }
+        match (is_urgent, has_missed) {
+            (true, _) => Look::Answer(state.answer(found)),
+            (false, true) => Look::Again,
+            (false, false) => Look::Wait,
+        }
+    }
+
+    /// The session's place at a partition's queue. Where that has ended, at the next one.
+    fn place<'a>(
+        &self,
+        queues: &Arc<Queues>,
+        view: &View,
+        (id, place): (PartitionId, &'a mut Option<Place>),
+        asking: &Asking<'_>,
+    ) -> Result<&'a Place, Refusal> {
+        let ended = place.as_ref().and_then(|place| place.queue.why_ended());
+        if ended.is_some() {
+            *place = None;
+        }
+        let replica = led_replica(view, id, asking.may_read)?;
+        // The next one loads what a reset has left. One that is fenced by a later leader would only be fenced again.
+        match ended {
+            Some(why) if why.code != ResponseError::FencedStateEpoch => Err(why),
+            _ => Ok(place.get_or_insert_with(|| queues.join(self.key_of(id), replica))),
+        }
+    }
+}
+
+impl State {
+    /// What was found, and the partitions that are new or well again.
+    fn answer(&mut self, mut found: BTreeMap<PartitionId, Outcome>) -> Vec<(PartitionId, Outcome)> {
+        let mut answer = Vec::with_capacity(found.len());
+        for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {
+            let outcome = found.remove(id).or_else(|| (!entry.is_told).then(|| Ok(Delivery::default())));
+            entry.has_failed = matches!(outcome, Some(Err(_)));
+            entry.is_told = !entry.has_failed;
+            answer.extend(outcome.map(|outcome| (*id, outcome)));
+        }
+        answer
+    }
+}
+
+/// How many bytes a queue has for a fetch; all that it wants where a read has to tell why there are none.
+fn waiting_bytes(queue: &Queue, offsets: &Range<i64>, asking: &Asking<'_>, settings: &Settings) -> usize {
+    let from = fetch_from(offsets.start, settings.reach);
+    queue.replica.available(from, asking.max_bytes).unwrap_or(usize::MAX)
+}

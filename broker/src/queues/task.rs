@@ -1,0 +1,176 @@
+//! The task of a queue, from the load of its state to its end.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use kafka_protocol::ResponseError;
+use milena_config::OffsetReset;
+use milena_control::Refusal;
+use milena_coordinators::{
+    share_partition::SharePartition,
+    share_state::{NO_START_OFFSET, Request, State},
+};
+use milena_replicas::{Mailbox, PartitionError, Reach, clock};
+use tokio::time::sleep;
+use tracing::{debug, warn};
+
+use super::{
+    Queues, dead_letters,
+    queue::{Queue, not_leader},
+};
+
+/// A new leader knows where its log ends for consumers within about that time.
+const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Serves a queue until no session is left, another broker leads, or the group is reset.
+pub(super) async fn run(queues: Arc<Queues>, queue: Arc<Queue>) {
+    let why = tokio::select! {
+        why = keep_state(&queues, &queue) => why,
+        () = follow_log(&queues, &queue) => not_leader(),
+        () = expire_locks(&queues, &queue) => not_leader(),
+        () = dead_letters::write_all(&queues, &queue) => not_leader(),
+        () = until_stop(&queues) => not_leader(),
+    };
+    debug!(group = &*queue.key.group_id, partition = queue.replica.name(), %why, "a share partition is unloaded");
+    let why = match why.code {
+        ResponseError::NotLeaderOrFollower | ResponseError::FencedStateEpoch => why,
+        // As Kafka tells them: clients know no others.
+        ResponseError::FencedLeaderEpoch => Refusal { code: ResponseError::NotLeaderOrFollower, ..why },
+        _ => Refusal { code: ResponseError::UnknownServerError, ..why },
+    };
+    queue.end(&mut queue.inner.lock(), why);
+    queues.forget(&queue);
+}
+
+async fn until_stop(queues: &Queues) {
+    let Some(mut stop) = queues.stop.get().cloned() else { return pending().await };
+    let _ = stop.wait_for(|stop| *stop).await;
+}
+
+/// Loads the state and writes its changes, one write at a time for all that has changed meanwhile.
+async fn keep_state(queues: &Queues, queue: &Queue) -> Refusal {
+    if let Err(why) = load(queues, queue).await {
+        return why;
+    }
+    loop {
+        let change = {
+            let inner = &mut *queue.inner.lock();
+            let change = inner.records.as_mut().and_then(SharePartition::take_change);
+            let has_dead_letters =
+                || inner.records.iter().flat_map(SharePartition::dead_letters).next().is_some();
+            if change.is_none() && inner.sessions == 0 && !has_dead_letters() {
+                // Under the lock, so that no session joins in between.
+                queue.end(inner, not_leader());
+                return not_leader();
+            }
+            change
+        };
+        match change {
+            Some((version, state)) => match ask(queues, queue, &Request::Write(state)).await {
+                Ok(_) => queue.mark_written(version),
+                Err(why) => return why,
+            },
+            None => queue.changed.notified().await,
+        }
+    }
+}
+
+/// Asks the share coordinator until it answers.
+async fn ask(queues: &Queues, queue: &Queue, request: &Request) -> Result<State, Refusal> {
+    loop {
+        match queues.coordinators.ask_share_coordinator(&queue.key, request).await {
+            Err(why) if why.code == ResponseError::CoordinatorNotAvailable => {
+                let (group, partition) = (&*queue.key.group_id, queue.replica.name());
+                warn!(group, partition, %why, "share consumers wait for the share coordinator");
+            }
+            answer => return answer,
+        }
+    }
+}
+
+async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
+    let stored = ask(queues, queue, &Request::Read { leader_epoch: queue.leader_epoch }).await?;
+    let settings = queues.settings(&queue.key.group_id);
+    let reset =
+        Some(settings.group.auto_offset_reset).filter(|_| stored.summary.start_offset == NO_START_OFFSET);
+    let reset_offset = loop {
+        let Some(reset) = reset else { break NO_START_OFFSET };
+        // In memory of its own, which is free again after the load.
+        match Box::pin(reset_offset(queue, reset)).await {
+            Ok(offset) => break offset,
+            Err(error) if error.code == ResponseError::OffsetNotAvailable => sleep(OFFSET_RETRY_DELAY).await,
+            Err(error) => return Err(Refusal::new(error.code, error.message)),
+        }
+    };
+    {
+        let inner = &mut *queue.inner.lock();
+        inner.records =
+            Some(SharePartition::new(&stored, reset_offset, queue.leader_epoch, &settings.limits));
+        inner.is_start_unwritten = reset.is_some_and(|reset| reset != OffsetReset::Earliest);
+        queue.write_start(inner);
+    }
+    queue.mark_written(0);
+    // The last leader may have left some.
+    queue.failed.notify_one();
+    Ok(())
+}
+
+async fn reset_offset(queue: &Queue, reset: OffsetReset) -> Result<i64, PartitionError> {
+    let replica = &queue.replica;
+    let latest = || replica.latest_offset(Reach::HighWatermark).map(|found| found.offset);
+    match reset {
+        OffsetReset::Earliest => replica.earliest_offset().map(|found| found.offset),
+        OffsetReset::Latest => latest(),
+        OffsetReset::ByDuration(age_ms) => {
+            // Before the search: what comes during it is young enough.
+            let end = latest()?;
+            let since_ms = clock::now_ms().saturating_sub(age_ms).max(0);
+            let found = replica.search_time(Reach::HighWatermark, since_ms).await?;
+            Ok(if found.offset < 0 { end } else { found.offset })
+        }
+    }
+}
+
+/// Wakes a fetch when records come; ends when this broker leads no more.
+async fn follow_log(queues: &Queues, queue: &Queue) {
+    let (mailbox, mut marks) = (Arc::<Mailbox>::default(), Vec::new());
+    let mut views = queues.node.view_changes();
+    queue.replica.watch(&mailbox, 0);
+    loop {
+        mailbox.take(&mut marks);
+        let (topic_id, index) = (queue.key.topic_id, queue.key.partition);
+        if !queues.node.view().hosted.partition(topic_id, index).is_some_and(|replica| queue.is_of(replica)) {
+            return;
+        }
+        queue.write_start(&mut queue.inner.lock());
+        queue.wake_next(&queues.settings(&queue.key.group_id));
+        tokio::select! {
+            () = mailbox.marked() => {}
+            changed = views.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Never ends.
+async fn expire_locks(queues: &Queues, queue: &Queue) {
+    loop {
+        let wakes_at_ms = queue.inner.lock().wakes_at_ms;
+        let Some(wakes_at_ms) = wakes_at_ms else {
+            queue.locked.notified().await;
+            continue;
+        };
+        let left_ms = u64::try_from(wakes_at_ms.saturating_sub(queue.now_ms())).unwrap_or(0);
+        tokio::select! {
+            () = queue.locked.notified() => continue,
+            () = sleep(Duration::from_millis(left_ms)) => {}
+        }
+        let settings = queues.settings(&queue.key.group_id);
+        let expired =
+            queue.change(&settings, |records| records.expire_locks(queue.now_ms(), &settings.limits));
+        queues.metrics.expired.inc_by(expired.map_or(0, i64::unsigned_abs));
+        {
+            let inner = &mut *queue.inner.lock();
+            inner.wakes_at_ms = inner.records.as_ref().and_then(SharePartition::next_deadline);
+        }
+        queue.wake_next(&settings);
+    }
+}

@@ -48,7 +48,13 @@ impl Acknowledgements {
     ///
     /// # Errors
     /// It is malformed, or does not follow those before.
-    pub fn push(&mut self, first: i64, last: i64, types: &[i8], may_renew: bool) -> Result<(), AcknowledgeError> {
+    pub fn push(
+        &mut self,
+        first: i64,
+        last: i64,
+        types: &[i8],
+        may_renew: bool,
+    ) -> Result<(), AcknowledgeError> {
         let invalid = AcknowledgeError::InvalidRequest;
         if first < self.offsets.last().map_or(0, |before| before.end) || last < first || last == i64::MAX {
             return Err(invalid("Acknowledgement batches must rise, and must not overlap."));
@@ -91,7 +97,9 @@ impl SharePartition {
         now_ms: i64,
         limits: &Limits,
     ) -> Result<(), AcknowledgeError> {
-        for (offsets, kind) in acknowledgements.iter().filter(|(offsets, _)| offsets.end > self.start_offset()) {
+        for (offsets, kind) in
+            acknowledgements.iter().filter(|(offsets, _)| offsets.end > self.start_offset())
+        {
             self.check_held(member_id, offsets)?;
             if kind == AcknowledgeType::Renew && !limits.may_renew {
                 let why = "Renewing acquisition locks is not enabled for the group.";
@@ -131,7 +139,9 @@ impl SharePartition {
         let mut named = self.runs.iter().skip(before).take_while(|run| run.offsets.start < offsets.end);
         match named.find(|run| !run.is_held_by(member_id)).map(|run| &run.state) {
             None => Ok(()),
-            Some(RecordState::Acquired { .. }) => Err(InvalidRecordState("Member is not the owner of batch record")),
+            Some(RecordState::Acquired { .. }) => {
+                Err(InvalidRecordState("Member is not the owner of batch record"))
+            }
             Some(_) => {
                 let why = "The batch cannot be acknowledged. The batch is not in the acquired state.";
                 Err(InvalidRecordState(why))

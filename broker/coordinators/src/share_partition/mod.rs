@@ -83,7 +83,13 @@ pub struct Run {
 
 impl Run {
     fn unseen(offsets: Range<i64>) -> Run {
-        Run { span: offsets.clone(), offsets, state: RecordState::Available, deliveries: 0, is_changed: false }
+        Run {
+            span: offsets.clone(),
+            offsets,
+            state: RecordState::Available,
+            deliveries: 0,
+            is_changed: false,
+        }
     }
 
     /// How many records it has.
@@ -117,7 +123,11 @@ impl Run {
     }
 
     fn give_up(&mut self, cause: Cause, limits: &Limits) {
-        self.set_state(if limits.has_dead_letters { RecordState::Archiving(cause) } else { RecordState::Archived });
+        self.set_state(if limits.has_dead_letters {
+            RecordState::Archiving(cause)
+        } else {
+            RecordState::Archived
+        });
     }
 
     fn stored(&self) -> StateBatch {
@@ -160,7 +170,8 @@ impl SharePartition {
             end_offset = batch.last_offset + 1;
             let deliveries = batch.delivery_count.max(0);
             // The cause is not kept.
-            let cause = if deliveries < limits.max_deliveries { Cause::Rejected } else { Cause::DeliveryLimit };
+            let cause =
+                if deliveries < limits.max_deliveries { Cause::Rejected } else { Cause::DeliveryLimit };
             let state = match batch.delivery_state {
                 2 => RecordState::Acknowledged,
                 3 => RecordState::Archiving(cause),
@@ -169,7 +180,8 @@ impl SharePartition {
             };
             runs.push(Run { state, deliveries, ..Run::unseen(batch.first_offset..end_offset) });
         }
-        let mut partition = Self { state_epoch, leader_epoch, end_offset, runs, version: 0, taken_version: 0 };
+        let mut partition =
+            Self { state_epoch, leader_epoch, end_offset, runs, version: 0, taken_version: 0 };
         partition.tidy();
         partition
     }
@@ -245,7 +257,8 @@ impl SharePartition {
 
     /// Releases the records whose locks have ended, and counts them.
     pub fn expire_locks(&mut self, now_ms: i64, limits: &Limits) -> i64 {
-        let is_late = |run: &Run| matches!(run.state, RecordState::Acquired { until_ms, .. } if until_ms <= now_ms);
+        let is_late =
+            |run: &Run| matches!(run.state, RecordState::Acquired { until_ms, .. } if until_ms <= now_ms);
         self.release_where(&is_late, limits)
     }
 

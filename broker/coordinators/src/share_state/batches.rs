@@ -31,7 +31,8 @@ pub fn merge_batches(batches: &[StateBatch], start_offset: i64) -> Vec<StateBatc
     edges.sort_unstable();
     let (mut merged, mut open, mut from) = (Vec::<StateBatch>::new(), BTreeMap::<(i16, i8), i32>::new(), 0);
     for (offset, step, rank) in edges {
-        if let Some((&(delivery_count, delivery_state), _)) = open.last_key_value().filter(|_| from < offset) {
+        if let Some((&(delivery_count, delivery_state), _)) = open.last_key_value().filter(|_| from < offset)
+        {
             let last_offset = offset - 1;
             match merged.last_mut() {
                 Some(last)
@@ -40,7 +41,12 @@ pub fn merge_batches(batches: &[StateBatch], start_offset: i64) -> Vec<StateBatc
                 {
                     last.last_offset = last_offset;
                 }
-                _ => merged.push(StateBatch { first_offset: from, last_offset, delivery_state, delivery_count }),
+                _ => merged.push(StateBatch {
+                    first_offset: from,
+                    last_offset,
+                    delivery_state,
+                    delivery_count,
+                }),
             }
         }
         from = offset;

@@ -98,14 +98,22 @@ impl<T> Coordinator<T> {
     }
 
     /// The share partitions of a group, with what is not committed yet.
-    pub fn states_of<'a>(&'a self, group_id: &'a str) -> impl Iterator<Item = (&'a SharePartitionKey, &'a State)> {
+    pub fn states_of<'a>(
+        &'a self,
+        group_id: &'a str,
+    ) -> impl Iterator<Item = (&'a SharePartitionKey, &'a State)> {
         let first = SharePartitionKey { group_id: group_id.into(), topic_id: Uuid::nil(), partition: 0 };
         let of_group = self.partitions.range(first..).take_while(move |(key, _)| *key.group_id == *group_id);
         of_group.map(|(key, stored)| (key, &stored.state))
     }
 
     /// Deletes the share partitions of topics that are no more.
-    pub fn delete_topics(&mut self, is_deleted: &dyn Fn(Uuid) -> bool, now_ms: i64, effects: &mut Effects<T>) {
+    pub fn delete_topics(
+        &mut self,
+        is_deleted: &dyn Fn(Uuid) -> bool,
+        now_ms: i64,
+        effects: &mut Effects<T>,
+    ) {
         let keys: Vec<_> = self.partitions.keys().filter(|key| is_deleted(key.topic_id)).cloned().collect();
         for key in keys {
             self.delete(&key, now_ms, effects);
@@ -223,7 +231,9 @@ impl<T> Coordinator<T> {
         self.uncommitted.push_back(written);
         let timestamp_ms = now_ms.saturating_add(self.ahead_ms);
         match record {
-            Ok(record) => effects.writes.push(Write { id, timestamp_ms, records: vec![record], transaction: None }),
+            Ok(record) => {
+                effects.writes.push(Write { id, timestamp_ms, records: vec![record], transaction: None })
+            }
             Err(_) => effects.is_unwritable = true,
         }
     }

@@ -44,7 +44,11 @@ impl Stored {
         self.updates = self.updates.saturating_add(1);
     }
 
-    pub(super) fn snapshot(&self, key: &SharePartitionKey, written_ms: i64) -> Result<LogRecord, EncodeError> {
+    pub(super) fn snapshot(
+        &self,
+        key: &SharePartitionKey,
+        written_ms: i64,
+    ) -> Result<LogRecord, EncodeError> {
         let mut value = Vec::new();
         put_i16(&mut value, VALUE_VERSION);
         put_i32(&mut value, self.snapshot_epoch);
@@ -143,8 +147,11 @@ impl crate::Replay for Replay {
             // As Kafka does with the kinds of a later release.
             return Ok(());
         }
-        let key =
-            SharePartitionKey { group_id: key.string()?.into(), topic_id: key.uuid()?, partition: key.i32()? };
+        let key = SharePartitionKey {
+            group_id: key.string()?.into(),
+            topic_id: key.uuid()?,
+            partition: key.i32()?,
+        };
         match (kind, value.map(|value| read_value(kind, value)).transpose()?) {
             (SNAPSHOT, Some(snapshot)) => {
                 self.snapshot_offsets.insert(key.clone(), offset);
@@ -166,7 +173,13 @@ impl crate::Replay for Replay {
     }
 
     /// No producer may write to this topic.
-    fn record_in_transaction(&mut self, _: i64, _: i64, _: &[u8], _: Option<&[u8]>) -> Result<(), DecodeError> {
+    fn record_in_transaction(
+        &mut self,
+        _: i64,
+        _: i64,
+        _: &[u8],
+        _: Option<&[u8]>,
+    ) -> Result<(), DecodeError> {
         Ok(())
     }
 

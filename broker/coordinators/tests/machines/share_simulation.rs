@@ -255,7 +255,7 @@ fn simulate(seed: u64) {
 
 #[test]
 fn each_record_is_accepted_or_a_dead_letter_and_none_that_is_confirmed_comes_again() {
-    let seeds = std::env::var("MILENA_SEEDS").map_or(100, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("MILENA_SIM_SEEDS").map_or(100, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         assert!(std::panic::catch_unwind(|| simulate(seed)).is_ok(), "seed {seed}");
     }

@@ -5,6 +5,7 @@ use kafka_protocol::messages::{
     add_partitions_to_txn_request::*, alter_replica_log_dirs_request::*, create_topics_request::*,
     delete_records_request::*, delete_topics_request::*, elect_leaders_request::TopicPartitions, *,
 };
+use milena_protocol::messages as newer;
 use uuid::Uuid;
 
 use super::{Client, batch, name, text};
@@ -56,7 +57,56 @@ fn producer(id: &str) -> TransactionalId {
     TransactionalId(text(id))
 }
 
+/// The first fetch of a share session.
+fn share_fetch(group: &str, topics: &[Uuid]) -> newer::ShareFetchRequest {
+    use newer::share_fetch_request::*;
+    let topics = topics.iter().map(|id| FetchTopic { topic_id: *id, partitions: vec![FetchPartition::default()] });
+    let (group_id, member_id) = (Some(text(group)), Some(text("member")));
+    ShareFetchRequest { group_id, member_id, max_records: 1, topics: topics.collect(), ..Default::default() }
+}
+
+/// Asks the share coordinator about one partition.
+macro_rules! share_state {
+    ($client:ident, $module:ident::$request:ident, $topic:ident) => {{
+        let topic = newer::$module::$topic { topic_id: Uuid::from_u128(7), partitions: vec![Default::default()] };
+        let answer = $client.ask(0, &newer::$module::$request { group_id: text("readers"), topics: vec![topic] });
+        vec![answer.results[0].partitions[0].error_code]
+    }};
+}
+
 cases! {
+    ShareFetch "in a group" => [GROUP], |client, _| vec![client.ask(2, &share_fetch("hidden", &[])).error_code];
+    ShareFetch "of topics" => [TOPIC, TOPIC], |client, topics| {
+        let answer = client.ask(2, &share_fetch("readers", &[topics.secret_id, topics.seen_id]));
+        answer.responses.iter().map(|topic| topic.partitions[0].error_code).collect()
+    };
+    ShareAcknowledge "in a group, and of a topic" => [GROUP, TOPIC], |client, topics| {
+        use newer::share_acknowledge_request::*;
+        client.ask(2, &share_fetch("readers", &[]));
+        let batch = AcknowledgementBatch { first_offset: 0, last_offset: 0, acknowledge_types: vec![1] };
+        let partitions = vec![AcknowledgePartition { partition_index: 0, acknowledgement_batches: vec![batch] }];
+        let topics = vec![AcknowledgeTopic { topic_id: topics.seen_id, partitions }];
+        let mut ask = |group| {
+            let (group_id, member_id, topics) = (Some(text(group)), Some(text("member")), topics.clone());
+            client.ask(2, &ShareAcknowledgeRequest { group_id, member_id, share_session_epoch: 1, is_renew_ack: false, topics })
+        };
+        vec![ask("hidden").error_code, ask("readers").responses[0].partitions[0].error_code]
+    };
+    InitializeShareGroupState "" => [CLUSTER], |client, _| {
+        share_state!(client, initialize_share_group_state_request::InitializeShareGroupStateRequest, InitializeStateData)
+    };
+    ReadShareGroupState "" => [CLUSTER], |client, _| {
+        share_state!(client, read_share_group_state_request::ReadShareGroupStateRequest, ReadStateData)
+    };
+    WriteShareGroupState "" => [CLUSTER], |client, _| {
+        share_state!(client, write_share_group_state_request::WriteShareGroupStateRequest, WriteStateData)
+    };
+    DeleteShareGroupState "" => [CLUSTER], |client, _| {
+        share_state!(client, delete_share_group_state_request::DeleteShareGroupStateRequest, DeleteStateData)
+    };
+    ReadShareGroupStateSummary "" => [CLUSTER], |client, _| {
+        share_state!(client, read_share_group_state_summary_request::ReadShareGroupStateSummaryRequest, ReadStateSummaryData)
+    };
     Produce "to topics" => [TOPIC, TOPIC, TOPIC, TOPIC], |client, topics| {
         let data = || produce_request::PartitionProduceData::default().with_records(Some(batch(1)));
         let topics = four(topics).map(|topic| {

@@ -172,6 +172,10 @@ func (m *Member) leave() (any, error) {
 }
 
 func main() {
+	if program := map[string]func([]string){"share": shareWorker, "share-crowd": shareCrowd}[os.Args[1]]; program != nil {
+		program(os.Args[2:])
+		return
+	}
 	open := map[string]func(Request) (Library, error){"franz": openFranz, "sarama": openSarama}[os.Args[1]]
 	var library Library
 	members := map[string]*Member{}

@@ -1,0 +1,119 @@
+"""Many share consumers on one broker: its processor time and memory, beside those of Apache Kafka 4.4.
+
+tests/bench/run --module harness.shares [--consumers 1000] [--partitions 100] [--rate 5000] [--seconds 60]"""
+
+import argparse
+import os
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+from confluent_kafka import Producer
+
+from .servers import KAFKA_TOOLS, REPOSITORY, Kafka, Milena
+
+RECORD = bytes(1024)
+# Milena is to need no more than this part of what Kafka does.
+BOUND = 0.5
+# Seconds after which consumers that have had no record are not waited for any more.
+JOINING = 240
+
+
+class Crowd:
+    """Consumers of franz-go in one process, each with connections of its own."""
+
+    def __init__(self, program, server, topic, count):
+        command = [program, "share-crowd", server.bootstrap, "crowd", topic, str(count)]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.served = self.records = 0
+        threading.Thread(target=self._read, daemon=True).start()
+
+    def _read(self):
+        for line in self.process.stdout:
+            self.served, self.records = map(int, line.split())
+
+
+def produce(producer, topic, options, seconds):
+    """At a fixed rate, in batches of ten records to one partition after the other; how many."""
+    began, total = time.monotonic(), options.rate * seconds // 10
+    for number in range(total):
+        time.sleep(max(0, began + number * 10 / options.rate - time.monotonic()))
+        for _ in range(10):
+            producer.produce(topic, RECORD, partition=number % options.partitions)
+        producer.poll(0)
+    producer.flush()
+    return total * 10
+
+
+def settle(crowd):
+    """Waits until no more records come."""
+    before = None
+    while before != crowd.records:
+        before = crowd.records
+        time.sleep(3)
+
+
+def measure(server, program, options):
+    topic = server.create(options.partitions)
+    producer = Producer({"bootstrap.servers": server.bootstrap, "linger.ms": 2})
+    crowd = Crowd(program, server, topic, options.consumers)
+    try:
+        end = time.monotonic() + JOINING
+        while crowd.served < options.consumers and time.monotonic() < end:
+            produce(producer, topic, options, 2)
+        # A JVM compiles meanwhile.
+        produce(producer, topic, options, options.seconds)
+        settle(crowd)
+        cpu, before = server.cpu(), crowd.records
+        sent = produce(producer, topic, options, options.seconds)
+        busy, memory = server.cpu() - cpu, server.resident()
+        settle(crowd)
+        cpu = server.cpu()
+        time.sleep(options.seconds / 2)
+        idle = server.cpu() - cpu
+        print(f"{server.name}: {crowd.served} consumers had records; {sent} sent, {crowd.records - before} delivered")
+        if crowd.records - before < sent:
+            sys.exit(f"{server.name} has not delivered all records")
+        return {
+            "processor under load, % of one": 100 * busy / options.seconds,
+            "processor without records, % of one": 200 * idle / options.seconds,
+            "memory under load, MiB": memory / 2**20,
+        }
+    finally:
+        crowd.process.kill()
+        crowd.process.wait()
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    for name, default in {"consumers": 1000, "partitions": 100, "rate": 5000, "seconds": 60, "port": 29092}.items():
+        parser.add_argument(f"--{name}", type=int, default=default)
+    parser.add_argument("--dir", help="where the servers keep data")
+    options = parser.parse_args()
+    os.environ["KAFKA_RELEASE"] = "4.4.0"
+    figures = {}
+    with tempfile.TemporaryDirectory() as folder:
+        program = Path(folder) / "driver"
+        subprocess.run(["go", "build", "-o", program, "."], cwd=REPOSITORY / "tests/clients/drivers/go", check=True)
+        for kind in (Milena, Kafka) if KAFKA_TOOLS else (Milena,):
+            server = kind(options.port, home=options.dir, config={"group.share.max.size": 1000})
+            try:
+                server.start()
+                figures[kind.name] = measure(server, program, options)
+            finally:
+                server.close()
+    print(f"\n{options.consumers} consumers, {options.partitions} partitions, {options.rate} records of 1 KB a second\n")
+    print("| | Milena | Kafka | ratio |\n|---|---|---|---|")
+    is_within = True
+    for name, ours in figures["Milena"].items():
+        theirs = figures.get("Kafka", {}).get(name)
+        print(f"| {name} | {ours:.1f} | " + (f"{theirs:.1f} | {ours / theirs:.2f} |" if theirs else "| |"))
+        is_within &= not theirs or ours <= BOUND * theirs
+    sys.exit(0 if is_within else f"Milena needs more than {BOUND} of what Kafka does")
+
+
+if __name__ == "__main__":
+    main()

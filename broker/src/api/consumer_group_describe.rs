@@ -85,14 +85,14 @@ async fn describe(
         .groups
         .with(&group_id, |coordinator, _, _| {
             let found = coordinator.describe_consumer(&group_id);
-            found.ok_or_else(|| coordinator.describe(&group_id).is_some())
+            found.ok_or_else(|| coordinator.kind_of(&group_id).is_some())
         })
         .await;
     match found {
         Ok(Ok(group)) => described(&call.node.view().image, group),
         // Tools ask by DescribeGroups then, and show this where there is no such group either.
-        Ok(Err(is_classic)) => {
-            let what = if is_classic { "is not a consumer group" } else { "not found" };
+        Ok(Err(is_other)) => {
+            let what = if is_other { "is not a consumer group" } else { "not found" };
             let message = format!("Group {} {what}.", group_id.as_str());
             let code = Error::GroupIdNotFound.code();
             DescribedGroup::default().with_error_code(code).with_error_message(Some(text(message)))

@@ -8,7 +8,7 @@ use milena_coordinators::groups::{Error, Response};
 
 use super::{Call, group_text::code};
 use crate::{
-    coordinators::Coordinators,
+    coordinators::{Coordinators, show_topics},
     mirrors::{Mirrors, coordinators::group_outcome},
 };
 
@@ -41,6 +41,10 @@ async fn delete(
     let deleted = coordinators
         .groups
         .ask(group_id, |coordinator, token, now_ms, effects| {
+            // A share group looks up topics whose states it has to delete.
+            if coordinator.kind_of(group_id) == Some("share") {
+                show_topics(coordinator, &call.node);
+            }
             coordinator.delete_group(group_id, token, now_ms, effects);
         })
         .await?;

@@ -56,14 +56,15 @@ async fn describe(
         return group.with_group_id(group_id);
     }
     let found =
-        coordinators.groups.with(&group_id, |coordinator, _, _| coordinator.describe(&group_id)).await;
+        coordinators.groups.with(&group_id, |coordinator, _, _| coordinator.describe(&group_id).ok_or(coordinator.kind_of(&group_id))).await;
     match found {
-        Ok(Some(group)) => described(group),
-        Ok(None) if call.head.api_version >= TELLS_NOT_FOUND => DescribedGroup::default()
+        Ok(Ok(group)) => described(group),
+        Ok(Err(kind)) if call.head.api_version >= TELLS_NOT_FOUND => { let what = if kind.is_some() { "is not a classic group" } else { "not found" };
+ DescribedGroup::default()
             .with_error_code(Error::GroupIdNotFound.code())
-            .with_error_message(Some(text(format!("Group {} not found.", group_id.as_str()))))
-            .with_group_state(text(State::Dead.name())),
-        Ok(None) => DescribedGroup::default().with_group_state(text(State::Dead.name())),
+            .with_error_message(Some(text(format!("Group {} {what}.", group_id.as_str()))))
+            .with_group_state(text(State::Dead.name())) }
+        Ok(Err(_)) => DescribedGroup::default().with_group_state(text(State::Dead.name())),
         Err(error) => DescribedGroup::default().with_error_code(error.code()),
     }
     .with_group_id(group_id)

@@ -7,13 +7,11 @@ use milena_protocol::FrameWriter;
 
 use super::{Answer, Call};
 
-const SHARE_GROUP_HEARTBEAT: i16 = 76;
 const STREAMS_GROUP_HEARTBEAT: i16 = 88;
 
 /// What such members send, the only version of it, and what an answer has behind the error: no message, no member, no epoch,
 /// no interval, nothing assigned.
-const HEARTBEATS: [(i16, i16, &[u8]); 2] = [
-    (SHARE_GROUP_HEARTBEAT, 1, &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0]),
+const HEARTBEATS: [(i16, i16, &[u8]); 1] = [
     (
         STREAMS_GROUP_HEARTBEAT,
         0,

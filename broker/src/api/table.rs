@@ -192,6 +192,16 @@ apis! {
         needs [Describe Topic];
 
     // Share groups: members and offsets.
+    ShareGroupHeartbeat 1..=1 ShareGroupHeartbeatRequest => share_group_heartbeat::handle(coordinators),
+        needs [Read Group, Describe Topic];
+    ShareGroupDescribe 1..=1 ShareGroupDescribeRequest => share_group_describe::handle(coordinators),
+        needs [Describe Group, Describe Topic];
+    DescribeShareGroupOffsets 0..=1 DescribeShareGroupOffsetsRequest
+        => describe_share_group_offsets::handle(coordinators), needs [Describe Group, Describe Topic];
+    AlterShareGroupOffsets 0..=0 AlterShareGroupOffsetsRequest => change_share_group_offsets::alter(coordinators),
+        needs [Read Group, Read Topic];
+    DeleteShareGroupOffsets 0..=0 DeleteShareGroupOffsetsRequest => change_share_group_offsets::delete(coordinators),
+        needs [Delete Group, Read Topic];
 
     // Share groups: records and their state.
     ShareFetch 1..=2 ShareFetchRequest => share_fetch::handle(queues) as records, needs [Read Group, Read Topic];

@@ -114,4 +114,8 @@ impl HostedMachine for GroupCoordinator {
     fn happened(shard: &Shard<Self>, events: Vec<groups::Event>) {
         events::act_on(shard, events);
     }
+
+    fn look_after(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
+        Box::pin(super::share_jobs::run(coordinators, shard))
+    }
 }

@@ -17,6 +17,7 @@ mod mirrored;
 mod settings;
 mod shard;
 mod share_state;
+mod share_jobs;
 mod topics;
 mod transactions;
 mod writer;
@@ -45,6 +46,7 @@ pub use membership::{Membership, join};
 pub use mirrored::{Orphans, PartitionRelay};
 use shard::Shard;
 use share_state::{ShareCoordinator, Turns};
+pub use share_jobs::SHARE_PARTITIONS_AT_A_TIME;
 pub use topics::show_topics;
 pub use transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator, new_producer_id};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use milena_config::BrokerConfig;
-use milena_coordinators::groups::{Config, Migration, Timeouts, consumer::assignor::Assignor};
+use milena_config::{BrokerConfig, ShareGroupConfig};
+use milena_coordinators::groups::{Config, Migration, Timeouts, consumer::assignor::Assignor, share};
 use milena_crds::{settings, settings::group_times};
 
 /// The settings in force.
@@ -29,7 +29,7 @@ pub fn of(config: &BrokerConfig) -> Config {
         // The table of settings has the same names.
         consumer_migration: Migration::by_name(&config.group_consumer_migration).unwrap_or(Migration::BOTH),
         consumer_regex_refresh_ms: config.group_consumer_regex_refresh_ms,
-        share: Default::default(),
+        share: share_settings(config),
         streams: Default::default(),
         offset_metadata_max_bytes: config.offset_metadata_max_bytes,
         offsets_retention_ms: config.offsets_retention_minutes.saturating_mul(60_000),
@@ -45,6 +45,24 @@ fn timeouts(group: &settings::Config, coordinators: &BrokerConfig) -> Timeouts {
         session_ms: int(times.session_ms),
         heartbeat_interval_ms: int(times.heartbeat_interval_ms),
         assignment_interval_ms: int(times.assignment_interval_ms),
+    }
+}
+
+fn share_settings(config: &BrokerConfig) -> share::Config {
+    let timeouts = |own: &settings::Config| {
+        let group = ShareGroupConfig::resolve(config, own);
+        Timeouts {
+            session_ms: group.session_timeout_ms,
+            heartbeat_interval_ms: group.heartbeat_interval_ms,
+            assignment_interval_ms: group.assignment_interval_ms,
+        }
+    };
+    let groups = config.layers.groups.iter().filter(|(_, own)| own.keys().any(|name| name.starts_with("share.")));
+    share::Config {
+        timeouts: timeouts(&settings::Config::new()),
+        timeouts_by_group: groups.map(|(id, own)| (id.clone(), timeouts(own))).collect(),
+        max_size: config.group_share_max_size,
+        initialize_retry_ms: config.group_share_initialize_retry_ms,
     }
 }
 

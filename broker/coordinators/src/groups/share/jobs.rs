@@ -233,7 +233,8 @@ impl<R> Group<R> {
             Purpose::Subscribed | Purpose::SubscribedAgain => {
                 if has_failed {
                     let interval_ms = i64::from(self.timeouts(cx).heartbeat_interval_ms);
-                    self.initialize_at_ms = cx.now_ms.saturating_add(interval_ms / 2);
+                    let delay_ms = cx.config.share.initialize_retry_ms.min(interval_ms / 2);
+                    self.initialize_at_ms = cx.now_ms.saturating_add(delay_ms);
                 }
                 None
             }

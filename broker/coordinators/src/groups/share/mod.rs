@@ -49,13 +49,15 @@ pub struct Config {
     pub timeouts_by_group: HashMap<String, Timeouts>,
     /// `group.share.max.size`: members of one group.
     pub max_size: usize,
+    /// `group.share.initialize.retry.interval.ms`: a first state that was not written is tried again so soon at the latest.
+    pub initialize_retry_ms: i64,
 }
 
 impl Default for Config {
     fn default() -> Self {
         let timeouts =
             Timeouts { session_ms: 45_000, heartbeat_interval_ms: 5_000, assignment_interval_ms: 1_000 };
-        Self { timeouts, timeouts_by_group: HashMap::new(), max_size: 200 }
+        Self { timeouts, timeouts_by_group: HashMap::new(), max_size: 200, initialize_retry_ms: 30_000 }
     }
 }
 

@@ -1,0 +1,160 @@
+//! AlterShareGroupOffsets and DeleteShareGroupOffsets: a share group without members begins anew, or forgets topics.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::protocol::StrBytes;
+use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_coordinators::groups::{
+    Error, Response,
+    consumer::{Refusal, Topic},
+    share::{Failure, OffsetsResponse, StartOffsets},
+};
+use milena_protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse,
+    alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition as AskedPartition,
+    alter_share_group_offsets_response::{
+        AlterShareGroupOffsetsResponsePartition as AlteredPartition,
+        AlterShareGroupOffsetsResponseTopic as AlteredTopic,
+    },
+    delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as DeletedTopic,
+};
+use uuid::Uuid;
+
+use super::{
+    Call,
+    group_text::text,
+    share_groups::{admit, explain},
+};
+use crate::coordinators::{Coordinators, show_topics};
+
+/// Answers AlterShareGroupOffsets.
+pub async fn alter(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: AlterShareGroupOffsetsRequest,
+) -> AlterShareGroupOffsetsResponse {
+    match alter_offsets(call, coordinators, request).await {
+        Ok(responses) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
+        Err(refusal) => {
+            let (error_code, error_message) = explain(refusal);
+            AlterShareGroupOffsetsResponse { error_code, error_message, ..Default::default() }
+        }
+    }
+}
+
+/// Answers DeleteShareGroupOffsets.
+pub async fn delete(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: DeleteShareGroupOffsetsRequest,
+) -> DeleteShareGroupOffsetsResponse {
+    match delete_offsets(call, coordinators, request).await {
+        Ok(responses) => DeleteShareGroupOffsetsResponse { responses, ..Default::default() },
+        Err(refusal) => {
+            let (error_code, error_message) = explain(refusal);
+            DeleteShareGroupOffsetsResponse { error_code, error_message, ..Default::default() }
+        }
+    }
+}
+
+async fn alter_offsets(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: AlterShareGroupOffsetsRequest,
+) -> Result<Vec<AlteredTopic>, Refusal> {
+    let group_id = request.group_id;
+    admit(call, AclOperation::Read, &group_id).await?;
+    let (mut offsets, mut topics) = (StartOffsets::new(), Vec::with_capacity(request.topics.len()));
+    for asked in request.topics {
+        let topic = find_topic(call, &asked.topic_name).await;
+        let topic_id = topic.map_or(Uuid::nil(), |topic| topic.id);
+        let mut partitions = Vec::with_capacity(asked.partitions.len());
+        for partition in &asked.partitions {
+            let partition_index = partition.partition_index;
+            let (error_code, error_message) = match check_partition(topic, partition) {
+                Ok(()) => {
+                    offsets.insert((topic_id, partition_index), partition.start_offset);
+                    (0, None)
+                }
+                Err(refusal) => explain(refusal),
+            };
+            partitions.push(AlteredPartition { partition_index, error_code, error_message });
+        }
+        topics.push(AlteredTopic { topic_name: asked.topic_name, topic_id, partitions });
+    }
+    let altered = coordinators.groups.ask(&group_id, |coordinator, token, now_ms, effects| {
+        show_topics(coordinator, &call.node);
+        coordinator.alter_share_offsets(&group_id, offsets, token, now_ms, effects);
+    });
+    let failures = outcome(altered.await?)?;
+    for topic in &mut topics {
+        for partition in &mut topic.partitions {
+            if let Some(failure) = failures.get(&(topic.topic_id, partition.partition_index)) {
+                (partition.error_code, partition.error_message) = explain_failure(failure);
+            }
+        }
+    }
+    Ok(topics)
+}
+
+fn check_partition(topic: Result<Topic, Error>, asked: &AskedPartition) -> Result<(), Refusal> {
+    if !(0..topic?.partitions).contains(&asked.partition_index) {
+        return Err(Error::UnknownTopicOrPartition.into());
+    }
+    if asked.start_offset < -1 {
+        let message = format!("{} is no offset; -1 leaves it to share.auto.offset.reset.", asked.start_offset);
+        return Err(Refusal { error: Error::InvalidRequest, message });
+    }
+    Ok(())
+}
+
+async fn delete_offsets(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: DeleteShareGroupOffsetsRequest,
+) -> Result<Vec<DeletedTopic>, Refusal> {
+    let group_id = request.group_id;
+    admit(call, AclOperation::Delete, &group_id).await?;
+    let (mut topic_ids, mut topics) = (BTreeSet::new(), Vec::with_capacity(request.topics.len()));
+    for asked in request.topics {
+        let topic = find_topic(call, &asked.topic_name).await;
+        topic_ids.extend(topic.ok().map(|topic| topic.id));
+        let topic_id = topic.map_or(Uuid::nil(), |topic| topic.id);
+        let (error_code, error_message) = topic.map_or_else(explain, |_| (0, None));
+        topics.push(DeletedTopic { topic_name: asked.topic_name, topic_id, error_code, error_message });
+    }
+    let deleted = coordinators.groups.ask(&group_id, |coordinator, token, now_ms, effects| {
+        show_topics(coordinator, &call.node);
+        coordinator.delete_share_offsets(&group_id, &topic_ids, token, now_ms, effects);
+    });
+    let failures = outcome(deleted.await?)?;
+    for topic in &mut topics {
+        if let Some((_, failure)) = failures.range((topic.topic_id, 0)..=(topic.topic_id, i32::MAX)).next() {
+            (topic.error_code, topic.error_message) = explain_failure(failure);
+            topic.topic_id = Uuid::nil();
+        }
+    }
+    Ok(topics)
+}
+
+/// A topic that the client may read.
+async fn find_topic(call: &Call, name: &str) -> Result<Topic, Error> {
+    if !call.may(AclOperation::Read, AclResourceType::Topic, name).await {
+        return Err(Error::TopicAuthorizationFailed);
+    }
+    let view = call.node.view();
+    let topic = view.image.topic(name).ok_or(Error::UnknownTopicOrPartition)?;
+    Ok(Topic { id: topic.id, partitions: topic.partition_count() })
+}
+
+fn outcome(response: Response) -> OffsetsResponse {
+    match response {
+        Response::ShareOffsets(response) => response,
+        _ => Err(Error::UnknownServerError.into()),
+    }
+}
+
+fn explain_failure(failure: &Failure) -> (i16, Option<StrBytes>) {
+    (failure.code, Some(text(&failure.message)))
+}

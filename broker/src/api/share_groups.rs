@@ -1,0 +1,38 @@
+//! What the APIs for members and offsets of share groups have in common.
+
+use kafka_protocol::protocol::StrBytes;
+use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::SHARE_VERSION;
+use milena_coordinators::groups::{Error, consumer::Refusal};
+
+use super::{Call, group_text::text};
+
+/// Whether the cluster has share groups, and the client may do this with that group.
+///
+/// # Errors
+/// UNSUPPORTED_VERSION or GROUP_AUTHORIZATION_FAILED.
+pub async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Result<(), Refusal> {
+    if call.node.view().image.features().level(SHARE_VERSION) == 0 {
+        let message = "not every broker of this cluster has share groups yet: finish its upgrade first";
+        return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
+    }
+    match call.may(operation, AclResourceType::Group, group_id).await {
+        true => Ok(()),
+        false => Err(Error::GroupAuthorizationFailed.into()),
+    }
+}
+
+/// Code and message of an answer. Kafka's tools print the message and nothing else, so what people can mend has one.
+pub fn explain(refusal: impl Into<Refusal>) -> (i16, Option<StrBytes>) {
+    let Refusal { error, message } = refusal.into();
+    let usual = match error {
+        _ if !message.is_empty() => return (error.code(), Some(text(message))),
+        Error::UnknownTopicOrPartition => "This server does not host this topic-partition.",
+        Error::InvalidGroupId => "The group id is invalid.",
+        Error::TopicAuthorizationFailed => "Topic authorization failed.",
+        Error::GroupAuthorizationFailed => "Group authorization failed.",
+        Error::NonEmptyGroup => "The group is not empty.",
+        _ => return (error.code(), None),
+    };
+    (error.code(), Some(StrBytes::from_static_str(usual)))
+}

@@ -1,0 +1,70 @@
+//! Carries what share groups want done with their partitions' states to the share coordinators.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream, stream::FuturesUnordered};
+use kafka_protocol::ResponseError;
+use milena_coordinators::{
+    groups::share::{Failure, Failures, StateChange, StateJob},
+    share_state::SharePartitionKey,
+};
+use tracing::warn;
+use uuid::Uuid;
+
+use super::{Coordinators, GroupCoordinator, shard::Shard, show_topics};
+
+/// So many partitions of one group are under way to share coordinators at a time.
+pub const SHARE_PARTITIONS_AT_A_TIME: usize = 256;
+
+/// Runs the jobs of one coordinator as long as it serves.
+pub async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordinator>>) {
+    let mut running = FuturesUnordered::new();
+    loop {
+        let jobs = shard.act(|coordinator, _, _| coordinator.take_share_jobs()).unwrap_or_default();
+        running.extend(jobs.into_iter().map(|job| run_job(&coordinators, job)));
+        tokio::select! {
+            Some((job, failures)) = running.next(), if !running.is_empty() => {
+                // Without its state no client waits for this.
+                let _ = shard.act(|coordinator, now_ms, effects| {
+                    show_topics(coordinator, &coordinators.node);
+                    coordinator.share_job_done(&job, failures, now_ms, effects);
+                });
+            }
+            () = shard.news.notified() => {}
+        }
+    }
+}
+
+async fn run_job(coordinators: &Coordinators, job: Arc<StateJob>) -> (Arc<StateJob>, Failures) {
+    let mut changes = Vec::with_capacity(job.changes.len());
+    for (partition, change) in &job.changes {
+        changes.push(change_state(coordinators, &job, *partition, *change));
+    }
+    let outcomes: Vec<_> = stream::iter(changes).buffer_unordered(SHARE_PARTITIONS_AT_A_TIME).collect().await;
+    let failures: Failures = outcomes.into_iter().flatten().collect();
+    if let Some(first) = failures.values().next() {
+        let (group, partitions) = (&*job.group_id, failures.len());
+        warn!(group, partitions, "states of a share group were not changed: {}", first.message);
+    }
+    (job, failures)
+}
+
+async fn change_state(
+    coordinators: &Coordinators,
+    job: &StateJob,
+    (topic_id, partition): (Uuid, i32),
+    change: StateChange,
+) -> Option<((Uuid, i32), Failure)> {
+    let key = SharePartitionKey { group_id: job.group_id.clone(), topic_id, partition };
+    let refusal = match change {
+        StateChange::Initialize(start_offset) => {
+            coordinators.initialize_share_state(&key, job.state_epoch, start_offset).await.err()?
+        }
+        // The state of a deleted topic has gone with it.
+        StateChange::Delete => {
+            let refusal = coordinators.delete_share_state(&key).await.err();
+            refusal.filter(|refusal| refusal.code != ResponseError::UnknownTopicOrPartition)?
+        }
+    };
+    Some(((topic_id, partition), Failure { code: refusal.code.code(), message: refusal.message }))
+}

@@ -4,12 +4,14 @@ mod assignment;
 mod details;
 mod progress;
 mod reset;
+mod share;
 mod waiting;
 mod watch;
 
 pub use details::{GroupDetails, Member, Owned};
 pub use progress::{Begun, Progress};
 pub use reset::{Change, Destination};
+pub use share::{DeadLetter, DeadLetters, InFlight};
 pub use waiting::{RecordPreview, Standing, Waiting};
 pub use watch::GroupWatch;
 

@@ -144,6 +144,13 @@ impl Out {
         Ok(())
     }
 
+    /// Writes a table that stands beside the main one: `--sort` is not about it.
+    pub fn side_table(&mut self, mut table: Table, most_rows: usize) -> io::Result<()> {
+        let width = if self.terminal { terminal_size().map(|(columns, _)| columns) } else { None };
+        table.cut(most_rows);
+        table.write(&mut self.to, width, self.colors)
+    }
+
     /// Writes what programs read: YAML where that is wanted, else JSON.
     pub fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> io::Result<()> {
         let text = match self.format {

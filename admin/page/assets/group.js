@@ -2,6 +2,7 @@
 
 import { get } from "./api.js";
 import { resetGroup, skipRecord } from "./changes.js";
+import { deliveries } from "./deliveries.js";
 import { count, duration, line, many, zonedTime } from "./format.js";
 import { h } from "./dom.js";
 import { groupState, lagOf, partlyBegun } from "./groups.js";
@@ -35,6 +36,7 @@ export const group = {
         changeButton(session, "Reset offsets", () => resetGroup(told.name, told)),
       ),
       partitions(told, query, session),
+      deliveries(told),
     ];
   },
 };
@@ -59,7 +61,7 @@ function partitions(told, query, session) {
   const toggle = (at) => h("a", { href: changed({ open: isOpen(at) ? null : nameOf(at) }), "data-row": true, "aria-expanded": String(isOpen(at)) }, nameOf(at));
   const columns = [
     { name: "Partition", cell: toggle },
-    { name: "Committed", number: true, cell: ({ committed }) => count(committed) },
+    { name: told.kind === "share" ? "Start offset" : "Committed", number: true, cell: ({ committed }) => count(committed) },
     { name: "Next offset", number: true, wide: true, cell: ({ end }) => count(end) },
     { name: "Lag", number: true, cell: ({ lag, unread }) => (unread ? h("span", { class: "dim" }, "not begun") : lagOf(lag)) },
     { name: "Behind", number: true, cell: ({ waiting }) => h("span", { class: waiting?.standsStill && "warn" }, duration(waiting?.behindMs)) },

@@ -32,6 +32,7 @@ const FILES: &[(&str, &str, &[u8])] = &[
     file!("changes.js", SCRIPT),
     file!("chart.js", SCRIPT),
     file!("clients.js", SCRIPT),
+    file!("deliveries.js", SCRIPT),
     file!("dom.js", SCRIPT),
     file!("export.js", SCRIPT),
     file!("format.js", SCRIPT),

@@ -13,7 +13,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use super::{Group, assignment, progress::Progress};
+use super::{DeadLetters, Group, assignment, progress::Progress};
 use crate::{Cluster, Error, Result, connection::Connection};
 
 /// A group, its members and how far they are.
@@ -24,7 +24,7 @@ pub struct GroupDetails {
     pub name: String,
     /// `Stable`, `Empty` and others.
     pub state: String,
-    /// `classic` or `consumer` (KIP-848).
+    /// `classic`, `consumer` (KIP-848), `share` or `streams`.
     pub kind: String,
     /// How partitions are shared out: `range`, `uniform` and others.
     pub assignor: String,
@@ -34,6 +34,9 @@ pub struct GroupDetails {
     pub members: Vec<Member>,
     /// Each partition that it has read or is to read.
     pub progress: Vec<Progress>,
+    /// What a share group with a dead-letter topic has given up; not in lists of groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_letters: Option<DeadLetters>,
 }
 
 /// A member of a group.
@@ -77,7 +80,8 @@ impl Cluster {
     /// One of them does not exist or may not be seen.
     pub async fn describe_groups(&self, names: &[String]) -> Result<Vec<GroupDetails>> {
         let coordinators = self.coordinators(names).await?;
-        let found = self.describe_existing(&coordinators).await?;
+        let mut found = self.describe_existing(&coordinators).await?;
+        self.add_deliveries(&mut found).await?;
         let details = |name: &String| {
             let group = found.iter().find(|group| group.name == *name);
             group.cloned().ok_or_else(|| Error::Missing(format!("group {name}")))
@@ -85,7 +89,7 @@ impl Cluster {
         names.iter().map(details).collect()
     }
 
-    /// The same of groups that were listed, without those that are gone by now or are no groups of consumers.
+    /// The same of groups that were listed, without those that are gone by now.
     ///
     /// # Errors
     /// One of them may not be seen.
@@ -103,11 +107,19 @@ impl Cluster {
         for described in join_all(coordinators.iter().map(describe)).await {
             groups.extend(described?);
         }
-        let progress = self.progress(coordinators).await?;
+        let (mut committing, mut shares) = (coordinators.clone(), Vec::new());
+        for (coordinator, names) in &mut committing {
+            let found: BTreeSet<&String> = groups.iter().map(|group| &group.name).collect();
+            let left: Vec<String> = names.extract_if(.., |name| !found.contains(&*name)).collect();
+            shares.extend(self.share_groups(*coordinator, &left).await?);
+        }
+        committing.retain(|_, names| !names.is_empty());
+        let progress = self.progress(&committing).await?;
         for group in &mut groups {
             group.progress = progress.get(&group.name).cloned().unwrap_or_default();
-            group.add_unread();
         }
+        groups.append(&mut shares);
+        groups.iter_mut().for_each(GroupDetails::add_unread);
         self.find_ends(&mut groups).await?;
         Ok(groups)
     }
@@ -168,6 +180,7 @@ async fn new_groups(
             coordinator,
             members: group.members.into_iter().map(new_member).collect(),
             progress: Vec::new(),
+            dead_letters: None,
         });
     }
     Ok(found)
@@ -214,6 +227,7 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Opt
         coordinator,
         members: group.members.into_iter().map(member).collect(),
         progress: Vec::new(),
+        dead_letters: None,
     }))
 }
 

@@ -12,7 +12,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use super::Waiting;
+use super::{InFlight, Waiting};
 use crate::{Cluster, Error, Place, Result, Topic};
 
 /// How far a group is in a partition.
@@ -35,6 +35,9 @@ pub struct Progress {
     pub client: Option<String>,
     /// The record at which the group stands, once a [`crate::GroupWatch`] has looked; none where it has read all.
     pub waiting: Option<Waiting>,
+    /// What a share group has delivered from its start offset on, which stands in the place of the committed one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub in_flight: Vec<InFlight>,
 }
 
 impl Progress {
@@ -56,6 +59,7 @@ impl Progress {
             unread: None,
             client: None,
             waiting: None,
+            in_flight: Vec::new(),
         }
     }
 }
@@ -126,16 +130,7 @@ impl Cluster {
         let progress = |(topic, partition, committed): (String, i32, i64)| {
             let end = ends.get(&(topic.clone(), partition)).copied();
             let lag = end.map(|end| (end - committed).max(0));
-            Progress {
-                topic,
-                partition,
-                committed: Some(committed),
-                end,
-                lag,
-                unread: None,
-                client: None,
-                waiting: None,
-            }
+            Progress { committed: Some(committed), end, lag, ..Progress::without_offset(&topic, partition) }
         };
         let group = |(name, offsets): (String, Committed)| {
             let mut all: Vec<Progress> = offsets.into_iter().map(progress).collect();

@@ -1,6 +1,6 @@
 //! Setting a group's offsets anew: first what would change, then the change.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use kafka_protocol::{
     messages::{
@@ -11,7 +11,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, Offsets, Place, Result, Topic};
+use crate::{Cluster, Error, Offsets, Place, Progress, Result, Topic};
 
 /// Where a group is to go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,22 +52,29 @@ impl Cluster {
     ) -> Result<Vec<Change>> {
         let names = [group.to_owned()];
         let mut committed: HashMap<(String, i32), i64> = HashMap::new();
-        for (coordinator, names) in self.coordinators(&names).await? {
-            for (topic, partition, offset) in
-                self.committed(coordinator, names).await?.into_values().flatten()
-            {
-                committed.insert((topic, partition), offset);
+        // A share group has partitions in which it has not begun.
+        let mut read: HashSet<(String, i32)> = HashSet::new();
+        if let Some(share) = self.find_share_group(group).await? {
+            for Progress { topic, partition, committed: start, .. } in share.progress {
+                committed.extend(start.map(|start| ((topic.clone(), partition), start)));
+                read.insert((topic, partition));
             }
+        } else {
+            for (coordinator, names) in self.coordinators(&names).await? {
+                let offsets = self.committed(coordinator, names).await?.into_values().flatten();
+                committed.extend(offsets.map(|(topic, partition, offset)| ((topic, partition), offset)));
+            }
+            read.extend(committed.keys().cloned());
         }
         let topics: Vec<Topic> = match topics {
             [] => {
-                let mut names: Vec<&str> = committed.keys().map(|(topic, _)| topic.as_str()).collect();
+                let mut names: Vec<&str> = read.iter().map(|(topic, _)| topic.as_str()).collect();
                 names.sort_unstable();
                 names.dedup();
                 let mut topics = self.topics_that_exist(&names).await?;
                 for topic in &mut topics {
-                    let read = |partition: i32| committed.contains_key(&(topic.name.clone(), partition));
-                    topic.partitions.retain(|partition| read(partition.partition));
+                    let is_read = |partition: i32| read.contains(&(topic.name.clone(), partition));
+                    topic.partitions.retain(|partition| is_read(partition.partition));
                 }
                 topics
             }
@@ -104,6 +111,9 @@ impl Cluster {
     /// # Errors
     /// The group has members, or its coordinator does not answer.
     pub async fn reset(&self, group: &str, changes: &[Change]) -> Result<()> {
+        if self.find_share_group(group).await?.is_some() {
+            return self.reset_share_group(group, changes).await;
+        }
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for change in changes {
             let partition = OffsetCommitRequestPartition::default()

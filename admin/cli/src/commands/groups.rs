@@ -2,6 +2,7 @@
 
 mod describe;
 mod reset;
+mod share;
 
 use std::collections::HashMap;
 

@@ -91,12 +91,13 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
             most_rows = rows.saturating_sub(WATCH_HEAD_LINES);
         }
     }
-    let mut tables = vec![progress(&partitions, watch || out.needs_all_columns())];
+    let mut tables = vec![progress(&partitions, group.kind == "share", watch || out.needs_all_columns())];
     tables.extend((wide && !group.members.is_empty()).then(|| members(group)));
     out.tables(&tables, most_rows)?;
     if watch {
         return Ok(());
     }
+    super::share::show(group, wide, out)?;
     let waiting = Progress::worst_first(&group.progress);
     let shown = if wide { waiting.len() } else { SHOWN_WAITING };
     for (at, waiting) in waiting.iter().take(shown) {
@@ -136,8 +137,9 @@ fn show_waiting(group: &GroupDetails, at: &Progress, waiting: &Waiting, out: &mu
     Ok(line("To skip:", (waiting.stands_still && !waiting.in_transaction).then_some(skip))?)
 }
 
-fn progress(progress: &[&Progress], with_reasons: bool) -> Table {
-    let mut titles = vec!["TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", "CLIENT"];
+fn progress(progress: &[&Progress], is_share: bool, with_reasons: bool) -> Table {
+    let stands_at = if is_share { ">START" } else { ">COMMITTED" };
+    let mut titles = vec!["TOPIC", ">PARTITION", stands_at, ">END", ">LAG", "CLIENT"];
     titles.extend([">BEHIND", "WHY"].iter().filter(|_| with_reasons));
     let mut table = Table::new(&titles);
     for it in progress {

@@ -25,6 +25,9 @@ pub struct Args {
     /// Only in these partitions of one topic
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
+    /// Make a share group, where there is no group of that name yet
+    #[arg(long)]
+    share: bool,
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
@@ -140,7 +143,10 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     }
     let question = format!("Have group {} go on from there in {}?", args.group, count(moved, "partition"));
     confirm(args.leave.yes, &question)?;
-    cluster.reset(&args.group, &changes).await?;
+    match args.share {
+        true => cluster.reset_share_group(&args.group, &changes).await?,
+        false => cluster.reset(&args.group, &changes).await?,
+    }
     Ok(out.say(&format!("group/{} reset", args.group))?)
 }
 

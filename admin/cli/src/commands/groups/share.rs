@@ -1,0 +1,62 @@
+//! What `milena groups describe` shows of a share group alone: records in flight, and dead letters.
+
+use milena_admin::{DeadLetters, GroupDetails};
+
+use crate::{
+    Done,
+    output::{Cell, Out, Style, Table, escape, template::time_and_zone},
+};
+
+/// So many rows of records in flight are shown; `-o wide` shows all.
+const SHOWN_IN_FLIGHT: usize = 20;
+
+pub fn show(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
+    show_in_flight(group, wide, out)?;
+    group.dead_letters.as_ref().map_or(Ok(()), |letters| show_dead_letters(letters, out))
+}
+
+/// Those that were delivered most often come first.
+fn show_in_flight(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
+    let all = group.progress.iter().flat_map(|at| at.in_flight.iter().map(move |records| (at, records)));
+    let mut rows: Vec<_> = all.filter(|(_, records)| wide || records.state != "acknowledged").collect();
+    if rows.is_empty() {
+        return Ok(());
+    }
+    rows.sort_by_key(|(_, records)| std::cmp::Reverse(records.deliveries));
+    let mut table = Table::new(&["TOPIC", ">PARTITION", ">FIRST", ">LAST", "STATE", ">DELIVERED", "CLIENT"]);
+    for (at, records) in rows {
+        let holder = group.members.iter().find(|member| Some(&member.id) == records.member.as_ref());
+        table.row([
+            at.topic.as_str().into(),
+            at.partition.into(),
+            records.first.into(),
+            records.last.into(),
+            records.state.as_str().into(),
+            Cell::styled(records.deliveries, if records.deliveries > 1 { Style::Warn } else { Style::Plain }),
+            Cell::maybe(holder.map(|member| &member.client).or(records.member.as_ref())),
+        ]);
+    }
+    out.say("\nIn flight:")?;
+    Ok(out.side_table(table, if wide { usize::MAX } else { SHOWN_IN_FLIGHT })?)
+}
+
+fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> Done {
+    let head = format!("\nDead letters in topic {}", escape::line(&letters.topic));
+    match &letters.problem {
+        Some(problem) => return Ok(out.say(&format!("{head} cannot be read: {}", escape::line(problem)))?),
+        None if letters.newest.is_empty() => return Ok(out.say(&format!("{head}: none among its newest records"))?),
+        None => out.say(&format!("{head}, the newest first:"))?,
+    }
+    let mut table = Table::new(&["TOPIC", ">PARTITION", ">OFFSET", ">DELIVERED", "WHEN", "WHY"]);
+    for letter in &letters.newest {
+        table.row([
+            letter.topic.as_str().into(),
+            letter.partition.into(),
+            letter.offset.into(),
+            Cell::maybe(letter.deliveries),
+            time_and_zone(letter.time).into(),
+            Cell::maybe(letter.reason.as_ref()),
+        ]);
+    }
+    Ok(out.side_table(table, usize::MAX)?)
+}

@@ -52,8 +52,8 @@ pub use connection::{Connection, Pending};
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{Error, Kafka, Result};
 pub use groups::{
-    Begun, Change, DeadLetter, DeadLetters, Destination, Group, GroupDetails, GroupWatch, InFlight, Member, Owned, Progress, RecordPreview,
-    Standing, Waiting,
+    Begun, Change, DeadLetter, DeadLetters, Destination, Group, GroupDetails, GroupWatch, InFlight, Member,
+    Owned, Progress, RecordPreview, Standing, Waiting,
 };
 pub use health::{Ailing, Condition, Health};
 pub use log_dirs::{LogDir, Replica};

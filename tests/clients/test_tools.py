@@ -1,8 +1,5 @@
 """Apache Kafka 4.3's command line tools against the broker."""
 
-import os
-import signal
-import subprocess
 import socket
 import struct
 
@@ -150,18 +147,6 @@ def test_features(broker):
     assert status == 0 and "transaction.version was upgraded to 2" in shown, shown
     status, shown = features("upgrade", "--feature", "group.version=7")
     assert status != 0 and "Could not upgrade group.version to 7" in shown and "UPDATE_FEATURES" not in shown, shown
-
-
-@pytest.mark.own_broker
-def test_share_groups_are_refused_in_words(broker, admin, name):
-    admin.create(name)
-    command = ["org.apache.kafka.tools.consumer.ConsoleShareConsumer", "--bootstrap-server", broker.bootstrap]
-    consumer = tools.spawn("java", *command, "--topic", name, "--group", name, stderr=subprocess.PIPE)
-    try:
-        says = "The cluster does not support the share group protocol. To use share groups"
-        assert any(says in line for line in consumer.stderr)
-    finally:
-        os.killpg(consumer.pid, signal.SIGKILL)
 
 
 def test_groups(tool, admin, name):

@@ -118,7 +118,15 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 @pytest.fixture
 def laptop(broker_ends: threading.Event) -> Iterator[Site]:
     """A broker for one test."""
-    with running([], **{"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}) as site:
+    config = {
+        "offsets.topic.num.partitions": "1",
+        "transaction.state.log.num.partitions": "1",
+        "share.coordinator.state.topic.num.partitions": "1",
+        # No lock ends while a test looks at it.
+        "group.share.max.record.lock.duration.ms": "1800000",
+        "group.share.record.lock.duration.ms": "1800000",
+    }
+    with running([], **config) as site:
         yield site
         broker_ends.set()
 

@@ -119,7 +119,9 @@ impl Cluster {
         match self.share_groups(coordinator, &names).await {
             Ok(mut groups) => Ok(groups.pop()),
             // A user that may not describe a group may still commit its offsets.
-            Err(error) if error.kafka().is_some_and(|it| it.is(ResponseError::GroupAuthorizationFailed)) => Ok(None),
+            Err(error) if error.kafka().is_some_and(|it| it.is(ResponseError::GroupAuthorizationFailed)) => {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }
@@ -147,7 +149,8 @@ impl Cluster {
                 }));
             }
         }
-        let names: BTreeSet<&str> = found.values().flatten().map(|progress| progress.topic.as_str()).collect();
+        let names: BTreeSet<&str> =
+            found.values().flatten().map(|progress| progress.topic.as_str()).collect();
         let topics = self.topics_that_exist(&names.into_iter().collect::<Vec<_>>()).await?;
         let ends = self.offsets(&topics, Place::Latest, false).await?;
         for progress in found.values_mut().flatten() {
@@ -181,9 +184,11 @@ impl Cluster {
             }
         }
         // Settings take a right of their own.
-        let mut settings = self.settings(&resources, Some(&[DEAD_LETTER_TOPIC_SETTING])).await.unwrap_or_default();
+        let mut settings =
+            self.settings(&resources, Some(&[DEAD_LETTER_TOPIC_SETTING])).await.unwrap_or_default();
         for group in groups {
-            let Some(resource) = resources.iter().find(|it| **it == Resource::Group(group.name.clone())) else {
+            let Some(resource) = resources.iter().find(|it| **it == Resource::Group(group.name.clone()))
+            else {
                 continue;
             };
             for progress in &mut group.progress {
@@ -214,13 +219,16 @@ impl Cluster {
     pub async fn reset_share_group(&self, group: &str, changes: &[Change]) -> Result<()> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for change in changes {
-            let partition =
-                AlterShareGroupOffsetsRequestPartition { partition_index: change.partition, start_offset: change.to };
+            let partition = AlterShareGroupOffsetsRequestPartition {
+                partition_index: change.partition,
+                start_offset: change.to,
+            };
             topics.entry(&change.topic).or_default().push(partition);
         }
-        let topics = topics
-            .into_iter()
-            .map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic { topic_name: text(name), partitions });
+        let topics = topics.into_iter().map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
+            topic_name: text(name),
+            partitions,
+        });
         let request = AlterShareGroupOffsetsRequest { group_id: text(group), topics: topics.collect() };
         let names = [group.to_owned()];
         self.persist(async || {
@@ -232,7 +240,8 @@ impl Cluster {
                 Error::check(answer.error_code, message, || format!("group {group}"))?;
                 for topic in &answer.responses {
                     for it in &topic.partitions {
-                        let what = || format!("partition {} of topic {}", it.partition_index, topic.topic_name);
+                        let what =
+                            || format!("partition {} of topic {}", it.partition_index, topic.topic_name);
                         Error::check(it.error_code, it.error_message.as_deref(), what)?;
                     }
                 }
@@ -250,7 +259,8 @@ fn text(text: &str) -> StrBytes {
 /// None where there is no such share group.
 fn share_group(group: described::DescribedGroup, coordinator: i32) -> Result<Option<GroupDetails>> {
     let name = group.group_id.to_string();
-    let other = [ResponseError::GroupIdNotFound, ResponseError::UnsupportedVersion, ResponseError::InvalidGroupId];
+    let other =
+        [ResponseError::GroupIdNotFound, ResponseError::UnsupportedVersion, ResponseError::InvalidGroupId];
     if other.iter().any(|error| error.code() == group.error_code) {
         return Ok(None);
     }
@@ -281,7 +291,8 @@ fn share_group(group: described::DescribedGroup, coordinator: i32) -> Result<Opt
 /// None for a record of another group, or one that no broker wrote.
 fn dead_letter(group: &str, record: &Record) -> Option<DeadLetter> {
     let header = |name: &str| {
-        let header = record.headers.iter().rfind(|header| header.key.strip_prefix("__dlq.errors.") == Some(name))?;
+        let header =
+            record.headers.iter().rfind(|header| header.key.strip_prefix("__dlq.errors.") == Some(name))?;
         str::from_utf8(header.value.as_ref()?).ok()
     };
     header("group").filter(|name| *name == group)?;

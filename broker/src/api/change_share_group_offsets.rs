@@ -103,7 +103,8 @@ fn check_partition(topic: Result<Topic, Error>, asked: &AskedPartition) -> Resul
         return Err(Error::UnknownTopicOrPartition.into());
     }
     if asked.start_offset < -1 {
-        let message = format!("{} is no offset; -1 leaves it to share.auto.offset.reset.", asked.start_offset);
+        let message =
+            format!("{} is no offset; -1 leaves it to share.auto.offset.reset.", asked.start_offset);
         return Err(Refusal { error: Error::InvalidRequest, message });
     }
     Ok(())

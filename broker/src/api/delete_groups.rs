@@ -36,13 +36,16 @@ async fn delete(
     if !call.may(AclOperation::Delete, AclResourceType::Group, group_id).await {
         return Err(Error::GroupAuthorizationFailed);
     }
+    // Share groups follow no mirror.
+    let kind = coordinators.groups.with(group_id, |coordinator, _, _| coordinator.kind_of(group_id)).await;
+    let is_share = kind == Ok(Some("share"));
     let is_deleted_at_source =
-        group_outcome(mirrors.relay.delete_group(group_id).await).transpose()?.is_some();
+        !is_share && group_outcome(mirrors.relay.delete_group(group_id).await).transpose()?.is_some();
     let deleted = coordinators
         .groups
         .ask(group_id, |coordinator, token, now_ms, effects| {
             // A share group looks up topics whose states it has to delete.
-            if coordinator.kind_of(group_id) == Some("share") {
+            if is_share {
                 show_topics(coordinator, &call.node);
             }
             coordinator.delete_group(group_id, token, now_ms, effects);

@@ -55,15 +55,21 @@ async fn describe(
     if let Some(group) = answered(passed, |code| DescribedGroup::default().with_error_code(code)) {
         return group.with_group_id(group_id);
     }
-    let found =
-        coordinators.groups.with(&group_id, |coordinator, _, _| coordinator.describe(&group_id).ok_or(coordinator.kind_of(&group_id))).await;
+    let found = coordinators
+        .groups
+        .with(&group_id, |coordinator, _, _| {
+            coordinator.describe(&group_id).ok_or(coordinator.kind_of(&group_id))
+        })
+        .await;
     match found {
         Ok(Ok(group)) => described(group),
-        Ok(Err(kind)) if call.head.api_version >= TELLS_NOT_FOUND => { let what = if kind.is_some() { "is not a classic group" } else { "not found" };
- DescribedGroup::default()
-            .with_error_code(Error::GroupIdNotFound.code())
-            .with_error_message(Some(text(format!("Group {} {what}.", group_id.as_str()))))
-            .with_group_state(text(State::Dead.name())) }
+        Ok(Err(kind)) if call.head.api_version >= TELLS_NOT_FOUND => {
+            let what = if kind.is_some() { "is not a classic group" } else { "not found" };
+            DescribedGroup::default()
+                .with_error_code(Error::GroupIdNotFound.code())
+                .with_error_message(Some(text(format!("Group {} {what}.", group_id.as_str()))))
+                .with_group_state(text(State::Dead.name()))
+        }
         Ok(Err(_)) => DescribedGroup::default().with_group_state(text(State::Dead.name())),
         Err(error) => DescribedGroup::default().with_error_code(error.code()),
     }

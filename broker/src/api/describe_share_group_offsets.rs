@@ -12,10 +12,12 @@ use milena_coordinators::{
 use milena_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
     describe_share_group_offsets_request::{
-        DescribeShareGroupOffsetsRequestGroup as AskedGroup, DescribeShareGroupOffsetsRequestTopic as AskedTopic,
+        DescribeShareGroupOffsetsRequestGroup as AskedGroup,
+        DescribeShareGroupOffsetsRequestTopic as AskedTopic,
     },
     describe_share_group_offsets_response::{
-        DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,
+        DescribeShareGroupOffsetsResponseGroup as Group,
+        DescribeShareGroupOffsetsResponsePartition as Partition,
         DescribeShareGroupOffsetsResponseTopic as Topic,
     },
 };
@@ -58,7 +60,8 @@ async fn describe(
     asked: Option<Vec<AskedTopic>>,
 ) -> Result<Vec<Topic>, Refusal> {
     admit(call, AclOperation::Describe, group_id).await?;
-    let with_state = coordinators.groups.with(group_id, |coordinator, _, _| coordinator.share_partitions(group_id));
+    let with_state =
+        coordinators.groups.with(group_id, |coordinator, _, _| coordinator.share_partitions(group_id));
     let with_state = with_state.await?;
     let image = call.node.view().image.clone();
     let is_all = asked.is_none();
@@ -75,14 +78,16 @@ async fn describe(
     let (mut topics, mut wanted) = (Vec::with_capacity(asked.len()), HashMap::new());
     for AskedTopic { topic_name, partitions } in asked {
         let is_allowed = call.is_allowed(describe, kind, &topic_name);
-        let (error_code, error_message) = if is_allowed { (0, None) } else { explain(Error::TopicAuthorizationFailed) };
+        let (error_code, error_message) =
+            if is_allowed { (0, None) } else { explain(Error::TopicAuthorizationFailed) };
         let topic = image.topic(&topic_name).filter(|_| is_allowed);
         if let Some((topic, all)) = topic.and_then(|topic| Some((topic, with_state.get(&topic.id)?))) {
             let indexes = partitions.iter().filter(|index| all.contains(index));
             wanted.extend(indexes.map(|index| ((topic.id, *index), (topic.name.clone(), *index))));
         }
         let blank = Partition { start_offset: UNKNOWN, error_code, error_message, ..Default::default() };
-        let partitions = partitions.into_iter().map(|partition_index| Partition { partition_index, ..blank.clone() });
+        let partitions =
+            partitions.into_iter().map(|partition_index| Partition { partition_index, ..blank.clone() });
         let topic_id = topic.map_or(Uuid::nil(), |topic| topic.id);
         topics.push(Topic { topic_name, topic_id, partitions: partitions.collect() });
     }
@@ -115,7 +120,8 @@ async fn find_offsets(
         let mut partition = Partition { partition_index: key.1, start_offset: UNKNOWN, ..Default::default() };
         let failure = match summary {
             Ok(summary) => {
-                (partition.start_offset, partition.leader_epoch) = (summary.start_offset, summary.leader_epoch);
+                (partition.start_offset, partition.leader_epoch) =
+                    (summary.start_offset, summary.leader_epoch);
                 let complete = i64::from(summary.delivery_complete_count);
                 match wanted.get(&key).and_then(|named| ends.get(named)) {
                     _ if summary.start_offset == UNKNOWN || complete == UNKNOWN => None,
@@ -123,7 +129,10 @@ async fn find_offsets(
                         partition.lag = end.saturating_sub(summary.start_offset).saturating_sub(complete);
                         None
                     }
-                    None => Some((ResponseError::LeaderNotAvailable, "The partition's leader does not answer.".into())),
+                    None => Some((
+                        ResponseError::LeaderNotAvailable,
+                        "The partition's leader does not answer.".into(),
+                    )),
                 }
             }
             Err(refusal) => Some((refusal.code, refusal.message)),

@@ -11,13 +11,11 @@ const STREAMS_GROUP_HEARTBEAT: i16 = 88;
 
 /// What such members send, the only version of it, and what an answer has behind the error: no message, no member, no epoch,
 /// no interval, nothing assigned.
-const HEARTBEATS: [(i16, i16, &[u8]); 1] = [
-    (
-        STREAMS_GROUP_HEARTBEAT,
-        0,
-        &[0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
-    ),
-];
+const HEARTBEATS: [(i16, i16, &[u8]); 1] = [(
+    STREAMS_GROUP_HEARTBEAT,
+    0,
+    &[0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
+)];
 
 /// Those that are answered, for clients that ask what is.
 pub fn answered() -> impl Iterator<Item = ApiVersion> {

@@ -37,7 +37,11 @@ pub async fn handle(
     ShareGroupDescribeResponse { groups, ..Default::default() }
 }
 
-async fn describe(call: &Call, coordinators: &Coordinators, group_id: &str) -> Result<DescribedGroup, Refusal> {
+async fn describe(
+    call: &Call,
+    coordinators: &Coordinators,
+    group_id: &str,
+) -> Result<DescribedGroup, Refusal> {
     admit(call, AclOperation::Describe, group_id).await?;
     let found = coordinators.groups.with(group_id, |coordinator, _, _| coordinator.describe_share(group_id));
     let group = found.await??;

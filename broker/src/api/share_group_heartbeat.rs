@@ -34,7 +34,11 @@ pub async fn handle(
     }
 }
 
-async fn beat(call: &Call, coordinators: &Coordinators, request: ShareGroupHeartbeatRequest) -> HeartbeatResponse {
+async fn beat(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: ShareGroupHeartbeatRequest,
+) -> HeartbeatResponse {
     let group_id = request.group_id;
     admit(call, AclOperation::Read, &group_id).await?;
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);

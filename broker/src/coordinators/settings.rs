@@ -57,7 +57,8 @@ fn share_settings(config: &BrokerConfig) -> share::Config {
             assignment_interval_ms: group.assignment_interval_ms,
         }
     };
-    let groups = config.layers.groups.iter().filter(|(_, own)| own.keys().any(|name| name.starts_with("share.")));
+    let groups =
+        config.layers.groups.iter().filter(|(_, own)| own.keys().any(|name| name.starts_with("share.")));
     share::Config {
         timeouts: timeouts(&settings::Config::new()),
         timeouts_by_group: groups.map(|(id, own)| (id.clone(), timeouts(own))).collect(),

@@ -211,12 +211,3 @@ fn a_group_is_as_it_was_after_a_kill() {
     assert_eq!((answer.error_code, answer.member_epoch, partitions(&answer).len()), (0, 1, 2));
     assert_ne!(Uuid::nil(), answer.assignment.unwrap().topic_partitions[0].topic_id);
 }
-
-#[test]
-fn a_member_of_a_share_group_is_refused_in_words_that_its_client_knows() {
-    let broker = Process::start(&[]);
-    let request = ShareGroupHeartbeatRequest::default().with_group_id(group()).with_member_id(text("a"));
-    let answer = broker.connect().ask(1, &request);
-    assert_eq!(answer.error_code, ResponseError::UnsupportedVersion.code());
-    assert_eq!((answer.member_id, answer.assignment), (None, None));
-}

@@ -21,5 +21,6 @@ mod scripts;
 mod share_partitions;
 mod share_simulation;
 mod share_state;
+mod share_groups;
 mod support;
 mod transactions;

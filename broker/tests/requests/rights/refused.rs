@@ -60,7 +60,8 @@ fn producer(id: &str) -> TransactionalId {
 /// The first fetch of a share session.
 fn share_fetch(group: &str, topics: &[Uuid]) -> newer::ShareFetchRequest {
     use newer::share_fetch_request::*;
-    let topics = topics.iter().map(|id| FetchTopic { topic_id: *id, partitions: vec![FetchPartition::default()] });
+    let topics =
+        topics.iter().map(|id| FetchTopic { topic_id: *id, partitions: vec![FetchPartition::default()] });
     let (group_id, member_id) = (Some(text(group)), Some(text("member")));
     ShareFetchRequest { group_id, member_id, max_records: 1, topics: topics.collect(), ..Default::default() }
 }
@@ -68,8 +69,10 @@ fn share_fetch(group: &str, topics: &[Uuid]) -> newer::ShareFetchRequest {
 /// Asks the share coordinator about one partition.
 macro_rules! share_state {
     ($client:ident, $module:ident::$request:ident, $topic:ident) => {{
-        let topic = newer::$module::$topic { topic_id: Uuid::from_u128(7), partitions: vec![Default::default()] };
-        let answer = $client.ask(0, &newer::$module::$request { group_id: text("readers"), topics: vec![topic] });
+        let topic =
+            newer::$module::$topic { topic_id: Uuid::from_u128(7), partitions: vec![Default::default()] };
+        let answer =
+            $client.ask(0, &newer::$module::$request { group_id: text("readers"), topics: vec![topic] });
         vec![answer.results[0].partitions[0].error_code]
     }};
 }
@@ -260,6 +263,31 @@ cases! {
     ConsumerGroupDescribe "" => [GROUP], |client, _| {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group("hidden")]);
         vec![client.ask(1, &request).groups[0].error_code]
+    };
+    ShareGroupHeartbeat "of a group, and with a topic" => [GROUP, TOPIC], |client, topics| {
+        let one = |client: &mut Client, id| {
+            let request = ShareGroupHeartbeatRequest::default().with_group_id(group(id)).with_member_id(text("m"));
+            client.ask(1, &request.with_subscribed_topic_names(Some(vec![name(&topics.secret)]))).error_code
+        };
+        vec![one(client, "hidden"), one(client, "readers")]
+    };
+    ShareGroupDescribe "" => [GROUP], |client, _| {
+        let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group("hidden")]);
+        vec![client.ask(1, &request).groups[0].error_code]
+    };
+    DescribeShareGroupOffsets "of a group, and of a topic" => [GROUP, TOPIC], |client, topics| {
+        use describe_share_group_offsets_request::*;
+        let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(name(&topics.secret));
+        let asked = DescribeShareGroupOffsetsRequestGroup::default().with_topics(Some(vec![topic.with_partitions(vec![0])]));
+        let groups = ["hidden", "readers"].map(|id| asked.clone().with_group_id(group(id)));
+        let answer = client.ask(0, &DescribeShareGroupOffsetsRequest::default().with_groups(groups.into()));
+        vec![answer.groups[0].error_code, answer.groups[1].topics[0].partitions[0].error_code]
+    };
+    AlterShareGroupOffsets "of a group" => [GROUP], |client, _| {
+        vec![client.ask(0, &AlterShareGroupOffsetsRequest::default().with_group_id(group("hidden"))).error_code]
+    };
+    DeleteShareGroupOffsets "takes more than to read" => [GROUP], |client, _| {
+        vec![client.ask(0, &DeleteShareGroupOffsetsRequest::default().with_group_id(group("readers"))).error_code]
     };
     CreateTopics "" => [TOPIC], |client, _| {
         let topic = CreatableTopic::default().with_name(name("mine")).with_num_partitions(1).with_replication_factor(1);

@@ -44,7 +44,9 @@ fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> Done {
     let head = format!("\nDead letters in topic {}", escape::line(&letters.topic));
     match &letters.problem {
         Some(problem) => return Ok(out.say(&format!("{head} cannot be read: {}", escape::line(problem)))?),
-        None if letters.newest.is_empty() => return Ok(out.say(&format!("{head}: none among its newest records"))?),
+        None if letters.newest.is_empty() => {
+            return Ok(out.say(&format!("{head}: none among its newest records"))?);
+        }
         None => out.say(&format!("{head}, the newest first:"))?,
     }
     let mut table = Table::new(&["TOPIC", ">PARTITION", ">OFFSET", ">DELIVERED", "WHEN", "WHY"]);

@@ -228,6 +228,8 @@ broker_config! {
     group_share_initialize_retry_ms: i64 = "group.share.initialize.retry.interval.ms";
     /// Most members of a Streams group.
     group_streams_max_size: usize = "group.streams.max.size";
+    /// What keeps the descriptions of Streams topologies; empty: nothing does.
+    streams_description_plugin: String = "group.streams.topology.description.plugin.class";
     /// Whether a dead-letter topic is made where it is not there.
     dead_letter_auto_create_topics: bool = "errors.deadletterqueue.auto.create.topics.enable";
     /// What the names of dead-letter topics begin with.

@@ -542,6 +542,13 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     .in_object()
     .internal(),
     setting(
+        "group.streams.topology.description.plugin.class",
+        SettingType::Enum(&["", "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"]),
+        "",
+        "With Kafka's plugin named here, coordinators keep the descriptions of Streams topologies in memory.",
+    )
+    .in_object(),
+    setting(
         "leader.imbalance.check.interval.seconds",
         long(1),
         "300",

@@ -57,7 +57,6 @@ pub const REFUSED: &[Refusal] = &[
     refused("group.share.dlq.manager.class.name", PLUGIN),
     refused("group.share.enable", "features move on by themselves once every broker has them; leave it out"),
     refused("group.share.persister.class.name", PLUGIN),
-    refused("group.streams.topology.description.plugin.class", PLUGIN),
     refused("initial.broker.registration.timeout.ms", QUORUM),
     refused("inter.broker.listener.name", ADDRESSES),
     refused("internal.metadata.", QUORUM),

@@ -64,6 +64,8 @@ pub enum Error {
     StaleMemberEpoch = 113,
     /// What a member subscribes to is no regular expression.
     InvalidRegularExpression = 128,
+    /// No topics would fit the topology of a Streams application.
+    StreamsInvalidTopology = 130,
 }
 
 impl Error {

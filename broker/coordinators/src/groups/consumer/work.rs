@@ -6,6 +6,7 @@ use super::assignor::{Assignor, AssignorGroup};
 use super::topic_regex::{Wanted, compile};
 use super::topics::KnownTopics;
 use crate::groups::log::{Partitions, ResolvedRegex};
+use crate::groups::streams;
 
 /// Something to do for a group, in any thread.
 #[derive(Debug, Clone)]
@@ -14,6 +15,8 @@ pub enum Work {
     Assign(Arc<Assigning>),
     /// Look through the topics for those that match.
     Resolve(Arc<Resolving>),
+    /// Assign the tasks of a Streams group.
+    AssignTasks(Arc<streams::Assigning>),
 }
 
 /// A group whose partitions are to be shared out.
@@ -41,6 +44,8 @@ pub enum WorkDone {
     Assigned(Assigned),
     /// Which topics match.
     Resolved(Resolved),
+    /// What each member of a Streams group is to have.
+    TasksAssigned(streams::Assigned),
 }
 
 /// What each member is to have, in the order of the work.
@@ -70,6 +75,7 @@ impl Work {
                 let regexes = work.run();
                 WorkDone::Resolved(Resolved { work, regexes })
             }
+            Self::AssignTasks(work) => WorkDone::TasksAssigned(work.run()),
         }
     }
 }
@@ -79,6 +85,7 @@ impl WorkDone {
         match self {
             Self::Assigned(done) => &done.work.group_id,
             Self::Resolved(done) => &done.work.group_id,
+            Self::TasksAssigned(done) => done.group_id(),
         }
     }
 }

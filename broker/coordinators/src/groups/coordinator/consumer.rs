@@ -71,6 +71,7 @@ impl<R> Coordinator<R> {
         self.run(&group_id, now_ms, effects, |slot, cx| match (&mut slot.group, done) {
             (Group::Consumer(group), WorkDone::Assigned(done)) => group.assigned(done, cx),
             (Group::Consumer(group), WorkDone::Resolved(done)) => group.resolved(done, cx),
+            (Group::Streams(group), WorkDone::TasksAssigned(done)) => group.assigned(done, &slot.offsets, cx),
             _ => {}
         });
     }

@@ -1,0 +1,241 @@
+//! Heartbeats that wait for targets, and their answers.
+
+use std::sync::Arc;
+
+use super::Group;
+use super::config::GroupConfig;
+use super::layout::Layout;
+use super::reconcile::{Fenced, Step};
+use super::requests::{
+    EndpointPartitions, Heartbeat, HeartbeatRequest, HeartbeatResponse, Status, StatusCode,
+};
+use crate::groups::Error;
+use crate::groups::classic::Context;
+use crate::groups::consumer::{AWAY, JOINING, Refusal};
+use crate::groups::effects::Response;
+use crate::groups::log::Record;
+use crate::groups::log::streams::{MemberMetadata, Role, StreamsRecord, Tasks, by_subtopology};
+
+/// How long a heartbeat waits for the assignor at most. Other requests of its client wait behind it.
+const MAX_WAIT_MS: i64 = 1_000;
+/// How long a member has to send the topology's description before another one is asked.
+const DESCRIPTION_WAIT_MS: i64 = 30_000;
+
+/// A heartbeat that was taken, and what it needs for its answer.
+#[derive(Debug)]
+pub(super) struct Waiting<R> {
+    pub(super) token: R,
+    pub(super) deadline_ms: i64,
+    asked: Asked,
+}
+
+#[derive(Debug)]
+struct Asked {
+    id: Arc<str>,
+    version: i16,
+    member_epoch: i32,
+    endpoints_epoch: i32,
+    owned: Option<Tasks>,
+    /// Whether it tells its offsets, as Kafka Streams does with its tasks after a request that failed.
+    tells_offsets: bool,
+    /// Whether the group begins with it.
+    is_first: bool,
+    is_new_endpoint: bool,
+}
+
+impl<R> Waiting<R> {
+    pub(super) fn new(
+        request: &HeartbeatRequest,
+        id: Arc<str>,
+        is_first: bool,
+        is_new_endpoint: bool,
+        token: R,
+        now_ms: i64,
+    ) -> Self {
+        let asked = Asked {
+            id,
+            version: request.version,
+            member_epoch: request.member_epoch,
+            endpoints_epoch: request.endpoints_epoch,
+            owned: request.owned_tasks(),
+            tells_offsets: request.offsets.is_some(),
+            is_first,
+            is_new_endpoint,
+        };
+        Self { token, deadline_ms: now_ms.saturating_add(MAX_WAIT_MS), asked }
+    }
+}
+
+impl<R> Group<R> {
+    /// Answers a heartbeat as soon as no assignor is at work.
+    pub(super) fn answer_with_targets(
+        &mut self,
+        waiting: Waiting<R>,
+        mut records: Vec<Record>,
+        cx: &mut Context<'_, R>,
+    ) {
+        if self.assigning.is_some() && waiting.deadline_ms > cx.now_ms {
+            self.write(records, cx);
+            self.arm(waiting.deadline_ms);
+            return self.waiting.push(waiting);
+        }
+        let response = self.answer(&waiting.asked, &mut records, cx);
+        self.write(records, cx);
+        cx.out.reply_when_committed(&self.group_id, waiting.token, Response::StreamsHeartbeat(response));
+    }
+
+    /// Answers those that need not wait any longer.
+    pub(super) fn answer_waiting(&mut self, cx: &mut Context<'_, R>) {
+        for waiting in std::mem::take(&mut self.waiting) {
+            self.answer_with_targets(waiting, Vec::new(), cx);
+        }
+    }
+
+    fn answer(&mut self, asked: &Asked, records: &mut Vec<Record>, cx: &Context<'_, R>) -> HeartbeatResponse {
+        let config = cx.config.streams.of(&self.group_id);
+        let epoch_before = self.member(&asked.id)?.current.epoch;
+        let layout = self.layout.clone().filter(|_| epoch_before != AWAY).ok_or(Error::UnknownMemberId)?;
+        let has_new_tasks = self.reconcile(asked, records, cx)?;
+        // The last coordinator's answer may have been lost with it, and it counted epochs of endpoints of its own.
+        let is_first_here = self.sessions.get_mut(&asked.id).is_some_and(|session| session.take_loaded());
+        let member = self.member(&asked.id)?;
+        let has_endpoint = member.metadata.endpoint.is_some();
+        let may_have_missed_tasks = (asked.member_epoch != epoch_before || asked.tells_offsets)
+            && asked.owned.as_ref().is_some_and(|owned| !owned.iter().eq(member.current.assigned.keys()));
+        let needs_tasks =
+            asked.member_epoch == JOINING || has_new_tasks || is_first_here || may_have_missed_tasks;
+        let mut heartbeat = Box::new(Heartbeat {
+            member_id: asked.id.to_string(),
+            member_epoch: member.current.epoch,
+            interval_ms: config.heartbeat_interval_ms,
+            task_offset_interval_ms: config.task_offset_interval_ms,
+            acceptable_lag: Some(config.acceptable_lag),
+            status: self.status(&member.metadata, asked.version, &layout, cx),
+            tasks: needs_tasks.then(|| member.current.tasks()),
+            missing_topics: layout.missing.clone(),
+            ..Heartbeat::default()
+        });
+        let is_current = member.metadata.topology_epoch == layout.topology.epoch;
+        let are_endpoints_new = asked.is_new_endpoint || (has_new_tasks && has_endpoint);
+        if are_endpoints_new && !asked.is_first {
+            self.endpoints_epoch = self.endpoints_epoch.wrapping_add(1);
+        }
+        heartbeat.endpoints_epoch = self.endpoints_epoch;
+        if asked.endpoints_epoch != self.endpoints_epoch || are_endpoints_new || is_first_here {
+            heartbeat.endpoints = Some(self.endpoints(&layout));
+        }
+        if !layout.missing.is_empty() && self.creation_due_ms <= cx.now_ms {
+            heartbeat.creates_topics = true;
+            self.creation_due_ms = cx.now_ms.saturating_add(i64::from(config.heartbeat_interval_ms / 2));
+        }
+        let lacks_description = cx.config.streams.keeps_descriptions && self.description.is_none();
+        if lacks_description && asked.version >= 1 && is_current && self.description_due_ms <= cx.now_ms {
+            heartbeat.wants_description = true;
+            self.description_due_ms = cx.now_ms.saturating_add(DESCRIPTION_WAIT_MS);
+        }
+        Ok(heartbeat)
+    }
+
+    /// Lets a member take its next step; says whether its tasks change.
+    fn reconcile(
+        &mut self,
+        asked: &Asked,
+        records: &mut Vec<Record>,
+        cx: &Context<'_, R>,
+    ) -> Result<bool, Refusal> {
+        let (id, state) = (&asked.id, &self.state);
+        let (current, target) = (&self.member(id)?.current, state.target(id));
+        let step = Step {
+            target_epoch: state.target_epoch(),
+            target: &target,
+            owned: asked.owned.as_ref(),
+            is_held: &|role, task| state.is_held_by_other(id, role, task),
+        };
+        let next = step.take(current).map_err(|Fenced| {
+            let message = "The member is in an unknown state. It must abandon all its tasks and rejoin.";
+            Refusal::new(Error::FencedMemberEpoch, message)
+        })?;
+        let Some(next) = next else { return Ok(false) };
+        let has_new_tasks = next.assigned != current.assigned;
+        self.put(StreamsRecord::Current(id.clone(), Some(next)), records);
+        self.expect_revocation(id, cx);
+        Ok(has_new_tasks)
+    }
+
+    /// In Kafka's order and words.
+    fn status(
+        &self,
+        member: &MemberMetadata,
+        version: i16,
+        layout: &Layout,
+        cx: &Context<'_, R>,
+    ) -> Vec<Status> {
+        let mut all = Vec::new();
+        let (own, newest) = (member.topology_epoch, layout.topology.epoch);
+        if own < newest {
+            let detail =
+                format!("The member's topology epoch {own} is behind the group's topology epoch {newest}.");
+            all.push(Status { code: StatusCode::StaleTopology, detail });
+        }
+        let is_behind = self.assigning.is_none() && self.state.epoch() > self.state.target_epoch();
+        if let Some(why) = self.delay(cx).filter(|_| is_behind) {
+            let detail = format!("Assignment delayed due to the configured {why}.");
+            all.push(Status { code: StatusCode::AssignmentDelayed, detail });
+        }
+        all.extend(layout.trouble.clone());
+        if let Some(id) = &self.shutdown_by {
+            let detail = format!(
+                "Streams group member {id} encountered a fatal error and requested a shutdown for the entire \
+                 application."
+            );
+            all.push(Status { code: StatusCode::ShutdownApplication, detail });
+        }
+        if version >= 1 {
+            all.extend(missing_tags(member, cx.config.streams.of(&self.group_id)));
+        }
+        all
+    }
+
+    fn endpoints(&self, layout: &Layout) -> Vec<EndpointPartitions> {
+        let mut endpoints = Vec::new();
+        for member in self.state.members.values() {
+            let Some(endpoint) = member.metadata.endpoint.clone() else { continue };
+            let (mut active, mut standby) = (Tasks::new(), Tasks::new());
+            for (role, task) in member.current.assigned.keys() {
+                let tasks = if *role == Role::Active { &mut active } else { &mut standby };
+                tasks.insert((Role::Active, task.clone()));
+            }
+            let (active, standby) = (partitions(&active, layout), partitions(&standby, layout));
+            endpoints.push(EndpointPartitions { endpoint, active, standby });
+        }
+        endpoints
+    }
+}
+
+fn missing_tags(member: &MemberMetadata, config: &GroupConfig) -> Option<Status> {
+    let is_missing = |key: &&str| !member.tags.iter().any(|(own, _)| own == key);
+    let missing: Vec<&str> = config.rack_tags.iter().map(String::as_str).filter(is_missing).collect();
+    (!missing.is_empty()).then(|| Status {
+        code: StatusCode::MissingClientTags,
+        detail: format!(
+            "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via \
+             'client.tag.<tagKey>' in your Streams config.",
+            missing.join(", ")
+        ),
+    })
+}
+
+/// What active tasks read. Topics that are not joined may have fewer partitions than their subtopology has tasks.
+fn partitions(tasks: &Tasks, layout: &Layout) -> Vec<(String, Vec<i32>)> {
+    let mut topics = Vec::new();
+    for (id, indexes) in by_subtopology(tasks, Role::Active) {
+        for topic in layout.topology.subtopology(id).into_iter().flat_map(|part| part.inputs()) {
+            let count = layout.partitions.get(topic).copied().unwrap_or(0);
+            let partitions: Vec<i32> = indexes.iter().copied().filter(|index| *index < count).collect();
+            if !partitions.is_empty() {
+                topics.push((topic.to_owned(), partitions));
+            }
+        }
+    }
+    topics
+}

@@ -1,0 +1,252 @@
+//! StreamsGroupHeartbeat. Nothing changes before a request is known to be taken.
+
+use std::sync::Arc;
+
+use super::Group;
+use super::answer::Waiting;
+use super::layout::Layout;
+use super::requests::{Heartbeat, HeartbeatRequest, HeartbeatResponse};
+use super::state::Member;
+use crate::groups::Error;
+use crate::groups::classic::Context;
+use crate::groups::consumer::{AWAY, JOINING, LEAVING, Refusal};
+use crate::groups::effects::Response;
+use crate::groups::log::Record;
+use crate::groups::log::streams::{
+    CurrentTasks, GroupEpoch, HeldTasks, MemberMetadata, StreamsRecord, Topology,
+};
+use crate::groups::offsets::Offsets;
+
+impl<R> Group<R> {
+    /// Takes a heartbeat. It is answered when there are targets, and what it rests on is committed.
+    pub(crate) fn heartbeat(
+        &mut self,
+        request: HeartbeatRequest,
+        offsets: &Offsets,
+        token: R,
+        cx: &mut Context<'_, R>,
+    ) {
+        let response = match request.member_epoch {
+            _ if self.is_dead => Err(Error::CoordinatorNotAvailable.into()),
+            LEAVING | AWAY => self.leave(request, cx),
+            _ => match self.admit(&request, cx) {
+                Ok(layout) => return self.take_heartbeat(request, layout, offsets, token, cx),
+                Err(refusal) => Err(refusal),
+            },
+        };
+        cx.out.reply_when_committed(&self.group_id, token, Response::StreamsHeartbeat(response));
+    }
+
+    /// Whether the group would take a member's heartbeat.
+    pub(crate) fn check_heartbeat(
+        &self,
+        request: &HeartbeatRequest,
+        cx: &Context<'_, R>,
+    ) -> Result<(), Refusal> {
+        self.admit(request, cx).map(drop)
+    }
+
+    fn admit(&self, request: &HeartbeatRequest, cx: &Context<'_, R>) -> Result<Arc<Layout>, Refusal> {
+        if request.member_epoch == JOINING {
+            self.check_join(request, cx.config.streams.max_size)?;
+        } else {
+            self.member_of(request)?.check_epoch(request)?;
+        }
+        let topology = self.topology_for(request)?;
+        let known = cx.topics.ok_or(Error::CoordinatorLoadInProgress)?;
+        let layout = match self.layout.as_ref().filter(|layout| layout.topics_version == known.version) {
+            Some(layout) => layout.clone(),
+            None => Arc::new(Layout::new(topology, known)?),
+        };
+        if layout.is_ready() {
+            request.owned.iter().flatten().flatten().try_for_each(|task| layout.check_task(task))?;
+        }
+        Ok(layout)
+    }
+
+    fn check_join(&self, request: &HeartbeatRequest, max_size: usize) -> Result<(), Refusal> {
+        let HeartbeatRequest { member_id, instance_id, .. } = request;
+        if let Some(instance_id) = instance_id
+            && let Some((holder, member)) = self.state.static_member(instance_id, member_id)
+        {
+            // Under its own id it has missed the answer to its first heartbeat, or was told to join again.
+            if member.current.epoch == AWAY || **holder == **member_id {
+                return Ok(());
+            }
+            let message = format!(
+                "Static member {member_id} with instance id {instance_id} cannot join the group because the instance \
+                 id is owned by {holder} member."
+            );
+            return Err(Refusal::new(Error::UnreleasedInstanceId, message));
+        }
+        if self.state.members.len() >= max_size && !self.state.members.contains_key(member_id.as_str()) {
+            let message =
+                format!("The streams group has reached its maximum capacity of {max_size} members.");
+            return Err(Refusal::new(Error::GroupMaxSizeReached, message));
+        }
+        Ok(())
+    }
+
+    /// The member that a request is of, unless it joins.
+    fn member_of(&self, request: &HeartbeatRequest) -> Result<&Member, Refusal> {
+        let member_id = &request.member_id;
+        let Some(instance_id) = &request.instance_id else { return self.member(member_id) };
+        match self.state.static_member(instance_id, member_id) {
+            Some((holder, member)) if **holder == **member_id => Ok(member),
+            Some((holder, _)) => Err(Refusal::new(
+                Error::FencedInstanceId,
+                format!(
+                    "Static member {member_id} with instance id {instance_id} was fenced by member {holder}."
+                ),
+            )),
+            None => {
+                Err(Refusal::new(Error::UnknownMemberId, format!("Instance id {instance_id} is unknown.")))
+            }
+        }
+    }
+
+    pub(super) fn member(&self, id: &str) -> Result<&Member, Refusal> {
+        self.state.members.get(id).map(|member| &**member).ok_or_else(|| {
+            let message = format!("Member {id} is not a member of group {}.", self.group_id);
+            Refusal::new(Error::UnknownMemberId, message)
+        })
+    }
+
+    /// The first member's topology stays the group's.
+    fn topology_for(&self, request: &HeartbeatRequest) -> Result<Arc<Topology>, Refusal> {
+        match (&self.state.topology, &request.topology) {
+            (Some(own), Some(brought)) if brought.epoch >= own.epoch && brought != own => {
+                Err(Refusal::new(Error::InvalidRequest, "Topology updates are not supported yet."))
+            }
+            (Some(topology), _) | (None, Some(topology)) => Ok(topology.clone()),
+            (None, None) => {
+                Err(Refusal::new(Error::FencedMemberEpoch, "The group has no topology: join again."))
+            }
+        }
+    }
+
+    fn take_heartbeat(
+        &mut self,
+        request: HeartbeatRequest,
+        layout: Arc<Layout>,
+        offsets: &Offsets,
+        token: R,
+        cx: &mut Context<'_, R>,
+    ) {
+        let config = cx.config.streams.of(&self.group_id);
+        let (id, mut records): (Arc<str>, _) = (request.member_id.as_str().into(), Vec::new());
+        let is_first = self.state.is_gone();
+        if self.is_empty() && self.delayed_until_ms <= cx.now_ms {
+            self.delayed_until_ms = cx.now_ms.saturating_add(i64::from(config.initial_delay_ms));
+        }
+        self.bring_back_static_member(&request, &id, &mut records);
+        let last = self.state.members.get(&id).map(|member| &member.metadata);
+        let metadata = request.metadata(last.unwrap_or(&MemberMetadata::default()));
+        let is_new_endpoint = metadata.endpoint.as_ref() != last.and_then(|last| last.endpoint.as_ref());
+        let mut must_assign = last.is_none_or(|last| metadata.matters_beside(last));
+        if last != Some(&metadata) {
+            self.put(StreamsRecord::Member(id.clone(), Some(Box::new(metadata))), &mut records);
+        }
+        if self.state.topology.is_none() {
+            self.put(StreamsRecord::Topology(Some(layout.topology.clone())), &mut records);
+        }
+        if request.shutdown {
+            self.shutdown_by.get_or_insert_with(|| request.member_id.clone());
+        }
+        let waiting = Waiting::new(&request, id.clone(), is_first, is_new_endpoint, token, cx.now_ms);
+        self.touch(&id, cx).report(request.offsets, request.end_offsets);
+        must_assign |= self.has_warmed_up(&id, cx);
+        let epoch = GroupEpoch {
+            epoch: self.state.epoch(),
+            metadata_hash: layout.hash,
+            validated_topology: layout.is_ready().then_some(layout.topology.epoch),
+            settings: config.assignor_settings(),
+        };
+        if must_assign || self.state.epoch.as_ref() != Some(&epoch) {
+            self.raise_epoch(epoch, &mut records, cx);
+        }
+        self.layout = Some(layout);
+        self.assign(offsets, &mut records, cx);
+        self.answer_with_targets(waiting, records, cx);
+    }
+
+    /// A static member that comes back, under its old id or another one, takes over what it had.
+    fn bring_back_static_member(
+        &mut self,
+        request: &HeartbeatRequest,
+        id: &Arc<str>,
+        records: &mut Vec<Record>,
+    ) {
+        let away = match &request.instance_id {
+            Some(instance_id) => self.state.static_member(instance_id, id),
+            None => self.state.members.get_key_value(id).map(|(id, member)| (id, &**member)),
+        };
+        let Some((last, member)) = away.filter(|(_, member)| member.current.epoch == AWAY) else { return };
+        let (last, member, target) = (last.clone(), member.clone(), self.state.target(last));
+        let current = CurrentTasks { epoch: JOINING, previous_epoch: JOINING, ..member.current };
+        self.forget_member(&last, records);
+        self.put(StreamsRecord::Member(id.clone(), Some(Box::new(member.metadata))), records);
+        self.put(StreamsRecord::Target(id.clone(), Some((*target).clone())), records);
+        self.put(StreamsRecord::Current(id.clone(), Some(current)), records);
+    }
+
+    fn leave(&mut self, request: HeartbeatRequest, cx: &mut Context<'_, R>) -> HeartbeatResponse {
+        let id: Arc<str> = request.member_id.as_str().into();
+        let mut current = self.member_of(&request)?.current.clone();
+        if request.shutdown {
+            self.shutdown_by.get_or_insert_with(|| request.member_id.clone());
+        }
+        if request.member_epoch == AWAY {
+            // It runs nothing any more, so there is nothing that it could still give up.
+            (current.epoch, current.revoking) = (AWAY, HeldTasks::new());
+            current.assigned.values_mut().for_each(|since| *since = JOINING);
+            let mut records = Vec::new();
+            self.put(StreamsRecord::Current(id.clone(), Some(current)), &mut records);
+            self.write(records, cx);
+            // From now on it has a whole session to come back.
+            self.touch(&id, cx);
+            self.expect_revocation(&id, cx);
+        } else {
+            self.remove_members(&[(id, "it left")], cx);
+        }
+        let HeartbeatRequest { member_id, member_epoch, .. } = request;
+        Ok(Box::new(Heartbeat { member_id, member_epoch, ..Heartbeat::default() }))
+    }
+}
+
+impl MemberMetadata {
+    /// Whether the change from `last` begins an epoch. A static member may restart elsewhere and disturb no other.
+    fn matters_beside(&self, last: &Self) -> bool {
+        match self.instance_id {
+            None => self != last,
+            Some(_) => {
+                (self.topology_epoch, &self.rack_id, &self.tags, &self.process_id)
+                    != (last.topology_epoch, &last.rack_id, &last.tags, &last.process_id)
+            }
+        }
+    }
+}
+
+impl Member {
+    /// Whether a member may go on from the epoch that it names, with what it says that it has.
+    fn check_epoch(&self, request: &HeartbeatRequest) -> Result<(), Refusal> {
+        let (named, own) = (request.member_epoch, self.current.epoch);
+        // The answer that told of the new epoch may have been lost.
+        let has_missed_one = || {
+            named < own
+                && named == self.current.previous_epoch
+                && request
+                    .owned_tasks()
+                    .is_some_and(|owned| owned.iter().all(|task| self.current.assigned.contains_key(task)))
+        };
+        if named == own || has_missed_one() {
+            return Ok(());
+        }
+        let message = format!(
+            "The streams group member has a {} member epoch ({named}) than the one known by the group coordinator \
+             ({own}). The member must abandon all its partitions and rejoin.",
+            if named > own { "greater" } else { "smaller" }
+        );
+        Err(Refusal::new(Error::FencedMemberEpoch, message))
+    }
+}

@@ -1,0 +1,265 @@
+//! What a topology comes to with the topics that there are: partitions of internal topics, and numbers of tasks.
+//!
+//! Kafka Streams shows the texts to people, so they are Kafka's.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::requests::{MAX_TASKS, Status, StatusCode};
+use crate::groups::Error;
+use crate::groups::consumer::{KnownTopics, Refusal, Topics};
+use crate::groups::log::streams::{CopartitionGroup, InternalTopic, Subtopology, Task, Topology};
+
+/// Topics that a text names before it counts the rest.
+const NAMED_TOPICS: usize = 3;
+
+/// A topology, and the topics at one moment.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) topology: Arc<Topology>,
+    /// Of the topics that it goes by.
+    pub(super) topics_version: u64,
+    /// Changes when a topic of the topology comes, goes, or gets more partitions.
+    pub(super) hash: i64,
+    /// Of each topic of the topology that exists.
+    pub(super) partitions: BTreeMap<String, i32>,
+    /// Why no tasks are assigned.
+    pub(super) trouble: Option<Status>,
+    /// Internal topics to make, with their numbers of partitions.
+    pub(super) missing: Vec<InternalTopic>,
+}
+
+enum Trouble {
+    /// Changes of topics can mend it.
+    Topics(StatusCode, String),
+    /// None can.
+    Topology(String),
+}
+
+/// Numbers of partitions by topic.
+type Counts = BTreeMap<String, i32>;
+
+impl Layout {
+    /// # Errors
+    /// No topics would fit the topology.
+    pub(super) fn new(topology: Arc<Topology>, known: &KnownTopics) -> Result<Self, Refusal> {
+        let (partitions, hash) = look_up(&topology, &*known.topics);
+        let status = |code, detail| Some(Status { code, detail });
+        let (trouble, missing) = match missing_internal_topics(&topology, &partitions) {
+            Ok(missing) if missing.is_empty() => (None, missing),
+            Ok(missing) => {
+                let names = summarize(missing.iter().map(|topic| topic.name.as_str()).collect());
+                (
+                    status(
+                        StatusCode::MissingInternalTopics,
+                        format!("Internal topics are missing: {names}"),
+                    ),
+                    missing,
+                )
+            }
+            Err(Trouble::Topics(code, detail)) => (status(code, detail), Vec::new()),
+            Err(Trouble::Topology(message)) => {
+                return Err(Refusal::new(Error::StreamsInvalidTopology, message));
+            }
+        };
+        Ok(Self { topology, topics_version: known.version, hash, partitions, trouble, missing })
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.trouble.is_none()
+    }
+
+    /// How many tasks a subtopology has, once all topics are there.
+    pub(super) fn task_count(&self, part: &Subtopology) -> i32 {
+        part.inputs().filter_map(|topic| self.partitions.get(topic).copied()).max().unwrap_or(0)
+    }
+
+    /// All tasks in order, each with whether it has state.
+    pub(super) fn tasks(&self) -> Vec<(Task, bool)> {
+        let mut tasks = Vec::new();
+        for part in &self.topology.subtopologies {
+            for partition in 0..self.task_count(part) {
+                tasks.push((Task { subtopology: part.id.clone(), partition }, !part.changelogs.is_empty()));
+            }
+        }
+        tasks
+    }
+
+    /// Whether a member can have this task.
+    pub(super) fn check_task(&self, task: &Task) -> Result<(), Refusal> {
+        let Task { subtopology: id, partition } = task;
+        let message = match self.topology.subtopology(id).map(|part| self.task_count(part)) {
+            Some(count) if (0..count).contains(partition) => return Ok(()),
+            Some(count) => format!(
+                "Task {partition} for subtopology {id} is invalid. Number of tasks for this subtopology: {count}"
+            ),
+            None => format!("Subtopology {id} does not exist in the topology."),
+        };
+        Err(Refusal::new(Error::InvalidRequest, message))
+    }
+}
+
+/// The partitions of the topics that exist, and their hash.
+fn look_up(topology: &Topology, topics: &dyn Topics) -> (Counts, i64) {
+    let mut partitions = Counts::new();
+    // FNV-1a: the same in every release, for the log keeps it.
+    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+    for name in topology.topics() {
+        let Some(topic) = topics.topic(name) else { continue };
+        partitions.insert(name.to_owned(), topic.partitions);
+        for byte in topic.id.into_bytes().into_iter().chain(topic.partitions.to_be_bytes()) {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+        }
+    }
+    (partitions, hash.cast_signed())
+}
+
+fn missing_internal_topics(topology: &Topology, existing: &Counts) -> Result<Vec<InternalTopic>, Trouble> {
+    let parts = &topology.subtopologies;
+    let sources = parts.iter().flat_map(|part| &part.source_topics);
+    let absent: Vec<&str> =
+        sources.filter(|name| !existing.contains_key(*name)).map(String::as_str).collect();
+    if !absent.is_empty() {
+        let detail = format!("Source topics {} are missing.", summarize(absent));
+        return Err(Trouble::Topics(StatusCode::MissingSourceTopics, detail));
+    }
+    let mut decided = repartition_counts(parts, existing)?;
+    for part in parts {
+        for group in &part.copartition_groups {
+            copartition(part, group, existing, &mut decided)?;
+        }
+    }
+    let (mut missing, mut all_tasks) = (Vec::<InternalTopic>::new(), 0_usize);
+    for part in parts {
+        let counts = part.inputs().filter_map(|name| existing.get(name).or(decided.get(name)).copied());
+        let Some(tasks) = counts.max() else {
+            return Err(Trouble::Topology(format!("No source topics found for subtopology {}", part.id)));
+        };
+        all_tasks = all_tasks.saturating_add(usize::try_from(tasks).unwrap_or(0));
+        let repartitioned = part.repartition_sources.iter().map(|topic| (topic, decided.get(&topic.name)));
+        for (topic, count) in repartitioned.chain(part.changelogs.iter().map(|topic| (topic, None))) {
+            let partitions = count.copied().unwrap_or(tasks);
+            match existing.get(&topic.name) {
+                None => missing.push(InternalTopic { partitions, ..topic.clone() }),
+                Some(found) if *found == partitions => {}
+                Some(found) => {
+                    return Err(badly_partitioned(format!(
+                        "Existing topic {} has different number of partitions: expected {partitions}, found {found}",
+                        topic.name
+                    )));
+                }
+            }
+        }
+    }
+    if all_tasks > MAX_TASKS {
+        let message = format!("The topology has {all_tasks} tasks, and a group can have {MAX_TASKS}.");
+        return Err(Trouble::Topology(message));
+    }
+    Ok(missing)
+}
+
+/// A repartition topic has the partitions that the application names, else as many as the widest topic that feeds it.
+fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts, Trouble> {
+    let failed = |why: &str| {
+        Err(Trouble::Topology(format!(
+            "Failed to compute number of partitions for all repartition topics{why}"
+        )))
+    };
+    let read = || parts.iter().flat_map(|part| &part.repartition_sources);
+    let mut counts = Counts::new();
+    for topic in read().filter(|topic| topic.partitions != 0) {
+        if topic.partitions < 0 {
+            let message = format!("Repartition topic {} must have at least 1 partition.", topic.name);
+            return Err(Trouble::Topology(message));
+        }
+        counts.insert(topic.name.clone(), topic.partitions);
+    }
+    let mut open: Vec<&Subtopology> = parts.iter().collect();
+    // The order can matter. Kafka Streams goes by its subtopologies' numbers where it makes these topics itself.
+    open.sort_unstable_by(|one, other| (one.id.len(), &one.id).cmp(&(other.id.len(), &other.id)));
+    while !open.is_empty() {
+        let before = open.len();
+        open.retain(|part| {
+            let fed = part.repartition_sources.iter().filter_map(|topic| counts.get(&topic.name));
+            let Some(widest) =
+                fed.chain(part.source_topics.iter().filter_map(|name| existing.get(name))).max()
+            else {
+                return part.repartition_sinks.iter().any(|name| !counts.contains_key(name));
+            };
+            let widest = *widest;
+            for name in &part.repartition_sinks {
+                counts.entry(name.clone()).or_insert(widest);
+            }
+            false
+        });
+        if open.len() == before {
+            return failed(". There may be loops in the topology that cannot be resolved.");
+        }
+    }
+    if read().any(|topic| !counts.contains_key(&topic.name)) {
+        return failed(", because a repartition source topic is never used as a sink topic.");
+    }
+    Ok(counts)
+}
+
+/// Gives the repartition topics of a join the partitions of its other topics.
+fn copartition(
+    part: &Subtopology,
+    group: &CopartitionGroup,
+    existing: &Counts,
+    decided: &mut Counts,
+) -> Result<(), Trouble> {
+    let unknown = || {
+        Trouble::Topology(format!(
+            "A copartition group of subtopology {} names a topic that it lacks.",
+            part.id
+        ))
+    };
+    let place = |place: &i16| usize::try_from(*place).unwrap_or(usize::MAX);
+    let count = |name: &str| existing.get(name).or(decided.get(name)).copied().unwrap_or(0);
+    let (mut sources, mut repartitioned, mut fixed) = (Counts::new(), Counts::new(), Counts::new());
+    for name in group.source_topics.iter().map(|at| part.source_topics.get(place(at))) {
+        let name = name.ok_or_else(unknown)?;
+        sources.insert(name.clone(), count(name));
+    }
+    for topic in group.repartition_sources.iter().map(|at| part.repartition_sources.get(place(at))) {
+        let topic = topic.ok_or_else(unknown)?;
+        repartitioned.insert(topic.name.clone(), count(&topic.name));
+        fixed.extend((topic.partitions != 0).then(|| (topic.name.clone(), count(&topic.name))));
+    }
+    // The user's topics decide, then numbers that the application names, then the widest.
+    let (binding, shown) = if sources.is_empty() { (&fixed, &repartitioned) } else { (&sources, &sources) };
+    let Some(wanted) = binding.values().next().or(repartitioned.values().max()).copied() else {
+        return Ok(());
+    };
+    if binding.values().any(|count| *count != wanted) {
+        let shown: Vec<String> = shown.iter().map(|(name, count)| format!("{name}={count}")).collect();
+        return Err(badly_partitioned(format!(
+            "Following topics do not have the same number of partitions: [{{{}}}]",
+            shown.join(", ")
+        )));
+    }
+    if let Some((name, count)) = fixed.iter().find(|(_, count)| **count != wanted) {
+        return Err(badly_partitioned(format!(
+            "Number of partitions [{count}] of repartition topic [{name}] doesn't match number of partitions \
+             [{wanted}] of the source topic."
+        )));
+    }
+    decided.extend(
+        repartitioned.into_keys().filter(|name| !fixed.contains_key(name)).map(|name| (name, wanted)),
+    );
+    Ok(())
+}
+
+fn badly_partitioned(detail: String) -> Trouble {
+    Trouble::Topics(StatusCode::IncorrectlyPartitionedTopics, detail)
+}
+
+fn summarize(mut names: Vec<&str>) -> String {
+    names.sort_unstable();
+    names.dedup();
+    let more = names.len().saturating_sub(NAMED_TOPICS);
+    names.truncate(NAMED_TOPICS);
+    let named = names.join(", ");
+    if more == 0 { named } else { format!("{named} and {more} additional topics") }
+}

@@ -1,0 +1,83 @@
+//! What a group has to say about its offsets.
+
+use super::Group;
+use super::state::Member;
+use crate::groups::Error;
+use crate::groups::log::streams::{Role, Task};
+use crate::groups::offsets::{CommitRequest, CommitTopic, ExpiryBase};
+
+impl<R> Group<R> {
+    /// Whether this client may commit these offsets now.
+    ///
+    /// # Errors
+    /// It is no member, or does not run their tasks in the epoch that it names.
+    pub(crate) fn validate_commit(&self, request: &CommitRequest, in_transaction: bool) -> Result<(), Error> {
+        if self.is_dead {
+            return Err(Error::CoordinatorNotAvailable);
+        }
+        // An administrator, or an older producer, which its transaction alone fences.
+        if (request.generation_id < 0 && self.is_empty()) || (in_transaction && !request.names_member()) {
+            return Ok(());
+        }
+        let member = self.state.members.get(request.member_id.as_str()).ok_or(Error::UnknownMemberId)?;
+        let (named, own) = (request.generation_id, member.current.epoch);
+        // The member's epoch may have risen since the request left it.
+        let has_all = || request.topics.iter().all(|topic| self.has_run(member, topic, named));
+        if named == own || (named < own && has_all()) { Ok(()) } else { Err(Error::StaleMemberEpoch) }
+    }
+
+    /// Whether a member runs the tasks of these partitions, and did in that epoch.
+    fn has_run(&self, member: &Member, topic: &CommitTopic, epoch: i32) -> bool {
+        let part = self.state.topology.as_ref().and_then(|topology| topology.reader_of(&topic.name));
+        topic.partitions.iter().all(|one| {
+            let Some(part) = part else { return false };
+            let task = (Role::Active, Task { subtopology: part.id.clone(), partition: one.partition });
+            let since = member.current.assigned.get(&task).or(member.current.revoking.get(&task));
+            since.is_some_and(|since| *since <= epoch)
+        })
+    }
+
+    /// Whether this is a member, which has epochs and no generations.
+    pub(crate) fn has_epochs(&self, member_id: &str) -> bool {
+        self.state.members.contains_key(member_id)
+    }
+
+    /// Whether a client that says which member it is may hear the offsets.
+    ///
+    /// # Errors
+    /// It is no member, or not in this epoch.
+    pub(crate) fn validate_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), Error> {
+        if member_id.is_none_or(str::is_empty) && member_epoch < 0 {
+            return Ok(());
+        }
+        let member = self.state.members.get(member_id.unwrap_or_default()).ok_or(Error::UnknownMemberId)?;
+        if member_epoch == member.current.epoch { Ok(()) } else { Err(Error::StaleMemberEpoch) }
+    }
+
+    /// Whether offsets of the group may be deleted.
+    ///
+    /// # Errors
+    /// The group is gone.
+    pub(crate) fn validate_delete_offsets(&self) -> Result<(), Error> {
+        if self.is_dead { Err(Error::GroupIdNotFound) } else { Ok(()) }
+    }
+
+    /// Whether the group may be deleted.
+    ///
+    /// # Errors
+    /// The group has members, or is gone.
+    pub(crate) fn validate_delete(&self) -> Result<(), Error> {
+        self.validate_delete_offsets()?;
+        if self.is_empty() { Ok(()) } else { Err(Error::NonEmptyGroup) }
+    }
+
+    /// From when on the group's offsets age; nothing while they must not.
+    pub(crate) fn expiry_base(&self) -> Option<ExpiryBase> {
+        (!self.is_dead).then_some(ExpiryBase::Commit)
+    }
+
+    /// Whether members read a topic.
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
+        !self.is_empty() && self.state.topology.as_ref().is_some_and(|all| all.reader_of(topic).is_some())
+    }
+}

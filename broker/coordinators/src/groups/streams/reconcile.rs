@@ -1,0 +1,83 @@
+//! One member's way from what it has to its target: first it gives tasks up, then it gets those that no other holds.
+//!
+//! A task that only changes its role stays open at the member all along, so that state in memory is not read anew.
+
+use crate::groups::log::streams::{CurrentTasks, HeldTasks, MemberState, Role, Task, Tasks};
+
+/// What a member's next step depends on.
+pub(super) struct Step<'a> {
+    pub(super) target_epoch: i32,
+    pub(super) target: &'a Tasks,
+    /// What the member says that it has.
+    pub(super) owned: Option<&'a Tasks>,
+    /// Whether other members keep it from having a task in a role.
+    pub(super) is_held: &'a dyn Fn(Role, &Task) -> bool,
+}
+
+/// The member has to join again.
+pub(super) struct Fenced;
+
+impl Step<'_> {
+    /// What the member has afterwards; nothing if that is what it has now.
+    pub(super) fn take(&self, current: &CurrentTasks) -> Result<Option<CurrentTasks>, Fenced> {
+        let epoch = match current.state {
+            MemberState::Stable if current.epoch == self.target_epoch => return Ok(None),
+            MemberState::UnrevokedTasks if self.may_hold_any(&current.revoking) => return Ok(None),
+            MemberState::Stable | MemberState::UnreleasedTasks => current.epoch,
+            MemberState::UnrevokedTasks => current.epoch.saturating_add(1),
+            MemberState::Unknown if self.owned.is_some_and(Tasks::is_empty) => self.target_epoch,
+            MemberState::Unknown => return Err(Fenced),
+        };
+        let next = self.advance(current, epoch);
+        Ok((next != *current).then_some(next))
+    }
+
+    fn may_hold_any(&self, tasks: &HeldTasks) -> bool {
+        self.owned.is_none_or(|owned| tasks.keys().any(|task| owned.contains(task)))
+    }
+
+    /// `epoch`: the member's while it gives tasks up.
+    fn advance(&self, current: &CurrentTasks, epoch: i32) -> CurrentTasks {
+        let (mut assigned, mut revoking) = (HeldTasks::new(), HeldTasks::new());
+        let is_wanted = |role, task: &Task| self.target.contains(&(role, task.clone()));
+        for ((role, task), since) in &current.assigned {
+            // A copy of the state is kept until the task runs here.
+            if is_wanted(*role, task) || is_wanted(Role::Active, task) {
+                assigned.insert((*role, task.clone()), *since);
+                continue;
+            }
+            let copy = [Role::Standby, Role::Warmup]
+                .into_iter()
+                .find(|copy| is_wanted(*copy, task) && !(self.is_held)(*copy, task));
+            assigned.extend(copy.map(|copy| ((copy, task.clone()), 0)));
+            if *role == Role::Active || copy.is_none() {
+                revoking.insert((*role, task.clone()), *since);
+            }
+        }
+        let previous_epoch = current.epoch;
+        if !revoking.is_empty() && self.may_hold_any(&revoking) {
+            return CurrentTasks {
+                epoch,
+                previous_epoch,
+                state: MemberState::UnrevokedTasks,
+                assigned,
+                revoking,
+            };
+        }
+        let mut state = MemberState::Stable;
+        for wanted @ (role, task) in self.target {
+            if assigned.contains_key(wanted) {
+                continue;
+            }
+            if (self.is_held)(*role, task) {
+                state = MemberState::UnreleasedTasks;
+                continue;
+            }
+            for other in Role::ALL {
+                assigned.remove(&(other, task.clone()));
+            }
+            assigned.insert(wanted.clone(), if *role == Role::Active { self.target_epoch } else { 0 });
+        }
+        CurrentTasks { epoch: self.target_epoch, previous_epoch, state, assigned, revoking: HeldTasks::new() }
+    }
+}

@@ -1,0 +1,138 @@
+//! Warm-up tasks: a task with much state goes on where it runs, until the member that is to have it has copied that state.
+//!
+//! A member that runs a task does not tell how long its changelogs are. So the records that the task has read decide
+//! whether a warm-up is worth it, and what the warming member then tells decides when it ends.
+
+use std::collections::BTreeMap;
+
+use super::assignment::Candidate;
+use super::config::GroupConfig;
+use super::requests::TaskOffsets;
+use crate::groups::log::streams::{Role, Task, Tasks};
+
+/// What a member has told of its tasks' state.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Progress {
+    pub(super) offsets: TaskOffsets,
+    pub(super) end_offsets: TaskOffsets,
+}
+
+impl Progress {
+    /// How far the member is behind, if it knows.
+    fn lag(&self, task: &Task) -> Option<i64> {
+        Some(known(&self.end_offsets, task)?.saturating_sub(known(&self.offsets, task)?))
+    }
+}
+
+/// Kafka Streams says `i64::MAX` where it does not know.
+fn known(offsets: &TaskOffsets, task: &Task) -> Option<i64> {
+    offsets.get(task).copied().filter(|offset| (0..i64::MAX).contains(offset))
+}
+
+/// Whether a member that warms a task up may have it. Kafka Streams never learns the end of a changelog that is empty.
+pub(super) fn is_warm(
+    task: &Task,
+    progress: Option<&Progress>,
+    is_overdue: bool,
+    config: &GroupConfig,
+) -> bool {
+    progress.and_then(|progress| progress.lag(task)).map_or(is_overdue, |lag| lag <= config.acceptable_lag)
+}
+
+/// Leaves tasks with the members that run them, where their targets would have too much state to read first.
+pub(super) fn hold_back_moves(
+    tasks: &[(Task, bool)],
+    members: &[Candidate],
+    processed: &TaskOffsets,
+    config: &GroupConfig,
+    targets: &mut [Tasks],
+) {
+    let moves = cold_moves(tasks, members, processed, config, targets);
+    // Warm-ups that have begun go on.
+    let (mut begun, waiting): (Vec<Move>, Vec<Move>) = moves.into_iter().partition(|one| one.has_begun);
+    begun.extend(waiting);
+    for (place, Move { task, from, to, .. }) in begun.into_iter().enumerate() {
+        let process = members.get(from).map(|member| &member.process_id);
+        let mut had_standby = false;
+        for (_, target) in
+            members.iter().zip(&mut *targets).filter(|(one, _)| Some(&one.process_id) == process)
+        {
+            had_standby |= target.remove(&(Role::Standby, task.clone()));
+        }
+        if let Some(target) = targets.get_mut(from) {
+            target.insert((Role::Active, task.clone()));
+        }
+        let Some(target) = targets.get_mut(to) else { continue };
+        target.remove(&(Role::Active, task.clone()));
+        if place < config.warmup_replicas {
+            target.insert((Role::Warmup, task));
+        } else if had_standby {
+            target.insert((Role::Standby, task));
+        }
+    }
+}
+
+/// A task that is to go to another process, by the places of the two members.
+struct Move {
+    task: Task,
+    from: usize,
+    to: usize,
+    has_begun: bool,
+}
+
+fn cold_moves(
+    tasks: &[(Task, bool)],
+    members: &[Candidate],
+    processed: &TaskOffsets,
+    config: &GroupConfig,
+    targets: &[Tasks],
+) -> Vec<Move> {
+    let mut moves = Vec::new();
+    if config.warmup_replicas == 0 {
+        return moves;
+    }
+    let (mut runners, mut ends) = (BTreeMap::new(), TaskOffsets::new());
+    for (seat, member) in members.iter().enumerate() {
+        for (_, task) in member.running.iter().filter(|(role, _)| *role == Role::Active) {
+            runners.insert(task, (seat, member));
+        }
+        for told in member.progress.iter().flat_map(|progress| [&progress.offsets, &progress.end_offsets]) {
+            for task in told.keys() {
+                let end = ends.entry(task.clone()).or_default();
+                *end = known(told, task).unwrap_or(0).max(*end);
+            }
+        }
+    }
+    for (to, (member, target)) in members.iter().zip(targets).enumerate() {
+        for (_, task) in target.iter().filter(|(role, _)| *role == Role::Active) {
+            let Some((from, runner)) = runners.get(task).copied() else { continue };
+            let has_state = tasks.binary_search(&(task.clone(), true)).is_ok();
+            // A move that was decided stays so.
+            let is_decided = member.target.contains(&(Role::Active, task.clone()));
+            if !has_state || is_decided || runner.process_id == member.process_id {
+                continue;
+            }
+            let has_begun = member.target.contains(&(Role::Warmup, task.clone()));
+            let is_ready = match member.progress.as_deref() {
+                progress if has_begun => is_warm(task, progress, member.is_overdue, config),
+                Some(progress) => expected_lag(task, progress, &ends, processed) <= config.acceptable_lag,
+                // It would never tell that it has caught up.
+                None => true,
+            };
+            if !is_ready {
+                moves.push(Move { task: task.clone(), from, to, has_begun });
+            }
+        }
+    }
+    moves
+}
+
+/// How much a member would have to read before it could run a task. `ends`: the furthest that any member has told.
+fn expected_lag(task: &Task, progress: &Progress, ends: &TaskOffsets, processed: &TaskOffsets) -> i64 {
+    let end = known(ends, task).unwrap_or(0);
+    progress.lag(task).unwrap_or_else(|| match known(&progress.offsets, task) {
+        // Offsets of changelogs say nothing beside those of what the task reads.
+        Some(reached) if reached > 0 => end.saturating_sub(reached),
+        _ => end.max(known(processed, task).unwrap_or(0)),
+    })
+}

@@ -13,17 +13,17 @@ use kafka_protocol::{
 use milena_control::cluster::Features;
 use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
-use super::{Answer, Call, other_protocols, table::TABLE};
+use super::{Answer, Call, Row, TABLE};
 use crate::mirrors::coordinators::Relay;
 
 /// Without and with the versions that are unstable.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
     [false, true].map(|with_unstable| {
-        let rows = TABLE.iter().map(|row| {
+        let served = |row: &Row| {
             let (key, last) = (row.key, row.last(with_unstable));
             ApiVersion::default().with_api_key(key).with_min_version(row.min).with_max_version(last)
-        });
-        rows.chain(other_protocols::answered()).collect()
+        };
+        TABLE.iter().map(served).collect()
     })
 });
 

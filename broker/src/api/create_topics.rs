@@ -83,7 +83,8 @@ async fn one(
     }
 }
 
-async fn create(
+/// Makes one topic, if the client may.
+pub async fn create(
     call: &Call,
     mirrors: &Mirrors,
     topic: &CreatableTopic,

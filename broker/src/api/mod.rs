@@ -65,20 +65,22 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod operations;
-mod other_protocols;
 mod produce;
 mod refused;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod share_acknowledge;
 mod share_fetch;
-mod share_state;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod share_groups;
+mod share_state;
+mod streams_group_describe;
+mod streams_group_heartbeat;
 mod sync_group;
 mod table;
 mod throttle;
+mod topology_description;
 mod transactions;
 mod txn_offset_commit;
 mod update_features;
@@ -149,8 +151,7 @@ pub fn answer(broker: &Broker, requester: &Arc<Requester>, mut frame: Bytes) -> 
         Some(row) if row.key == ApiKey::ApiVersions as i16 => {
             Box::pin(ready(api_versions::unsupported(&call)))
         }
-        Some(_) => Box::pin(ready(Err(call.unsupported()))),
-        None => Box::pin(ready(other_protocols::refuse(&call))),
+        _ => Box::pin(ready(Err(call.unsupported()))),
     }
 }
 

@@ -218,6 +218,12 @@ apis! {
         needs [ClusterAction Cluster];
 
     // Streams groups.
+    StreamsGroupHeartbeat 0..=1 StreamsGroupHeartbeatRequest => streams_group_heartbeat::handle(coordinators, mirrors),
+        needs [Read Group, Describe Topic, Create Cluster, Create Topic];
+    StreamsGroupDescribe 0..=1 StreamsGroupDescribeRequest => streams_group_describe::handle(coordinators, mirrors),
+        needs [Describe Group, Describe Topic];
+    StreamsGroupTopologyDescriptionUpdate 0..=0 StreamsGroupTopologyDescriptionUpdateRequest
+        => topology_description::handle(coordinators), needs [Read Group];
 }
 
 // The compiler checks that the table has exactly the protocol's APIs, in versions that can be decoded.

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use milena_config::{BrokerConfig, ShareGroupConfig};
-use milena_coordinators::groups::{Config, Migration, Timeouts, consumer::assignor::Assignor, share};
+use milena_config::{BrokerConfig, ShareGroupConfig, StreamsGroupConfig};
+use milena_coordinators::groups::{
+    Config, Migration, Timeouts, consumer::assignor::Assignor, share, streams,
+};
 use milena_crds::{settings, settings::group_times};
 
 /// The settings in force.
@@ -30,12 +32,37 @@ pub fn of(config: &BrokerConfig) -> Config {
         consumer_migration: Migration::by_name(&config.group_consumer_migration).unwrap_or(Migration::BOTH),
         consumer_regex_refresh_ms: config.group_consumer_regex_refresh_ms,
         share: share_settings(config),
-        streams: Default::default(),
+        streams: streams_settings(config),
         offset_metadata_max_bytes: config.offset_metadata_max_bytes,
         offsets_retention_ms: config.offsets_retention_minutes.saturating_mul(60_000),
         // At least a second: the whole of the groups is looked at.
         offsets_retention_check_interval_ms: millis(config.offsets_retention_check).max(1_000),
         offset_commit_timeout_ms: millis(config.offsets_commit_timeout),
+    }
+}
+
+fn streams_settings(config: &BrokerConfig) -> streams::Config {
+    let resolve = |own: &settings::Config| {
+        let group = StreamsGroupConfig::resolve(config, own);
+        streams::GroupConfig {
+            session_timeout_ms: group.session_timeout_ms,
+            heartbeat_interval_ms: group.heartbeat_interval_ms,
+            assignment_interval_ms: group.assignment_interval_ms,
+            initial_delay_ms: group.initial_rebalance_delay_ms,
+            standby_replicas: usize::try_from(group.num_standby_replicas).unwrap_or(0),
+            warmup_replicas: usize::try_from(group.num_warmup_replicas).unwrap_or(0),
+            task_offset_interval_ms: group.task_offset_interval_ms,
+            acceptable_lag: group.acceptable_recovery_lag,
+            rack_tags: group.rack_aware_assignment_tags,
+        }
+    };
+    let has_own = |own: &settings::Config| own.keys().any(|name| name.starts_with("streams."));
+    let groups = config.layers.groups.iter().filter(|(_, own)| has_own(own));
+    streams::Config {
+        max_size: config.group_streams_max_size,
+        keeps_descriptions: !config.streams_description_plugin.is_empty(),
+        defaults: resolve(&settings::Config::new()),
+        by_group: groups.map(|(id, own)| (id.clone(), resolve(own))).collect(),
     }
 }
 

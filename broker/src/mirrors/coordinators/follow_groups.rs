@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
 use milena_admin::{Connection, Topics};
 use milena_coordinators::groups::{Error, OffsetChange, Told, classic::State};
 use milena_mirror::coordinators::{Known, OffsetFollower, Theirs};
+use milena_protocol::messages::StreamsGroupDescribeRequest;
 use milena_replicas::clock::now_ms;
 
 use super::{
@@ -51,7 +52,15 @@ pub struct Member {
     pub id: String,
     /// Whether it is, or was, connected to this cluster.
     pub is_passed_on: bool,
-    pub is_classic: bool,
+    pub protocol: Protocol,
+}
+
+/// By which requests a member takes part.
+#[derive(Clone, Copy)]
+pub enum Protocol {
+    Classic,
+    Consumer,
+    Streams,
 }
 
 /// Keeps the first reason, or the first that people have to act on.
@@ -294,10 +303,10 @@ impl Link {
         groups: Vec<&str>,
     ) -> milena_admin::Result<BTreeMap<String, Vec<Member>>> {
         let (source, connection) = (self.mirror.source().await?, self.connect(broker).await?);
-        let member = |id: &str, client_id: &str, is_classic| Member {
+        let member = |id: &str, client_id: &str, protocol| Member {
             id: id.to_owned(),
             is_passed_on: client_id == source.config().client_id,
-            is_classic,
+            protocol,
         };
         let request = DescribeGroupsRequest::default()
             .with_groups(groups.into_iter().map(|id| text(id).into()).collect());
@@ -306,7 +315,8 @@ impl Link {
             let is_other = group.error_code == Error::GroupIdNotFound.code()
                 || *group.group_state == *State::Dead.name();
             if is_other || group.error_code == 0 {
-                let members = group.members.iter().map(|one| member(&one.member_id, &one.client_id, true));
+                let members =
+                    group.members.iter().map(|one| member(&one.member_id, &one.client_id, Protocol::Classic));
                 described.insert(group.group_id.to_string(), members.collect());
             }
             others.extend(is_other.then_some(group.group_id));
@@ -315,9 +325,28 @@ impl Link {
             return Ok(described);
         }
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(others);
+        let mut group_ids = Vec::new();
         for group in connection.ask(&request, i16::MAX).await?.groups {
             if group.error_code == 0 {
-                let members = group.members.iter().map(|one| member(&one.member_id, &one.client_id, false));
+                let members = group
+                    .members
+                    .iter()
+                    .map(|one| member(&one.member_id, &one.client_id, Protocol::Consumer));
+                described.insert(group.group_id.to_string(), members.collect());
+            } else if lacks_consumer_group(group.error_code) {
+                group_ids.push(group.group_id.0);
+            } else {
+                described.remove(group.group_id.as_str());
+            }
+        }
+        if group_ids.is_empty() || connection.version::<StreamsGroupDescribeRequest>(i16::MAX).is_err() {
+            return Ok(described);
+        }
+        let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
+        for group in connection.ask(&request, i16::MAX).await?.groups {
+            if group.error_code == 0 {
+                let members =
+                    group.members.iter().map(|one| member(&one.member_id, &one.client_id, Protocol::Streams));
                 described.insert(group.group_id.to_string(), members.collect());
             } else if !lacks_consumer_group(group.error_code) {
                 described.remove(group.group_id.as_str());

@@ -283,7 +283,7 @@ pub fn lacks_consumer_group(code: i16) -> bool {
     code == Error::GroupIdNotFound.code() || code == Error::UnsupportedVersion.code()
 }
 
-fn here_if_away(why: NotPassed) -> NotPassed {
+pub fn here_if_away(why: NotPassed) -> NotPassed {
     if why == UNAVAILABLE { NotPassed::Here } else { why }
 }
 

@@ -4,7 +4,7 @@
 //! | file | subject |
 //! |---|---|
 //! | `link` | the way to the source's coordinators |
-//! | `members`, `offsets`, `transactions` | requests that are passed on |
+//! | `members`, `streams`, `offsets`, `transactions` | requests that are passed on |
 //! | `follow` | the task of one mirror, phase by phase |
 //! | `follow_groups`, `follow_transactions`, `return_offsets` | what it compares with the source |
 
@@ -15,6 +15,7 @@ mod link;
 mod members;
 mod offsets;
 mod return_offsets;
+mod streams;
 mod transactions;
 
 use std::{

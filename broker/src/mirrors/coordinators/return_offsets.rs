@@ -8,10 +8,11 @@ use milena_mirror::coordinators::{Theirs, offsets_to_return};
 
 use super::{
     follow::Unfinished,
-    follow_groups::{Group, keep_first},
+    follow_groups::{Group, Protocol, keep_first},
     link::{Link, check},
     members::{leave, leave_consumer_group},
     offsets::commit,
+    streams::leave_streams_group,
 };
 
 impl Link {
@@ -60,15 +61,17 @@ impl Link {
         // Members from before the cut whose sessions there have not ended yet. Only an empty group takes offsets from outside.
         let connection = self.connect(broker).await?;
         for member in members {
-            if member.is_classic {
-                leave(
-                    &connection,
-                    &group.id,
-                    &LeavingMember { member_id: member.id, group_instance_id: None },
-                )
-                .await?;
-            } else {
-                leave_consumer_group(&connection, &group.id, &member.id).await.map_err(|_| unknown())?;
+            match member.protocol {
+                Protocol::Classic => {
+                    let member = LeavingMember { member_id: member.id, group_instance_id: None };
+                    leave(&connection, &group.id, &member).await?;
+                }
+                Protocol::Consumer => {
+                    leave_consumer_group(&connection, &group.id, &member.id).await.map_err(|_| unknown())?;
+                }
+                Protocol::Streams => {
+                    leave_streams_group(&connection, &group.id, &member.id).await.map_err(|_| unknown())?;
+                }
             }
         }
         let request = CommitRequest {

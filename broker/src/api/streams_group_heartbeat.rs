@@ -1,0 +1,130 @@
+//! StreamsGroupHeartbeat: a thread of a Kafka Streams application joins, goes on, or leaves, and hears which tasks it is to
+//! have (KIP-1071).
+
+mod internal_topics;
+mod translate;
+
+use std::sync::Arc;
+
+use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::STREAMS_VERSION;
+use milena_coordinators::groups::{
+    Error, Response,
+    consumer::{JOINING, Refusal},
+    log::streams::Topology,
+    streams::{HeartbeatRequest, HeartbeatResponse},
+};
+use milena_crds::names;
+use milena_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use tokio::sync::oneshot;
+
+use super::{Call, group_text::text};
+use crate::{
+    coordinators::{Coordinators, show_topics},
+    mirrors::{Mirrors, coordinators::answered},
+};
+
+/// Answers one request.
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    mirrors: &Arc<Mirrors>,
+    request: StreamsGroupHeartbeatRequest,
+) -> StreamsGroupHeartbeatResponse {
+    let failed = |error_code| StreamsGroupHeartbeatResponse { error_code, ..Default::default() };
+    let refused = |refusal: Refusal| StreamsGroupHeartbeatResponse {
+        error_message: Some(text(refusal.message)).filter(|message| !message.is_empty()),
+        ..failed(refusal.error.code())
+    };
+    let member = match admit(call, &request).await {
+        Ok(member) => member,
+        Err(refusal) => return refused(refusal),
+    };
+    if !internal_topics::may_have_source_create(call, mirrors, &member).await {
+        let message = "The source of a mirror would make this group's internal topics: that takes the right to create them.";
+        return refused(Refusal { error: Error::TopicAuthorizationFailed, message: message.to_owned() });
+    }
+    let passed = mirrors.relay.streams_heartbeat(call.head.api_version, &request).await;
+    let mut response = match answered(passed, failed) {
+        Some(response) => response,
+        None => match beat(call, coordinators, member).await {
+            Ok(mut heartbeat) => {
+                internal_topics::create(call, mirrors, &mut heartbeat).await;
+                translate::response(*heartbeat)
+            }
+            Err(refusal) => refused(refusal),
+        },
+    };
+    // After a cut, and on the way back, the other side has no such group. Only this error lets a member join again.
+    if response.error_code == Error::GroupIdNotFound.code()
+        && request.member_epoch != JOINING
+        && mirrors.relay.has_named_group(&request.group_id)
+    {
+        response.error_code = Error::UnknownMemberId.code();
+    }
+    response
+}
+
+/// Whether all brokers have Streams groups, and the client may be a member of this one.
+pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
+    if call.node.view().image.features().level(STREAMS_VERSION) == 0 {
+        let message = "not every broker of this cluster has Streams groups yet: set group.protocol=classic";
+        return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
+    }
+    match call.may(AclOperation::Read, AclResourceType::Group, group_id).await {
+        true => Ok(()),
+        false => Err(Error::GroupAuthorizationFailed.into()),
+    }
+}
+
+/// Whether the client may know of all topics of a topology.
+pub async fn may_describe(call: &Call, topics: Vec<&str>) -> bool {
+    let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
+    call.learn(describe, kind, topics.iter().copied()).await;
+    topics.iter().all(|topic| call.is_allowed(describe, kind, topic))
+}
+
+async fn admit(call: &Call, request: &StreamsGroupHeartbeatRequest) -> Result<HeartbeatRequest, Refusal> {
+    check_member(call, &request.group_id).await?;
+    let member = translate::request(call, request)?;
+    if let Some(topology) = &member.topology {
+        check_names(topology)?;
+        let topics: Vec<&str> = topology.topics().collect();
+        if !may_describe(call, topics).await {
+            return Err(Error::TopicAuthorizationFailed.into());
+        }
+    }
+    Ok(member)
+}
+
+fn check_names(topology: &Topology) -> Result<(), Refusal> {
+    let find = |is_wrong: fn(&str) -> bool| {
+        let mut wrong: Vec<&str> = topology.topics().filter(|name| is_wrong(name)).collect();
+        wrong.dedup();
+        (!wrong.is_empty()).then(|| wrong.join(","))
+    };
+    let message = if let Some(names) = find(names::is_internal) {
+        format!("Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited.")
+    } else if let Some(names) = find(|name| names::check_topic_name(name).is_err()) {
+        format!("Topic names {names} are not valid topic names.")
+    } else {
+        return Ok(());
+    };
+    Err(Refusal { error: Error::StreamsInvalidTopology, message })
+}
+
+async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
+    let group_id = request.group_id.clone();
+    let (token, answer) = oneshot::channel();
+    // It is heard even while nothing can be written: sessions go on.
+    let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
+        show_topics(coordinator, &call.node);
+        coordinator.streams_heartbeat(request, token, now_ms, effects);
+    });
+    heard.await?;
+    match answer.await {
+        Ok(Response::StreamsHeartbeat(response)) => response,
+        Ok(_) => Err(Error::UnknownServerError.into()),
+        Err(_) => Err(Error::NotCoordinator.into()),
+    }
+}

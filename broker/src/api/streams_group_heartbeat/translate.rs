@@ -1,0 +1,157 @@
+//! Between the messages and the coordinator's terms.
+
+use std::sync::Arc;
+
+use kafka_protocol::protocol::StrBytes;
+use milena_coordinators::groups::{
+    Error,
+    consumer::Refusal,
+    log::streams::{
+        CopartitionGroup, Endpoint, InternalTopic, Pairs, Role, Subtopology, Task, Topology, by_subtopology,
+    },
+    streams::{EndpointPartitions, Heartbeat, HeartbeatRequest, MAX_TASKS, TaskOffsets},
+};
+use milena_protocol::messages::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, streams_group_heartbeat_request as asked,
+    streams_group_heartbeat_response as told,
+};
+
+use crate::api::{
+    Call,
+    group_text::{client_host, owned, text},
+};
+
+/// A client that says no rebalance timeout, for it has not changed.
+const SAME_TIMEOUT: i32 = -1;
+
+pub fn request(call: &Call, request: &StreamsGroupHeartbeatRequest) -> Result<HeartbeatRequest, Refusal> {
+    let topology = |topology: &asked::Topology| {
+        Arc::new(Topology::new(topology.epoch, topology.subtopologies.iter().map(subtopology).collect()))
+    };
+    let endpoint =
+        |endpoint: &asked::Endpoint| Endpoint { host: endpoint.host.to_string(), port: endpoint.port };
+    let mut tags = request.client_tags.as_deref().map(pairs);
+    tags.iter_mut().for_each(|tags| tags.sort_unstable());
+    let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+    Ok(HeartbeatRequest {
+        version: call.head.api_version,
+        group_id: request.group_id.to_string(),
+        member_id: request.member_id.to_string(),
+        member_epoch: request.member_epoch,
+        endpoints_epoch: request.endpoint_information_epoch,
+        instance_id: owned(request.instance_id.clone()),
+        rack_id: owned(request.rack_id.clone()),
+        rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms != SAME_TIMEOUT),
+        topology: request.topology.as_ref().map(topology),
+        owned: lists.map(|list| list.as_deref().map(tasks)),
+        process_id: owned(request.process_id.clone()),
+        endpoint: request.user_endpoint.as_ref().map(endpoint),
+        tags,
+        offsets: request.task_offsets.as_deref().map(offsets).transpose()?,
+        end_offsets: request.task_end_offsets.as_deref().map(offsets).transpose()?,
+        shutdown: request.shutdown_application,
+        client_id: call.head.client_id.as_deref().unwrap_or_default().to_owned(),
+        client_host: client_host(call),
+    })
+}
+
+fn subtopology(part: &asked::Subtopology) -> Subtopology {
+    let names = |names: &[StrBytes]| names.iter().map(|name| name.to_string()).collect();
+    let group = |group: &asked::CopartitionGroup| CopartitionGroup {
+        source_topics: group.source_topics.clone(),
+        source_patterns: group.source_topic_regex.clone(),
+        repartition_sources: group.repartition_source_topics.clone(),
+    };
+    Subtopology {
+        id: part.subtopology_id.as_str().into(),
+        source_topics: names(&part.source_topics),
+        source_patterns: names(&part.source_topic_regex),
+        changelogs: part.state_changelog_topics.iter().map(internal_topic).collect(),
+        repartition_sinks: names(&part.repartition_sink_topics),
+        repartition_sources: part.repartition_source_topics.iter().map(internal_topic).collect(),
+        copartition_groups: part.copartition_groups.iter().map(group).collect(),
+    }
+}
+
+fn internal_topic(topic: &asked::TopicInfo) -> InternalTopic {
+    InternalTopic {
+        name: topic.name.to_string(),
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        configs: pairs(&topic.topic_configs),
+    }
+}
+
+fn pairs(pairs: &[asked::KeyValue]) -> Pairs {
+    pairs.iter().map(|pair| (pair.key.to_string(), pair.value.to_string())).collect()
+}
+
+/// One more than a group can have is enough to be refused.
+fn tasks(lists: &[asked::TaskIds]) -> Vec<Task> {
+    let tasks = lists.iter().flat_map(|list| {
+        let subtopology: Arc<str> = list.subtopology_id.as_str().into();
+        list.partitions
+            .iter()
+            .map(move |partition| Task { subtopology: subtopology.clone(), partition: *partition })
+    });
+    tasks.take(MAX_TASKS + 1).collect()
+}
+
+/// The coordinator keeps them, so there is a limit. They only tell where a task is best placed.
+fn offsets(list: &[asked::TaskOffset]) -> Result<TaskOffsets, Refusal> {
+    let mut offsets = TaskOffsets::new();
+    for asked::TaskOffset { subtopology_id, partition, offset } in list.iter().take(MAX_TASKS) {
+        let id = subtopology_id.as_str();
+        if offsets.insert(Task { subtopology: id.into(), partition: *partition }, *offset).is_some() {
+            let message = format!(
+                "Task offsets contain a duplicate entry for subtopology {id} and partition {partition}."
+            );
+            return Err(Refusal { error: Error::InvalidRequest, message });
+        }
+    }
+    Ok(offsets)
+}
+
+pub fn response(heartbeat: Heartbeat) -> StreamsGroupHeartbeatResponse {
+    let [active_tasks, standby_tasks, warmup_tasks] = Role::ALL.map(|role| {
+        let lists = by_subtopology(heartbeat.tasks.as_ref()?, role).into_iter();
+        Some(
+            lists.map(|(id, partitions)| told::TaskIds { subtopology_id: text(&**id), partitions }).collect(),
+        )
+    });
+    let status = heartbeat
+        .status
+        .into_iter()
+        .map(|status| told::Status { status_code: status.code as i8, status_detail: text(status.detail) });
+    StreamsGroupHeartbeatResponse {
+        member_id: text(heartbeat.member_id),
+        member_epoch: heartbeat.member_epoch,
+        heartbeat_interval_ms: heartbeat.interval_ms,
+        task_offset_interval_ms: heartbeat.task_offset_interval_ms,
+        acceptable_recovery_lag: heartbeat.acceptable_lag.unwrap_or(-1),
+        status: Some(status.collect()),
+        active_tasks,
+        standby_tasks,
+        warmup_tasks,
+        topology_description_required: heartbeat.wants_description,
+        endpoint_information_epoch: heartbeat.endpoints_epoch,
+        partitions_by_user_endpoint: heartbeat.endpoints.map(|all| all.into_iter().map(endpoint).collect()),
+        ..Default::default()
+    }
+}
+
+fn endpoint(
+    EndpointPartitions { endpoint, active, standby }: EndpointPartitions,
+) -> told::EndpointToPartitions {
+    let topics = |topics: Vec<(String, Vec<i32>)>| {
+        topics
+            .into_iter()
+            .map(|(name, partitions)| told::TopicPartition { topic: text(name), partitions })
+            .collect()
+    };
+    told::EndpointToPartitions {
+        user_endpoint: told::Endpoint { host: text(endpoint.host), port: endpoint.port },
+        active_partitions: topics(active),
+        standby_partitions: topics(standby),
+    }
+}

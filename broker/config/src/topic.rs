@@ -81,6 +81,7 @@ impl TopicConfig {
                 file_delete_delay: settings.get::<Duration>("file.delete.delay.ms"),
                 message_timestamp_type: timestamp_type,
                 producer_id_expiration_ms: broker.producer_id_expiration_ms,
+                tiered: settings.tier().enabled,
             },
         }
     }

@@ -48,6 +48,8 @@ pub struct LogConfig {
     pub message_timestamp_type: TimestampType,
     /// `producer.id.expiration.ms` (a broker setting): idle producers are forgotten after it.
     pub producer_id_expiration_ms: i64,
+    /// `remote.storage.enable`: batches may leave the disk while their producer still waits for the answer.
+    pub tiered: bool,
 }
 
 /// Kafka's topic settings of tiered storage (KIP-405, KIP-950, KIP-1241), with what stands for another setting resolved.
@@ -106,6 +108,7 @@ impl Default for LogConfig {
             file_delete_delay: Duration::from_secs(60),
             message_timestamp_type: TimestampType::CreateTime,
             producer_id_expiration_ms: 24 * HOUR_MS,
+            tiered: false,
         }
     }
 }

@@ -90,7 +90,7 @@ impl Log {
     /// The producers as they were at `offset`, in the form of a `.snapshot` file; as they are now where no snapshot was kept.
     pub fn producers_at(&self, offset: i64) -> Vec<u8> {
         let kept = fs::read_small(&snapshots::path(&self.shared.dir, offset)).ok().flatten();
-        kept.unwrap_or_else(|| self.producers.to_snapshot())
+        kept.unwrap_or_else(|| self.producers.to_snapshot_with_recent_batches())
     }
 
     /// Where the first segment begins, if the log may not know the producers that wrote before it.
@@ -107,7 +107,7 @@ impl Log {
         let found = ProducerState::from_snapshot(snapshot, now_ms, expiration_ms).unwrap_or_default();
         let earlier = found.settled_before(first);
         // A truncation goes back to this one, and the next start knows by it that nothing is lacking.
-        self.snapshots.put(&self.shared.dir, first, &earlier.to_snapshot());
+        self.snapshots.put(&self.shared.dir, first, &earlier.to_snapshot_with_recent_batches());
         self.producers.add_earlier(earlier);
         self.take_snapshot(self.log_end_offset());
     }

@@ -22,15 +22,7 @@ impl ProducerState {
                 Entry::Vacant(unknown) => {
                     unknown.insert(before);
                 }
-                // The log has nothing of it but a marker, which tells no sequence.
-                Entry::Occupied(mut known) => {
-                    let known = known.get_mut();
-                    if let (None, Some(last)) = (known.last(), before.last())
-                        && known.epoch == before.epoch
-                    {
-                        known.add(before.epoch, *last);
-                    }
-                }
+                Entry::Occupied(mut known) => known.get_mut().add_earlier_batches(&before),
             }
         }
     }

@@ -79,7 +79,8 @@ impl Default for ProducerEntry {
 }
 
 impl ProducerEntry {
-    fn batches(&self) -> &[BatchMetadata] {
+    /// The last batches, the oldest first.
+    pub(super) fn batches(&self) -> &[BatchMetadata] {
         self.recent.get(..self.kept).unwrap_or_default()
     }
 
@@ -159,6 +160,20 @@ impl ProducerEntry {
             self.kept = self.kept.saturating_add(1);
         }
         self.last_timestamp = batch.timestamp;
+    }
+
+    /// Puts the batches that `before` knows in front of those known here, as far as there is room.
+    pub(super) fn add_earlier_batches(&mut self, before: &ProducerEntry) {
+        if before.epoch != self.epoch {
+            return;
+        }
+        let own = self.clone();
+        let first = own.batches().first().map_or(i64::MAX, BatchMetadata::first_offset);
+        self.kept = 0;
+        for batch in before.batches().iter().filter(|batch| batch.last_offset < first).chain(own.batches()) {
+            self.add(own.epoch, *batch);
+        }
+        self.last_timestamp = own.last_timestamp;
     }
 
     /// A producer as a snapshot tells it: with its newest batch alone.

@@ -1,5 +1,5 @@
 //! Producer snapshots in Kafka's format (ProducerSnapshot, version 1): version, CRC-32C of what follows,
-//! entries of fixed size.
+//! entries of fixed size. Tiered logs have a version of their own, with an entry for each of a producer's last batches.
 
 use milena_records::crc32c;
 
@@ -9,6 +9,8 @@ use super::{
 };
 
 const VERSION: i16 = 1;
+/// Far from the numbers that Kafka will use.
+const VERSION_WITH_RECENT_BATCHES: i16 = 0x4d01;
 /// Version (2), CRC (4); the CRC covers what comes after.
 const CRC_END: usize = 6;
 /// Producer id, epoch, last sequence, last offset, offset delta, timestamp, coordinator epoch, first offset of
@@ -16,27 +18,41 @@ const CRC_END: usize = 6;
 const ENTRY_LEN: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
 impl ProducerState {
-    /// The content of a `.snapshot` file.
+    /// The content of a `.snapshot` file as Kafka writes it: each producer with its last batch.
     pub fn to_snapshot(&self) -> Vec<u8> {
+        self.write_snapshot(VERSION, 1)
+    }
+
+    /// The same with every batch that a producer may send again, for a log whose records leave the disk before it does.
+    pub fn to_snapshot_with_recent_batches(&self) -> Vec<u8> {
+        self.write_snapshot(VERSION_WITH_RECENT_BATCHES, usize::MAX)
+    }
+
+    fn write_snapshot(&self, version: i16, most_batches: usize) -> Vec<u8> {
+        let none = [BatchMetadata { last_sequence: -1, last_offset: -1, ..Default::default() }];
         let mut body = Vec::with_capacity(ENTRY_LEN.saturating_mul(self.producers.len()).saturating_add(4));
-        body.extend(i32::try_from(self.producers.len()).unwrap_or(i32::MAX).to_be_bytes());
+        body.extend(0i32.to_be_bytes());
+        let mut count = 0i32;
         for (producer_id, entry) in &self.producers {
-            let last = entry.last().copied().unwrap_or(BatchMetadata {
-                last_sequence: -1,
-                last_offset: -1,
-                ..Default::default()
-            });
-            body.extend(producer_id.to_be_bytes());
-            body.extend(entry.epoch.to_be_bytes());
-            body.extend(last.last_sequence.to_be_bytes());
-            body.extend(last.last_offset.to_be_bytes());
-            body.extend(last.offset_delta.to_be_bytes());
-            body.extend(entry.last_timestamp.to_be_bytes());
-            body.extend(entry.coordinator_epoch.to_be_bytes());
-            body.extend(entry.current_txn_first_offset.unwrap_or(-1).to_be_bytes());
+            let batches = if entry.batches().is_empty() { &none } else { entry.batches() };
+            for (behind, batch) in batches.iter().rev().take(most_batches).enumerate().rev() {
+                let timestamp = if behind == 0 { entry.last_timestamp } else { batch.timestamp };
+                body.extend(producer_id.to_be_bytes());
+                body.extend(entry.epoch.to_be_bytes());
+                body.extend(batch.last_sequence.to_be_bytes());
+                body.extend(batch.last_offset.to_be_bytes());
+                body.extend(batch.offset_delta.to_be_bytes());
+                body.extend(timestamp.to_be_bytes());
+                body.extend(entry.coordinator_epoch.to_be_bytes());
+                body.extend(entry.current_txn_first_offset.unwrap_or(-1).to_be_bytes());
+                count = count.saturating_add(1);
+            }
+        }
+        if let Some(place) = body.first_chunk_mut() {
+            *place = count.to_be_bytes();
         }
         let mut bytes = Vec::with_capacity(body.len().saturating_add(CRC_END));
-        bytes.extend(VERSION.to_be_bytes());
+        bytes.extend(version.to_be_bytes());
         bytes.extend(crc32c(&body).to_be_bytes());
         bytes.extend(body);
         bytes
@@ -47,7 +63,7 @@ impl ProducerState {
         let mut cursor = Cursor(bytes);
         let version = i16::from_be_bytes(cursor.take()?);
         let crc = u32::from_be_bytes(cursor.take()?);
-        if version != VERSION || crc != crc32c(cursor.0) {
+        if ![VERSION, VERSION_WITH_RECENT_BATCHES].contains(&version) || crc != crc32c(cursor.0) {
             return None;
         }
         let count = usize::try_from(i32::from_be_bytes(cursor.take()?)).ok()?;
@@ -56,7 +72,13 @@ impl ProducerState {
         }
         let mut state = ProducerState::default();
         for _ in 0..count {
-            let (producer_id, entry) = read_entry(&mut cursor)?;
+            let (producer_id, mut entry) = read_entry(&mut cursor)?;
+            if version == VERSION_WITH_RECENT_BATCHES
+                && let Some(before) = state.producers.remove(&producer_id)
+            {
+                before.current_txn_first_offset.and_then(|first| state.ongoing.remove(&first));
+                entry.add_earlier_batches(&before);
+            }
             let open = entry.current_txn_first_offset;
             // No snapshot has a producer twice, nor two transactions that begin at one offset.
             let twice = open.is_some_and(|first| state.ongoing.insert(first, producer_id).is_some());

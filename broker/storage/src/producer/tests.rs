@@ -172,10 +172,38 @@ fn idle_producers_expire_but_not_within_a_transaction() {
     assert!(state.is_empty());
 }
 
+/// Where the batch with that sequence is found, which is sent again.
+fn offset_of_repeated(state: &ProducerState, sequence: i32) -> Option<i64> {
+    match state.check(&header(0, sequence, 1), Origin::Client) {
+        Ok(Check::Duplicate { base_offset, .. }) => Some(base_offset),
+        _ => None,
+    }
+}
+
+#[test]
+fn the_snapshot_of_a_tiered_log_knows_all_five_batches_again() {
+    let state = written(&[(0, 0, 1), (0, 1, 1), (0, 2, 1), (0, 3, 1), (0, 4, 1), (0, 5, 1)]);
+    let read = ProducerState::from_snapshot(&state.to_snapshot_with_recent_batches(), 1000, 1000).unwrap();
+    let found = [0, 1, 2, 5].map(|sequence| offset_of_repeated(&read, sequence));
+    assert_eq!(found, [None, Some(101), Some(102), Some(105)]);
+}
+
+#[test]
+fn a_log_that_begins_amid_five_batches_learns_the_earlier_ones() {
+    let mut state = ProducerState::default();
+    state.update(&header(0, 4, 1), 104);
+    state.update(&header(0, 5, 1), 105);
+    state.add_earlier(written(&[(0, 0, 1), (0, 1, 1), (0, 2, 1), (0, 3, 1)]));
+    let found = [0, 1, 3, 5].map(|sequence| offset_of_repeated(&state, sequence));
+    assert_eq!(found, [None, Some(101), Some(103), Some(105)]);
+    assert_eq!(state.check(&header(0, 6, 1), Origin::Client), Ok(Check::New));
+}
+
 proptest! {
     #[test]
     fn a_snapshot_tells_all_but_older_batches(
         batches in prop::collection::vec((0..20i64, 0..3i16, 0..1000i32, 1..9i32, any::<bool>()), 0..40),
+        is_tiered: bool,
     ) {
         let mut state = ProducerState::default();
         let mut offset = 0;
@@ -184,7 +212,7 @@ proptest! {
             state.update(&if txn { transactional(batch) } else { batch }, offset);
             offset += i64::from(records);
         }
-        let bytes = state.to_snapshot();
+        let bytes = if is_tiered { state.to_snapshot_with_recent_batches() } else { state.to_snapshot() };
         let read = ProducerState::from_snapshot(&bytes, 1000, 1000).unwrap();
         let sorted = |state: &ProducerState| {
             let mut active: Vec<ActiveProducer> = state.active().collect();

@@ -4,6 +4,9 @@ use std::{env, path::Path, process::ExitCode};
 
 use milena_broker::{cli::Cli, logging, memory, run};
 
+#[global_allocator]
+static HEAP: milena_system::Heap = milena_system::Heap;
+
 fn main() -> ExitCode {
     // An image has one file for both programs: most of what is in them is the same.
     if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with("milena")) {

@@ -3,6 +3,7 @@
 import contextlib
 import shutil
 import signal
+import socketserver
 import struct
 import threading
 import time
@@ -372,6 +373,24 @@ def test_a_source_that_is_away_and_comes_back_as_another(own_broker, name):
         here.tells("SourceMadeAnew")
         wait.until(lambda: here.metric("milena_mirror_stopped_partitions", topic=name), "the partition to stop")
         assert batches(here, name) == kept
+
+
+def test_a_source_that_announces_more_than_any_memory_holds():
+    class Boasting(socketserver.StreamRequestHandler):
+        def handle(self):
+            request = self.rfile.read(int.from_bytes(self.rfile.read(4), "big"))
+            # To ApiVersions: its correlation id, no error, and four billion APIs.
+            answer = request[4:8] + b"\0\0" + b"\xff\xff\xff\xff\x0f"
+            self.wfile.write(struct.pack(">i", len(answer)) + answer)
+            self.rfile.read()
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Boasting) as source:
+        threading.Thread(target=source.serve_forever, daemon=True).start()
+        try:
+            with Mirroring(f"127.0.0.1:{source.server_address[1]}", config=SMALL) as here:
+                wait.until(lambda: "the answer of" in str(here.status()), "a condition that names the answer")
+        finally:
+            source.shutdown()
 
 
 @pytest.mark.long

@@ -192,6 +192,8 @@ pub fn set_unsent_limit(_: &impl AsFd, _bytes: u32) -> io::Result<()> {
 /// Has the reader woken for each packet.
 pub fn wake_reader_at(_: impl AsFd, _bytes: usize) {}
 
+pub use std::alloc::System as Heap;
+
 /// Leaves the allocator as it is.
 pub fn share_heaps() {}
 

@@ -43,11 +43,11 @@ pub(super) fn replicas_of<'a>(
     mirror: &'a Mirror,
     view: &'a View,
 ) -> impl Iterator<Item = &'a Arc<Partition>> {
-    view.hosted.replicas().filter(|replica| {
-        view.image
-            .topic_by_id(replica.topic_id)
-            .is_some_and(|topic| topic.mirror.as_ref() == Some(&mirror.name))
-    })
+    view.hosted.replicas().filter(move |replica| is_of_mirror(mirror, view, replica))
+}
+
+fn is_of_mirror(mirror: &Mirror, view: &View, replica: &Partition) -> bool {
+    view.image.topic_by_id(replica.topic_id).is_some_and(|topic| topic.mirror.as_ref() == Some(&mirror.name))
 }
 
 /// Works for as long as the mirror lives.
@@ -132,6 +132,14 @@ impl Keeper {
     /// Followers hold, too, for they may lead next. A hold outlasts the phase, as the plan may say Following before the
     /// partition's state does.
     fn hold_writes(&mut self, plan: &MirrorPlan, view: &View) {
+        // A topic that leaves the mirror during a round never follows, so nothing else would end its hold.
+        self.held.retain(|replica| {
+            let stays = is_of_mirror(&self.mirror, view, replica);
+            if !stays {
+                replica.hold_writes(Hold::Nothing);
+            }
+            stays
+        });
         if plan.phase == Phase::Returning {
             let now = steady_ms();
             let lasts = now - *self.returning_since.get_or_insert(now);

@@ -8,10 +8,12 @@ import time
 import pytest
 
 from harness import wait, wire
-from harness.mirror import NAME, Mirroring, offset
+from harness.mirror import LATEST, LIST_OFFSETS, NAME, Mirroring, offset
+from harness.records import Record
 
 pytestmark = pytest.mark.own_broker
 
+LEADER_NOT_AVAILABLE = 5
 SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 
 
@@ -86,6 +88,26 @@ def test_a_mirror_that_is_deleted_and_made_again(own_broker, admin_of):
         here.apply(serving="Source")
         here.tells("SourceNotInStep")
         assert (write(here, "orders"), offset(own_broker, "orders")) == (3, 2)
+
+
+@pytest.mark.long
+def test_streams_is_told_no_end_of_a_changelog_that_is_behind(own_broker, admin_of):
+    there, topic = admin_of(own_broker), "counts-changelog"
+    there.create(topic)
+    for _ in range(3):
+        there.produce(topic, [Record(bytes(100_000))])
+
+    def end_for_streams():
+        """The error code and the offset."""
+        asked = struct.pack(">ibi", -1, 0, 1) + wire.string(topic) + struct.pack(">iiq", 1, 0, LATEST)
+        with wire.Connection(here.bootstrap, client_id="counts-1-admin") as connection:
+            return struct.unpack(">h8xq", connection.ask(LIST_OFFSETS, 2, asked)[-18:])
+
+    with Mirroring(own_broker, config=SMALL, bytesPerSecond=1) as here:
+        wait.until(lambda: offset(here, topic) == 1, "the first batch")
+        assert end_for_streams() == (LEADER_NOT_AVAILABLE, -1)
+        here.apply(bytesPerSecond=None)
+        assert wait.until(lambda: (told := end_for_streams())[0] == 0 and told) == (0, 3)
 
 
 @pytest.mark.long

@@ -20,6 +20,7 @@ use milena_replicas::{FoundOffset, Partition, PartitionError, Reach, View};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Call, request_wait};
+use crate::mirrors::{Mirrors, wait_for_source_end};
 
 /// From this version on answers carry leader epochs (KIP-320).
 const TELLS_EPOCH: i16 = 4;
@@ -57,6 +58,9 @@ const MANIFEST_WAIT: Duration = Duration::from_secs(1);
 /// How often it is looked whether it has.
 const LOOKS: Duration = Duration::from_millis(5);
 
+/// A mirrored changelog has so long to reach the source's end before Streams is told to ask again.
+const SOURCE_END_WAIT: Duration = Duration::from_secs(2);
+
 /// So many partitions of a request wait for the bucket at a time.
 const SIDE_BY_SIDE: usize = 16;
 
@@ -74,7 +78,7 @@ struct Asking {
 }
 
 /// Answers one request.
-pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let view = call.node.view();
     let asking = Asking {
         version: call.head.api_version,
@@ -98,7 +102,8 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
         let found = view.image.topic(&topic.name);
         let may = call.is_allowed(AclOperation::Describe, AclResourceType::Topic, &topic.name);
         let (twice, view) = (&repeated(&topic.partitions), &*view);
-        let look = |asked| look(asking, view, found, asked, may, twice);
+        let caught_up_by = restores_state(call, &topic.name).then_some(mirrors);
+        let look = |asked| look(asking, view, found, asked, may, twice, caught_up_by);
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
         for some in topic.partitions.chunks(if has_bucket { SIDE_BY_SIDE } else { 1 }) {
             match some {
@@ -119,7 +124,15 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
     ListOffsetsResponse::default().with_topics(topics)
 }
 
-/// The answer for one partition of a topic that the client `may` describe, and of which it names some `twice`.
+/// Whether Kafka Streams asks for a changelog, by the names that it gives its topics and clients. It takes the records up to
+/// the end for all of a task's state, and goes on from the group's offsets: those of a mirror's group are the source's.
+fn restores_state(call: &Call, topic: &str) -> bool {
+    let client = call.head.client_id.as_deref().unwrap_or_default();
+    topic.ends_with("-changelog") && (client.ends_with("-admin") || client.ends_with("-restore-consumer"))
+}
+
+/// The answer for one partition of a topic that the client `may` describe, and of which it names some `twice`. With
+/// `caught_up_by`, the end of a mirrored partition is not told while it is behind the source's.
 async fn look(
     asking: Asking,
     view: &View,
@@ -127,6 +140,7 @@ async fn look(
     asked: &ListOffsetsPartition,
     may: bool,
     twice: &HashSet<i32>,
+    caught_up_by: Option<&Mirrors>,
 ) -> Result<Vec<FoundOffset>, PartitionError> {
     let index = asked.partition_index;
     if !may {
@@ -137,7 +151,9 @@ async fn look(
     }
     let late =
         |_| PartitionError::new(index, ResponseError::RequestTimedOut, "the bucket has not answered in time");
-    timeout_at(asking.began + asking.timeout, find(asking, view, topic, asked)).await.map_err(late)?
+    timeout_at(asking.began + asking.timeout, find(asking, view, topic, asked, caught_up_by))
+        .await
+        .map_err(late)?
 }
 
 fn answer(version: i16, index: i32, found: &FoundOffset) -> ListOffsetsPartitionResponse {
@@ -190,6 +206,7 @@ async fn find(
     view: &View,
     topic: Option<&Arc<Topic>>,
     asked: &ListOffsetsPartition,
+    caught_up_by: Option<&Mirrors>,
 ) -> Result<Vec<FoundOffset>, PartitionError> {
     let unknown = || {
         PartitionError::new(
@@ -215,6 +232,9 @@ async fn find(
     }
     if !any_replica {
         replica.check_leads()?;
+    }
+    if let Some(mirrors) = caught_up_by.filter(|_| time == LATEST && replica.is_mirrored()) {
+        Box::pin(wait_for_source_end(mirrors, &replica, began + SOURCE_END_WAIT)).await?;
     }
     if version == 0 {
         return before(&replica, reach, asked);

@@ -105,7 +105,7 @@ macro_rules! is_unstable {
 
 apis! {
     Fetch 0..=18 FetchRequest => fetch::handle(fetch_sessions) as records, needs [Read Topic];
-    ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(), needs [Describe Topic];
+    ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(mirrors), needs [Describe Topic];
     Metadata 0..=13 MetadataRequest => metadata::handle(peers, mirrors),
         needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
     OffsetCommit 0..=9 OffsetCommitRequest => offset_commit::handle(coordinators, mirrors),

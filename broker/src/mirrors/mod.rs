@@ -13,7 +13,7 @@ use milena_crds::mirror::{MirrorPlans, MirrorReport};
 use tokio::{sync::watch, task::JoinSet};
 
 pub use mirror::Mirror;
-pub use records::{Admission, Outgoing, Passage, Passed, Relay, Terms};
+pub use records::{Admission, Outgoing, Passage, Passed, Relay, Terms, wait_for_source_end};
 pub use topics::{ask::PEER_SETTING, pass_on::TopicPassage};
 
 use crate::{coordinators::Coordinators, node::Node};

@@ -27,6 +27,7 @@ use milena_mirror::records::Fault;
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::Notify, task::JoinSet};
 
+pub use ends::wait_for_source_end;
 pub use relay::{Admission, Outgoing, Passage, Passed, Relay, Terms};
 
 use super::Mirror;

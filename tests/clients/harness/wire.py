@@ -62,7 +62,8 @@ class Connection:
 
     Requests have header version 1, so only inflexible versions can be asked."""
 
-    def __init__(self, bootstrap):
+    def __init__(self, bootstrap, client_id="tests"):
+        self.client_id = client_id
         host, port = bootstrap.split(",")[0].split(":")
         self.socket = socket.create_connection((host, int(port)), wait.PATIENCE)
 
@@ -73,7 +74,7 @@ class Connection:
         self.socket.close()
 
     def ask(self, api, version, body, correlation=7):
-        head = struct.pack(">hhi", api, version, correlation) + string("tests")
+        head = struct.pack(">hhi", api, version, correlation) + string(self.client_id)
         self.socket.sendall(struct.pack(">i", len(head + body)) + head + body)
         (size,) = struct.unpack(">i", self.read(4))
         answer = self.read(size)

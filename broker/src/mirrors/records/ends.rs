@@ -7,16 +7,19 @@ use std::{
 };
 
 use futures::future::join_all;
-use kafka_protocol::messages::{
-    BrokerId, FetchRequest, ListOffsetsRequest,
-    fetch_request::{FetchPartition, FetchTopic},
-    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        BrokerId, FetchRequest, ListOffsetsRequest,
+        fetch_request::{FetchPartition, FetchTopic},
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    },
 };
 use milena_admin::Connection;
 use milena_crds::{mirror::Phase, partition::PartitionKey};
 use milena_mirror::records::{Fault, Sighting};
-use milena_replicas::Partition;
-use tokio::time::sleep;
+use milena_replicas::{Partition, PartitionError};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     Mirror, fault_of_code,
@@ -27,6 +30,7 @@ use super::{
     slot::{LogOf, Slot},
     topic_name,
 };
+use crate::mirrors::Mirrors;
 
 /// What ListOffsets takes in place of a time.
 pub(super) const LATEST: i64 = -1;
@@ -97,6 +101,45 @@ async fn ask_leader_for_cut(link: &Link, slots: &[(Arc<Slot>, u64, i32)], round:
             status.asked_end = Some((round, *end));
         }
     }
+}
+
+/// Waits until a mirrored partition has committed all that the source has now.
+///
+/// # Errors
+/// It has not by `deadline`; clients ask again after this one.
+pub async fn wait_for_source_end(
+    mirrors: &Mirrors,
+    replica: &Partition,
+    deadline: Instant,
+) -> Result<(), PartitionError> {
+    let Some(mirror) = replica.state().mirror.as_deref().and_then(|name| mirrors.get(name)) else {
+        return Ok(());
+    };
+    let reached = async {
+        let mut end = None;
+        while replica.is_mirrored() {
+            if end.is_none() {
+                end = ask_source_end(&mirror, replica).await;
+            }
+            if end.is_some_and(|end| replica.high_watermark() >= end) {
+                break;
+            }
+            sleep(CUT_INTERVAL * 4).await;
+        }
+    };
+    let message = "the partition lacks records of the mirror's source";
+    let behind = |_| PartitionError::new(replica.index, ResponseError::LeaderNotAvailable, message);
+    timeout_at(deadline, reached).await.map_err(behind)
+}
+
+/// None where the partition does not follow, or the source does not tell.
+async fn ask_source_end(mirror: &Mirror, replica: &Partition) -> Option<i64> {
+    let slot = mirror.records.slots.read().get(&replica.key()).cloned()?;
+    let route = slot.status.lock().sure_route().cloned()?;
+    let connection = route.link.cluster.broker(route.link.broker).await.ok()?;
+    let asked = [(key_of(replica), route.leader_epoch)];
+    let mut ends = list_offsets(&connection, &asked, LATEST).await.ok()?;
+    ends.remove(&key_of(replica))?.ok()
 }
 
 fn key_of(replica: &Partition) -> Key {
@@ -203,7 +246,7 @@ impl Watch {
                     continue;
                 };
                 let Some(seen) = self.seen.get_mut(&replica.key()) else { continue };
-                if data.error_code == kafka_protocol::ResponseError::OffsetOutOfRange.code() {
+                if data.error_code == ResponseError::OffsetOutOfRange.code() {
                     *seen = Sighting::SameBelow(*end);
                 } else {
                     seen.on_records(&data.records.unwrap_or_default(), &LogOf(replica));

@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import socket
 import stat
 import time
 
@@ -108,6 +109,24 @@ def test_streams_is_told_no_end_of_a_changelog_that_is_behind(own_broker, admin_
         assert end_for_streams() == (LEADER_NOT_AVAILABLE, -1)
         here.apply(bytesPerSecond=None)
         assert wait.until(lambda: (told := end_for_streams())[0] == 0 and told) == (0, 3)
+
+
+@pytest.mark.long
+def test_leaders_are_found_behind_two_silent_addresses(own_broker, admin_of):
+    admin_of(own_broker).create("orders")
+    ports = [wait.free_ports() for _ in range(2)]
+    addresses = ",".join([*(f"127.0.0.1:{port}" for port in ports), own_broker.bootstrap])
+    with Mirroring(addresses, config=SMALL, groups=[]) as here, contextlib.ExitStack() as stack:
+        write(own_broker, "orders")
+        here.has(own_broker, "orders")
+        # They take connections from now on, and say nothing.
+        for port in ports:
+            stack.enter_context(socket.create_server(("127.0.0.1", port)))
+        own_broker.kill()
+        here.tells("SourceUnreachable")
+        own_broker.start()
+        write(own_broker, "orders")
+        here.has(own_broker, "orders")
 
 
 @pytest.mark.long

@@ -152,6 +152,8 @@ impl SourceTopics {
         let names: Vec<&str> =
             replicas.map(|replica| &*replica.topic).collect::<BTreeSet<_>>().into_iter().collect();
         let cluster = mirror.source().await.map_err(|error| fault_of(&error))?;
+        // Outside of the limit: two silent addresses would use it up each time, before one that answers is tried.
+        cluster.entrance().await.map_err(|error| fault_of(&error))?;
         let Ok(answer) = timeout(METADATA_TIMEOUT, cluster.metadata(&Topics::Named(&names))).await else {
             cluster.leave_entrance();
             return Err(Fault::Unreachable(format!(

@@ -14,7 +14,7 @@ from harness import streams, venvs, wait
 from harness.broker import Broker
 from harness.clients import BY_NAME
 from harness.driver import DRIVERS
-from harness.mirror import ApacheKafka, Mirroring
+from harness.mirror import ApacheKafka, Mirroring, three_apache_kafkas
 from test_streams import await_outputs, nothing_missing_nothing_twice, send
 
 pytestmark = pytest.mark.own_broker
@@ -162,6 +162,39 @@ def test_applications_move_one_by_one_and_notice_no_cut(release, admin_of, name)
 
         kill_and_start(here)
         all_get_on(every)
+        for one in every:
+            if PROGRESS[one.role] != "read":
+                one.stop()
+        records = admin_of(here).read_all(name, PARTITIONS)
+        account(every, {(one.partition, one.offset): one.value.decode() for one in records})
+
+
+@pytest.mark.long
+def test_a_move_from_three_brokers_whose_leaders_and_coordinators_move(admin_of, name):
+    with contextlib.ExitStack() as stack:
+        stays, second, third = stack.enter_context(three_apache_kafkas("4.4.0"))
+        admin_of(stays).call("create_topic", topic=name, partitions=len(PARTITIONS), replicas=3)
+        every = [Application(role, number, name, stays) for role in PROGRESS for number in (0, 1)]
+        stack.callback(lambda: [one.process.kill() for one in every])
+        all_get_on(every)
+
+        # The mirror begins at the brokers that are killed.
+        addresses = ",".join(one.bootstrap for one in (second, third, stays))
+        here = stack.enter_context(Mirroring(addresses, brokers=3, config=SETTINGS))
+        here.is_ready()
+        for one in every:
+            one.move_to(here)
+        all_get_on(every)
+        second.kill()
+        all_get_on(every)
+        second.start()
+        here.is_ready()
+        third.kill()
+        here.cut()
+        for server in (stays, second):
+            server.kill()
+        all_get_on(every)
+
         for one in every:
             if PROGRESS[one.role] != "read":
                 one.stop()

@@ -42,6 +42,11 @@ transaction.state.log.min.isr=1
 group.initial.rebalance.delay.ms=0
 log.cleaner.backoff.ms=500
 """
+BROKER_ONLY = """
+process.roles=broker
+listeners=PLAINTEXT://127.0.0.1:{port}
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
+"""
 
 
 class Mirroring(Broker):
@@ -224,6 +229,28 @@ def _scalar(text, lines, indent):
         return text
 
 
+def new_cluster_id():
+    """Any 16 bytes in Base64 are one."""
+    return os.urandom(11).hex()[:21] + "A"
+
+
+@contextlib.contextmanager
+def three_apache_kafkas(release):
+    """The brokers of one cluster with KRaft. The first is its controller, too."""
+    replicated = "offsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=3\n"
+    brokers, cluster = [ApacheKafka(release, replicated) for _ in range(3)], new_cluster_id()
+    first = brokers[0]
+    with contextlib.ExitStack() as stack:
+        for number, one in enumerate(brokers):
+            one.cluster, one.node = cluster, first.node + number
+            if one is not first:
+                one.more += BROKER_ONLY + f"controller.quorum.voters={first.node}@127.0.0.1:{first.port + 1}\n"
+            stack.enter_context(one)
+        with wire.Connection(first.bootstrap) as connection:
+            wait.until(lambda: connection.ask(wire.METADATA, 1, bytes(4))[:4] == struct.pack(">i", 3), "three brokers")
+        yield brokers
+
+
 class ApacheKafka(kafka.Kafka):
     """One broker of a release, or of the tools' own, that keeps its port when it starts again.
 
@@ -232,7 +259,7 @@ class ApacheKafka(kafka.Kafka):
     def __init__(self, release=None, more=""):
         super().__init__(more=more)
         self.release, self.port = release, wait.free_ports(3)
-        self.spare = self.port + 2
+        self.spare, self.cluster = self.port + 2, None
         self.zookeeper = ZooKeeper() if release == "1.1.0" else None
 
     def __enter__(self):
@@ -255,8 +282,7 @@ class ApacheKafka(kafka.Kafka):
         properties = self.root / "server.properties"
         properties.write_text(settings.format(node=self.node, data=self.data_dir, zookeeper=zookeeper, **ports))
         if not self.zookeeper and not self.data_dir.exists():
-            # Any 16 bytes in Base64 are a cluster's id.
-            cluster = os.urandom(11).hex()[:21] + "A"
+            cluster = self.cluster or new_cluster_id()
             formatted = self._spawn("kafka.tools.StorageTool", "format", "-t", cluster, "-c", properties)
             assert formatted.wait(wait.PATIENCE) == 0, self.output()
         self.begun = len(self.output())

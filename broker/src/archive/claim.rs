@@ -11,12 +11,13 @@ use milena_archive::{
     bucket::{BucketError, Location},
     catalog::{Beginning, Catalog, Claim, Filter, find_moment},
 };
-use milena_control::private_file;
+use milena_control::{cluster::Topic, private_file};
+use milena_crds::partition::Member;
 use tokio::{task::block_in_place, time::sleep};
 use tracing::warn;
 
 use super::{Claimed, RETRY_DELAY, Storage};
-use crate::{coordinators::OFFSETS_TOPIC, node::Node};
+use crate::{coordinators::OFFSETS_TOPIC, disks::generation, node::Node};
 
 /// In the first log directory: the URL and the claim.
 const FILE: &str = "object-storage";
@@ -103,7 +104,9 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
 /// What a new cluster begins with. One that has served clients begins with nothing, whatever it is told now.
 async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginning>, BucketError> {
     let args = &storage.args;
-    let has_served = has_logs(node) || node.control.image().borrow().topic(OFFSETS_TOPIC).is_some();
+    let me = Member { broker: node.id, generation: generation(&node.dirs) };
+    let offsets = node.control.image().borrow().topic(OFFSETS_TOPIC).cloned();
+    let has_served = has_logs(node) || offsets.is_some_and(|topic| !was_placed_on(&topic, me));
     let Some(url) = args.origin().filter(|_| !has_served) else { return Ok(None) };
     let origin = storage.ungated.at(url).map_err(BucketError::Denied)?.read_only();
     let catalog_ms = find_moment(&origin, args.moment).await?;
@@ -121,6 +124,12 @@ async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginni
         topics,
         done: false,
     }))
+}
+
+/// Whether a topic counts on this broker's disk. While that has no logs, the topic's partitions were made only now: from a
+/// KafkaTopic that a deleted cluster of the same name has left.
+fn was_placed_on(topic: &Topic, me: Member) -> bool {
+    topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
 
 /// Reads the claim, and lets writes pass if it is this cluster's and the server obeys conditions.
@@ -145,5 +154,28 @@ pub(super) async fn keep(storage: &Storage, node: &Node) {
                 break;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_crds::partition::{Generation, PartitionState};
+
+    use super::*;
+
+    #[test]
+    fn a_topic_on_an_earlier_disk_or_on_other_brokers_is_not_new() {
+        let member = |broker, disk| Member { broker, generation: Generation { disk, unclean_starts: 0 } };
+        let topic = Topic {
+            id: uuid::Uuid::from_u128(1),
+            name: OFFSETS_TOPIC.into(),
+            config: Default::default(),
+            replicas: None,
+            partitions: vec![None, Some(PartitionState::create(vec![0], vec![member(0, 7)]).unwrap())],
+            mirror: None,
+            origin: None,
+        };
+        let placed = [member(0, 7), member(0, 8), member(1, 7)].map(|me| was_placed_on(&topic, me));
+        assert_eq!(placed, [true, false, false]);
     }
 }

@@ -119,7 +119,7 @@ pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
     (began.as_ref() != Some(&origin)).then(|| {
         format!(
             "only a new cluster can begin from {origin}, and this one has run before: make one with empty volumes (another \
-             --data-dir) and a new prefix"
+             --data-dir) and a new prefix, and without the KafkaPartitions that a deleted cluster of its name has left"
         )
     })
 }

@@ -121,6 +121,37 @@ def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_
     assert [path for method, path in proxy.requests if method != "GET" and f"{name}/" in path] == []
 
 
+@long
+def test_a_group_of_a_copy_is_not_beyond_its_end_while_production_goes_on(proxy, tiered, admin_of, name):
+    manifests, asked = [], set()
+
+    def production_goes_on(request, forward):
+        """The copy's leader finds the manifest of ten records; a look before or after it finds that of twenty."""
+        status, headers, body = forward(request)
+        if request.path.endswith("manifest.json"):
+            if "-copy/" in request.path:
+                asked.add(request.method)
+            elif request.method == "PUT":
+                manifests.append(request.body)
+            elif asked == {"GET"}:
+                body = earlier
+        return status, headers, body
+
+    proxy.fault = production_goes_on
+    production = tiered()
+    admin = admin_of(production)
+    admin.produce(admin.create("orders"), numbered(10, "early"))
+    wait_in_bucket(production, "orders", 10)
+    earlier = manifests[-1]
+    admin.produce("orders", numbered(10, "late"))
+    wait_in_bucket(production, "orders", 20)
+    admin.commit("readers", "orders", 0, 20)
+    next_moment(proxy.url(name), proxy.env())
+
+    admin = admin_of(tiered("-copy", "--copy-of", proxy.url(name)))
+    assert (len(admin.read_all("orders")), admin.committed("readers", "orders")) == (10, 10)
+
+
 def test_every_record_survives_faults_that_pass(proxy, tiered, admin_of):
     broker, met, count = tiered(), set(), itertools.count()
     turns = itertools.cycle(PASSING.items())

@@ -10,7 +10,7 @@ use std::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use milena_archive::{
-    bucket::BucketError,
+    bucket::{Bucket, BucketError},
     catalog::{Beginning, Catalog, Claim, GroupOffsets, Target, show_time},
     layout::PartitionFolder,
     manifest::Manifest,
@@ -24,10 +24,10 @@ use milena_control::{
 };
 use milena_crds::{KafkaUser, moves::Moves, settings::Config};
 use milena_replicas::View;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{OriginTopic, RETRY_DELAY, Storage, claim, has_turn, offsets};
+use super::{RETRY_DELAY, Storage, claim, has_turn, offsets};
 use crate::{broker::Broker, coordinators::OFFSETS_TOPIC, node::Node, topics};
 
 /// Brokers that wait read the claim so often.
@@ -248,10 +248,12 @@ async fn commit_offsets(
         .flat_map(|(name, partitions)| partitions.keys().map(|index| (name.clone(), *index)))
         .collect();
     let ends = stream::iter(read).map(|(name, index)| {
-        let origin = image.topic(&name).and_then(|topic| storage.origin_of(&name, topic.id));
+        let borrowing = image.topic(&name).filter(|topic| storage.origin_of(&name, topic.id).is_some());
+        let folder = borrowing.map(|topic| PartitionFolder { topic_id: topic.id, partition: index });
         async move {
-            let end =
-                restored_end(origin, index).await.map_err(|error| format!("{name}-{index}: {error}"))?;
+            let end = restored_end(&storage.bucket, folder)
+                .await
+                .map_err(|error| format!("{name}-{index}: {error}"))?;
             Ok::<_, String>(((name, index), end))
         }
     });
@@ -271,12 +273,19 @@ async fn commit_offsets(
     commits.buffer_unordered(AT_A_TIME).try_collect().await
 }
 
-/// The offset that the first record gets which is written to a partition here.
-async fn restored_end(origin: Option<OriginTopic>, partition: i32) -> Result<i64, String> {
-    let Some(origin) = origin else { return Ok(0) };
-    let found = Manifest::read(&origin.bucket, PartitionFolder { topic_id: origin.id, partition }).await;
-    let found = found.map_err(|error| error.to_string())?;
-    Ok(found.map_or(0, |(manifest, _)| manifest.end_at(origin.moment_ms.unwrap_or(i64::MAX))))
+/// The offset that the first record gets which is written to a partition here; no `folder`: it begins empty. Its own first
+/// manifest tells that, for the origin's may have grown since the leader read it.
+async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Result<i64, String> {
+    let Some(folder) = folder else { return Ok(0) };
+    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    while Instant::now() < deadline {
+        let found = Manifest::read(bucket, folder).await.map_err(|error| error.to_string())?;
+        if let Some((manifest, _)) = found {
+            return Ok(manifest.end());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Err("its leader has not written a manifest yet: see that broker's log".to_owned())
 }
 
 async fn change_settings(node: &Node, catalog: &Catalog, target: Target<'_>) -> Result<(), Refusal> {

@@ -129,6 +129,10 @@ impl Keeper {
             }
         }
         let is_new = version.is_none();
+        if is_new {
+            // Only the first manifests tell the objects of a lost one from leftovers.
+            self.sweep_at_ms = 0;
+        }
         let must_write = next != found
             || if is_new {
                 found.end() > log.start || (log.end == 0 && self.log.has_origin())

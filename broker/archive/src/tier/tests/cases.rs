@@ -264,6 +264,23 @@ async fn a_manifest_that_cannot_be_read_is_never_replaced() {
     }
 }
 
+#[tokio::test]
+async fn objects_stay_for_a_week_after_their_manifest_is_lost_under_its_leader() {
+    let bucket = Bucket::in_memory();
+    let (node, mut keeper) = filled(&bucket, 0, 2);
+    let mut policy = crate::tier::Policy { delete_delay_ms: 500, ..policy() };
+    settle(&mut keeper, &policy).await;
+    bucket.delete(&FOLDER.manifest()).await.unwrap();
+    let lost = names(&bucket).await;
+    fill(&node, 4);
+    for (days, left) in [(0, 2), (1, 2), (2, 2), (8, 0)] {
+        policy.now_ms = 1_000 + days * plan::DAY_MS;
+        settle(&mut keeper, &policy).await;
+        let there = names(&bucket).await;
+        assert_eq!(lost.iter().filter(|name| there.contains(name)).count(), left, "after {days} days");
+    }
+}
+
 #[test]
 fn a_segment_waits_as_long_as_the_topic_asks() {
     let sealed = |end| SealedSegment { end, bytes: 100, written_ms: 0, newest_ms: 0 };

@@ -121,13 +121,16 @@ impl Claim {
     /// See [`BucketError`].
     pub async fn check_unused(bucket: &Bucket) -> Result<(), BucketError> {
         let folders = bucket.folders("").await?;
-        match FOLDERS.iter().find(|own| folders.iter().any(|folder| folder == *own)) {
-            None => Ok(()),
-            Some(folder) => Err(BucketError::Denied(format!(
-                "{}/{folder} is there already: a copy needs a prefix that nothing else uses",
-                bucket.location()
-            ))),
+        for folder in FOLDERS {
+            // Where folders are real, those of a deleted copy may have stayed without objects.
+            if folders.iter().any(|there| there == folder) && !bucket.list(folder).await?.is_empty() {
+                return Err(BucketError::Denied(format!(
+                    "{}/{folder} is there already: a copy needs a prefix that nothing else uses",
+                    bucket.location()
+                )));
+            }
         }
+        Ok(())
     }
 }
 

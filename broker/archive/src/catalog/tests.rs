@@ -131,3 +131,16 @@ async fn of_a_copy_only_what_it_wrote_goes() {
     assert_eq!(root.list("").await.unwrap().len(), 3 + 1);
     assert_eq!(production.list("").await.unwrap().len(), 3);
 }
+
+#[tokio::test]
+async fn the_prefix_of_a_deleted_copy_is_unused_although_a_killed_broker_left_a_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", dir.path().display());
+    let bucket = Bucket::open(&url.parse().unwrap(), &crate::bucket::Options::default()).unwrap();
+    claim("copy", true).write(&bucket, None).await.unwrap();
+    bucket.put("topics/id/0/manifest.json", "{}".into()).await.unwrap();
+    std::fs::write(dir.path().join("topics/id/0/.1.unfinished"), "").unwrap();
+    assert!(Claim::check_unused(&bucket).await.is_err());
+    delete_copy(&bucket, None).await.unwrap();
+    assert_eq!(Claim::check_unused(&bucket).await, Ok(()));
+}

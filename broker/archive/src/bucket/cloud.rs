@@ -125,8 +125,13 @@ fn known<'a, K: std::str::FromStr>(
 fn build(location: &Location, options: &Options, variables: &Variables) -> Result<Arc<dyn Client>, String> {
     let endpoint = options.endpoint.as_deref().map(|endpoint| endpoint.trim().trim_end_matches('/'));
     // `object_store` panics at its first request where these make no URI, or no header.
-    let endpoints =
-        variables.iter().filter(|(name, _)| name.starts_with("aws_endpoint")).map(|(_, url)| url.as_str());
+    let names_endpoint = |name: &str| match location.scheme() {
+        Scheme::Azure => {
+            matches!(name, "azure_storage_endpoint" | "azure_endpoint" | "azurite_blob_storage_url")
+        }
+        _ => name.starts_with("aws_endpoint"),
+    };
+    let endpoints = variables.iter().filter(|(name, _)| names_endpoint(name)).map(|(_, url)| url.as_str());
     if !endpoint.into_iter().chain(endpoints.filter(|url| !url.is_empty())).all(is_endpoint) {
         return Err(
             "an endpoint is the address of a server, such as https://minio.example.com:9000".to_owned()

@@ -178,3 +178,15 @@ fn urls_are_read_as_people_write_them() {
     );
     assert!(!overlap("s3://b/prod", "s3://b/prod-2") && !overlap("s3://b/a", "gs://b/a"));
 }
+
+#[cfg(feature = "clouds")]
+#[test]
+fn an_endpoint_in_azures_variables_needs_its_scheme() {
+    for name in ["AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT", "AZURITE_BLOB_STORAGE_URL"] {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(name), "localhost:10000").unwrap();
+        let options = Options { credentials: Some(dir.path().to_owned()), ..Options::default() };
+        let error = Bucket::open(&"az://records/a".parse().unwrap(), &options).unwrap_err();
+        assert!(error.contains("an endpoint is"), "{name}: {error}");
+    }
+}

@@ -46,6 +46,9 @@ pub struct DeletedTopic {
     /// Those whose newest state was not known (rule 13).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub held: BTreeSet<i32>,
+    /// They are held because their object was made from a copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub copied: bool,
 }
 
 impl DeletedTopic {
@@ -136,6 +139,7 @@ mod tests {
             count: 2,
             partitions: [(1, "replicas=0".to_owned())].into(),
             held: BTreeSet::new(),
+            copied: false,
         };
         assert_eq!(DeletedTopic::read(&topic.text().unwrap()), Some(topic.clone()));
         assert_eq!(topic.name(), "Orders.v1");

@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use uuid::Uuid;
 
 use crate::deleted::DeletedTopic;
-use crate::{KafkaCluster, KafkaPartitions, names};
+use crate::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 
 /// Why a partition is held whose KafkaPartitions object was made from a copy.
 pub const COPIED: &str = "copied";
@@ -82,8 +83,7 @@ impl KafkaPartitions {
         }
     }
 
-    /// Holds every partition of a copy (rule 13): its states may be older than the volumes, or newer. Deleted topics are kept
-    /// from the time of the restore, for the volumes may be of a time when they were back.
+    /// Holds every partition of a copy (rule 13): its states may be older than the volumes, or newer.
     pub fn hold_if_copy(&mut self) {
         if !self.is_copy() {
             return;
@@ -91,10 +91,19 @@ impl KafkaPartitions {
         for key in self.spec.partitions.keys() {
             self.spec.held.entry(key.clone()).or_insert_with(|| COPIED.to_owned());
         }
-        for text in self.spec.restorable.values_mut() {
+        self.spec.hold_deleted(self.metadata.creation_timestamp.as_ref(), true);
+    }
+}
+
+impl KafkaPartitionsSpec {
+    /// Holds the partitions of deleted topics, and counts the time for which they are kept from `restored` on: they may have come
+    /// back since the backup.
+    pub fn hold_deleted(&mut self, restored: Option<&Time>, is_copy: bool) {
+        for text in self.restorable.values_mut() {
             let Some(mut topic) = DeletedTopic::read(text) else { continue };
             topic.held.extend(topic.partitions.keys());
-            topic.deleted = self.metadata.creation_timestamp.clone().unwrap_or(topic.deleted);
+            topic.copied |= is_copy;
+            topic.deleted = restored.cloned().unwrap_or(topic.deleted);
             if let Some(held) = topic.text() {
                 *text = held;
             }
@@ -142,6 +151,7 @@ mod tests {
         {
             assert_eq!(copy.held.values().collect::<Vec<_>>(), [COPIED, "adopted"]);
             let deleted = DeletedTopic::read(&copy.restorable["c"]).unwrap();
+            assert!(deleted.copied);
             assert_eq!(
                 (deleted.deleted.0.to_string(), deleted.held),
                 ("2026-03-01T00:00:00Z".into(), [0].into())

@@ -69,6 +69,7 @@ impl Partitions<'_> {
         let id = topic.topic_id().unwrap();
         let (_, state) = self.led(id, 1);
         let record = DeletedTopic {
+            copied: false,
             object: topic.metadata.name.clone().unwrap(),
             uid: topic.own_id().unwrap(),
             deleted: topic.metadata.creation_timestamp.clone().unwrap(),

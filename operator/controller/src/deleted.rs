@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_crds::restore::COPIED;
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
 use uuid::Uuid;
 
@@ -49,8 +50,14 @@ impl Deleted {
             let count = std::mem::take(&mut topic.partitions).len();
             self.touched.insert(topic.name().to_owned());
             self.names.entry(topic.name().to_owned()).or_default().insert(id);
-            let away = Away { topic: Arc::new(topic), chunks: BTreeMap::new() };
-            self.topics.entry(id).or_insert(away).chunks.insert(chunk, count);
+            let topic = Arc::new(topic);
+            let away =
+                self.topics.entry(id).or_insert(Away { topic: topic.clone(), chunks: BTreeMap::new() });
+            // A restore begins its time anew, in one object after the other.
+            if topic.deleted.0 > away.topic.deleted.0 {
+                away.topic = topic;
+            }
+            away.chunks.insert(chunk, count);
             return;
         }
         let Some(away) = self.topics.get_mut(&id) else { return };
@@ -98,6 +105,11 @@ impl Deleted {
 }
 
 impl Cluster {
+    /// Whether topics go whose time is up. A backup of etcd may name one as deleted or missing that has come back since.
+    pub(crate) fn lets_topics_expire(&self) -> bool {
+        !self.paused && self.restored.is_none()
+    }
+
     /// When a topic goes for good that was deleted then.
     fn kept_until(&self, deleted: &Time) -> Timestamp {
         deleted.0.checked_add(self.deleted_kept).unwrap_or(Timestamp::MAX)
@@ -152,7 +164,7 @@ impl Controller {
     pub(crate) fn let_deleted_go(&self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         for (id, away) in chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id)) {
-            let is_over = !cluster.paused && now >= cluster.kept_until(&away.topic.deleted);
+            let is_over = cluster.lets_topics_expire() && now >= cluster.kept_until(&away.topic.deleted);
             if is_over || cluster.drop.contains(&id) || self.is_for_good(id, away.topic.uid) {
                 writes.delete(id);
             }
@@ -161,7 +173,7 @@ impl Controller {
 
     /// When the next deleted topic goes for good.
     pub(crate) fn next_to_go(&self) -> Option<Timestamp> {
-        let cluster = self.cluster.as_ref().filter(|cluster| !cluster.paused)?;
+        let cluster = self.cluster.as_ref().filter(|cluster| cluster.lets_topics_expire())?;
         let away = self.chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id));
         away.map(|(_, away)| cluster.kept_until(&away.topic.deleted)).min()
     }
@@ -237,6 +249,7 @@ impl Writes<'_> {
             count: i32::try_from(self.known_partitions(id)).unwrap_or(i32::MAX),
             partitions: BTreeMap::new(),
             held: BTreeSet::new(),
+            copied: false,
         };
         let chunks = self.chunks_of(id);
         !chunks.is_empty() && chunks.into_iter().all(|chunk| put_away(self.object(chunk), id, record.clone()))
@@ -257,6 +270,7 @@ fn put_away(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic
         object.partitions.iter().filter_map(|(key, text)| Some((is_its(key)?.partition, text.clone())));
     record.partitions = states.collect();
     record.held = object.held.keys().filter_map(|key| Some(is_its(key)?.partition)).collect();
+    record.copied = object.held.iter().any(|(key, why)| why == COPIED && is_its(key).is_some());
     let Some(text) = record.text() else { return false };
     object.partitions.retain(|key, _| is_its(key).is_none());
     object.held.retain(|key, _| is_its(key).is_none());
@@ -272,7 +286,10 @@ fn take_back(object: &mut KafkaPartitionsSpec, id: Uuid) {
     for (partition, text) in record.partitions {
         let key = PartitionKey { topic_id: id, partition }.to_string();
         if record.held.contains(&partition) {
-            object.held.insert(key.clone(), ADOPTED.to_owned());
+            object.held.insert(key.clone(), if record.copied { COPIED } else { ADOPTED }.to_owned());
+            // In higher epochs it would outrank a newer state that brokers remember.
+            object.partitions.insert(key, text);
+            continue;
         }
         let state = text.parse::<PartitionState>().ok().and_then(|state| state.put_back([]).ok());
         object.partitions.insert(key, state.map_or(text, |state| state.to_string()));

@@ -307,7 +307,11 @@ impl Controller {
             if new {
                 notes.push(missing_note(*id));
             }
-            let is_over = !cluster.paused && now.duration_since(since.0) >= MISSING_KEPT;
+            // The status is from the backup, too. Once an hour, for each change is a write.
+            if cluster.restored.is_some() && now.duration_since(since.0).as_hours() > 0 {
+                *since = Time(now);
+            }
+            let is_over = cluster.lets_topics_expire() && now.duration_since(since.0) >= MISSING_KEPT;
             if is_over || cluster.drop.contains(id) || for_good.contains(id) {
                 writes.delete(*id);
             }

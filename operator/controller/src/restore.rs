@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use milena_crds::KafkaPartitionsSpec;
 use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, MAX_REPLICAS, PartitionKey, PartitionState, Recollection};
@@ -177,9 +178,11 @@ impl Controller {
         writes: &mut Writes<'_>,
         tally: &mut Tally,
     ) {
+        let now = Time(writes.now);
         let next = writes.object(chunk);
         declared.unwrap_or_default().clone_into(&mut next.restored);
         if declared.is_some() {
+            next.hold_deleted(Some(&now), false);
             for key in object.not_settled(declared) {
                 // Why one was held before still counts.
                 next.held.entry(key.clone()).or_insert_with(|| "declared".to_owned());

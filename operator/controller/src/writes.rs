@@ -21,7 +21,7 @@ const MAX_DELETED: usize = 512;
 pub(crate) struct Writes<'a> {
     chunks: &'a Chunks,
     cluster: &'a str,
-    now: Timestamp,
+    pub(crate) now: Timestamp,
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
     /// Made when the first partition is placed.
     room: Option<Room>,

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::jiff::SignedDuration;
 use milena_crds::KafkaTopicSpec;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState, Recollection};
 use milena_crds::restore::{COPIED, Declared};
+use uuid::Uuid;
 
 use super::World;
-use crate::{Broker, Cluster};
+use crate::{Broker, Cluster, Removal};
 
 /// A topic on three brokers, led by broker 0 in the ISR of all, and the state that brokers remember: broker 1 leads
 /// alone. `memory`: what each of them remembers.
@@ -232,6 +234,73 @@ fn bring_copy(world: &mut World, state: &PartitionState) {
     object.held.insert(key, COPIED.to_owned());
     world.restart_controller();
     world.settle();
+}
+
+/// The topic of [`restored`] is deleted, and can be brought back for a day.
+fn put_away(world: &mut World) -> Uuid {
+    let (id, cluster) = (world.id("a"), world.cluster.clone().unwrap());
+    world.set_cluster(Some(Cluster {
+        deleted_kept: SignedDuration::from_hours(24),
+        names_ids: true,
+        ..cluster
+    }));
+    world.delete("a", Removal::Seen);
+    world.settle();
+    id
+}
+
+fn bring_back(world: &mut World, id: Uuid) {
+    world.create_with("a", KafkaTopicSpec { replicas: Some(3), ..World::spec(1) }, Some(id));
+    world.settle();
+}
+
+/// The operator starts on a backup of etcd that is two days old, and the restore is declared and comes to its end.
+fn restore_old_backup(world: &mut World) {
+    world.now += SignedDuration::from_hours(48);
+    world.cluster.as_mut().unwrap().restored =
+        Some(Declared { id: "true".to_owned(), ..Declared::default() });
+    world.restart_controller();
+    world.settle();
+    world.set_cluster(Some(Cluster { restored: None, ..world.cluster.clone().unwrap() }));
+    world.settle();
+}
+
+#[test]
+fn a_topic_that_an_old_backup_has_as_deleted_is_kept_and_comes_back_in_its_newest_state() {
+    let (mut world, _, newest) = restored();
+    let id = put_away(&mut world);
+    restore_old_backup(&mut world);
+    assert_eq!(world.controller.summary().deleted, 1);
+    // However often it is put away and brought back before brokers have answered.
+    for _ in 0..3 {
+        bring_back(&mut world, id);
+        assert_eq!(world.reason("a"), "Restoring");
+        put_away(&mut world);
+    }
+    bring_back(&mut world, id);
+    (0..3).for_each(|id| answer(&mut world, id, Some(&newest)));
+    assert_eq!(world.states("a")[0].leader, newest.leader);
+}
+
+#[test]
+fn a_topic_that_an_old_backup_has_as_missing_is_kept() {
+    let (mut world, _, _) = restored();
+    let id = world.id("a");
+    world.delete("a", Removal::FoundMissing);
+    world.settle();
+    let since = world.controller.summary().missing.remove(0).since;
+    world.cluster.as_mut().unwrap().missing.insert(id, since);
+    restore_old_backup(&mut world);
+    assert_eq!(world.controller.partitions(id).len(), 1);
+}
+
+#[test]
+fn a_topic_of_a_copy_is_still_one_when_it_is_deleted_and_brought_back() {
+    let (mut world, stored, _) = restored();
+    bring_copy(&mut world, &stored);
+    let id = put_away(&mut world);
+    bring_back(&mut world, id);
+    assert_eq!(world.chunks[&0].held.values().collect::<Vec<_>>(), [COPIED]);
 }
 
 #[test]

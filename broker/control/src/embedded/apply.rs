@@ -17,11 +17,25 @@ use crate::{ConfigChanges, cluster::Entity, users::CredentialEdit};
 
 /// Checks all manifests, then applies them in order; answers what changed, in words.
 pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, String> {
+    let cluster = cluster_name(store, manifests);
     for manifest in manifests {
+        let check_cluster = |kind: &str, name: &Option<String>, given: &str| {
+            check_cluster_name(cluster.as_deref(), given)
+                .map_err(|error| format!("{kind} {}: {error}", name.as_deref().unwrap_or_default()))
+        };
         match manifest {
-            Manifest::Topic(topic) => check_topic(store, manifests, topic)?,
-            Manifest::User(user) => check_user(store, manifests, user)?,
-            Manifest::Mirror(mirror) => drop(check_mirror(store, manifests, mirror)?),
+            Manifest::Topic(topic) => {
+                check_cluster("KafkaTopic", &topic.metadata.name, &topic.spec.cluster)?;
+                check_topic(store, manifests, topic)?;
+            }
+            Manifest::User(user) => {
+                check_cluster("KafkaUser", &user.metadata.name, &user.spec.cluster)?;
+                check_user(store, manifests, user)?;
+            }
+            Manifest::Mirror(mirror) => {
+                check_cluster("KafkaMirror", &mirror.metadata.name, &mirror.spec.cluster)?;
+                check_mirror(manifests, mirror)?;
+            }
             Manifest::Cluster(_) | Manifest::Secret(_) => {}
         }
     }
@@ -41,14 +55,12 @@ pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, S
 /// What CEL rules refuse in Kubernetes because the object exists already.
 fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Result<(), String> {
     let name = topic.metadata.name.as_deref().unwrap_or_default();
-    check_cluster_name(store, manifests, &topic.spec.cluster)
-        .map_err(|error| format!("KafkaTopic {name}: {error}"))?;
     let Some(old) = store.topic(name) else {
         let topics = manifests.iter().filter_map(|manifest| match manifest {
             Manifest::Topic(topic) => Some(topic.topic_name()),
             _ => None,
         });
-        let checked = store.check_spelling(topic.topic_name(), &topics.collect::<Vec<_>>());
+        let checked = store.check_spelling(topic.topic_name(), topics);
         return checked.map_err(|refusal| format!("KafkaTopic {name}: {}", refusal.message));
     };
     if old.topic_name() != topic.topic_name() {
@@ -67,16 +79,19 @@ fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Res
     Ok(())
 }
 
-/// An object is of the cluster that is here, or comes with it.
-fn check_cluster_name(store: &Store, manifests: &[Manifest], given: &str) -> Result<(), String> {
+/// The name of the cluster that comes with the manifests, or is here.
+fn cluster_name(store: &Store, manifests: &[Manifest]) -> Option<String> {
     let applied = manifests.iter().find_map(|manifest| match manifest {
         Manifest::Cluster(cluster) => cluster.metadata.name.clone(),
         _ => None,
     });
-    let own = store.is_applied().then(|| store.cluster().metadata.name.clone()).flatten();
+    applied.or_else(|| store.is_applied().then(|| store.cluster().metadata.name.clone()).flatten())
+}
+
+fn check_cluster_name(cluster: Option<&str>, given: &str) -> Result<(), String> {
     // There are no namespaces here.
     let name = namespaces::split(given).map_or(given, |(_, name)| name);
-    match applied.or(own).filter(|cluster| cluster != name) {
+    match cluster.filter(|cluster| *cluster != name) {
         Some(cluster) => Err(format!("spec.cluster is '{given}'; allowed here: '{cluster}'")),
         None => Ok(()),
     }
@@ -138,11 +153,7 @@ fn apply_topic(store: &mut Store, topic: &KafkaTopic) -> Result<Option<String>, 
 }
 
 /// How a mirror's source is reached, by the Secrets beside it.
-fn check_mirror(
-    store: &Store,
-    manifests: &[Manifest],
-    mirror: &KafkaMirror,
-) -> Result<ClientProperties, String> {
+fn check_mirror(manifests: &[Manifest], mirror: &KafkaMirror) -> Result<ClientProperties, String> {
     let secret = |manifest: &Manifest| {
         let Manifest::Secret(secret) = manifest else { return None };
         let data: SecretData =
@@ -150,8 +161,7 @@ fn check_mirror(
         Some((secret.metadata.name.clone()?, data))
     };
     let name = mirror.metadata.name.as_deref().unwrap_or_default();
-    check_cluster_name(store, manifests, &mirror.spec.cluster)
-        .and_then(|()| client_properties(&mirror.spec.source, &manifests.iter().filter_map(secret).collect()))
+    client_properties(&mirror.spec.source, &manifests.iter().filter_map(secret).collect())
         .map_err(|error| format!("KafkaMirror {name}: {error}"))
 }
 
@@ -160,7 +170,7 @@ fn apply_mirror(
     manifests: &[Manifest],
     mirror: &KafkaMirror,
 ) -> Result<Option<String>, String> {
-    let client = check_mirror(store, manifests, mirror)?;
+    let client = check_mirror(manifests, mirror)?;
     let done = store.apply_mirror(mirror, client).map_err(|error| error.to_string())?;
     Ok(done.map(|done| format!("kafkamirror/{} {done}", mirror.metadata.name.as_deref().unwrap_or_default())))
 }
@@ -168,7 +178,6 @@ fn apply_mirror(
 fn check_user(store: &Store, manifests: &[Manifest], user: &KafkaUser) -> Result<(), String> {
     let name = user.metadata.name.as_deref().unwrap_or_default();
     let refused = |error: String| format!("KafkaUser {name}: {error}");
-    check_cluster_name(store, manifests, &user.spec.cluster).map_err(refused)?;
     password(manifests, user).map_err(refused)?;
     match store.user(name) {
         Some(old) if old.user_name() != user.user_name() => Err(refused(format!(

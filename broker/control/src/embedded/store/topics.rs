@@ -30,7 +30,7 @@ impl Store {
             let message = format!("Topic '{}' already exists.", topic.name);
             return Err(Refusal::new(ResponseError::TopicAlreadyExists, message));
         }
-        self.check_spelling(&topic.name, &[])?;
+        self.check_spelling(&topic.name, std::iter::empty())?;
         let object_name = names::object_name(&topic.name);
         let spec = KafkaTopicSpec {
             cluster: self.cluster.metadata.name.clone().unwrap_or_default(),
@@ -47,14 +47,15 @@ impl Store {
     }
 
     /// Refuses a new topic whose logs would lie in the folders of a topic that is there, or of one that `comes` with it.
-    pub fn check_spelling(&self, name: &str, comes: &[&str]) -> Result<(), Refusal> {
+    pub fn check_spelling<'a>(
+        &'a self,
+        name: &str,
+        comes: impl Iterator<Item = &'a str>,
+    ) -> Result<(), Refusal> {
         if !self.files.ignores_case() {
             return Ok(());
         }
-        check_spelling(
-            name,
-            self.topics.values().map(|object| object.topic_name()).chain(comes.iter().copied()),
-        )
+        check_spelling(name, self.topics.values().map(|object| object.topic_name()).chain(comes))
     }
 
     /// Writes a new KafkaTopic, as the API server does: with a uid and the time.

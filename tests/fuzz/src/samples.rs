@@ -26,10 +26,8 @@ pub fn requests() -> Vec<Vec<u8>> {
     milena_protocol::fuzzing::examples()
         .map(|(key, version, body)| {
             let head = [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 9, 0, 1, b'c']].concat();
-            let tags: &[u8] = match kafka_protocol::messages::ApiKey::try_from(key) {
-                Ok(known) if known.request_header_version(version) >= 2 => &[0],
-                _ => &[],
-            };
+            let tags: &[u8] =
+                if milena_protocol::request_header_version(key, version) >= 2 { &[0] } else { &[] };
             [&head, tags, &body].concat()
         })
         .collect()

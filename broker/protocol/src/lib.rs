@@ -8,7 +8,6 @@
 
 mod api;
 mod codec;
-pub mod errors;
 mod fetch_response;
 mod form;
 pub mod frame;

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kafka_protocol::protocol::Request;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
-use milena_protocol::{ApiRequest, decode_request, messages::*, response_frame, supported_versions};
+use milena_protocol::{
+    API_COUNT, ApiRequest, decode_request, messages::*, response_frame, supported_versions,
+};
 
 use super::{Answer, Call, CallError, refused::Refuse};
 use crate::broker::Broker;
@@ -228,6 +230,7 @@ apis! {
 
 // The compiler checks that the table has exactly the protocol's APIs, in versions that can be decoded.
 const _: () = {
+    assert!(TABLE.len() == API_COUNT, "every API in broker/protocol/src/api.rs needs one row here");
     let (mut rows, mut seen) = (TABLE, 0_u128);
     while let [row, rest @ ..] = rows {
         let bit = 1 << row.key;

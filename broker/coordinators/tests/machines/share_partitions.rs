@@ -130,7 +130,8 @@ fn records_that_fail_often_come_in_halves_and_alone_at_last() {
     let counts = |records: i64, max_deliveries| {
         let mut scene = Scene::new(&[(0, records - 1)], Limits { max_deliveries, ..LIMITS });
         let mut counts = Vec::new();
-        while let [(first, last, _)] = scene.fetch("a", 512, false)[..] {
+        while let got @ [(first, ..), ..] = &scene.fetch("a", 512, false)[..] {
+            let (first, last) = (*first, got[got.len() - 1].1);
             counts.push(last - first + 1);
             scene.say("a", first, last, &[Release]).unwrap();
         }

@@ -5,6 +5,7 @@ mod details;
 mod progress;
 mod reset;
 mod share;
+mod streams;
 mod waiting;
 mod watch;
 
@@ -12,6 +13,7 @@ pub use details::{GroupDetails, Member, Owned};
 pub use progress::{Begun, Progress};
 pub use reset::{Change, Destination};
 pub use share::{DeadLetter, DeadLetters, InFlight};
+pub use streams::{StreamsDetails, StreamsTask};
 pub use waiting::{RecordPreview, Standing, Waiting};
 pub use watch::GroupWatch;
 

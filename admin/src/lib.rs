@@ -53,7 +53,7 @@ pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{Error, Kafka, Result};
 pub use groups::{
     Begun, Change, DeadLetter, DeadLetters, Destination, Group, GroupDetails, GroupWatch, InFlight, Member,
-    Owned, Progress, RecordPreview, Standing, Waiting,
+    Owned, Progress, RecordPreview, Standing, StreamsDetails, StreamsTask, Waiting,
 };
 pub use health::{Ailing, Condition, Health};
 pub use log_dirs::{LogDir, Replica};

@@ -9,6 +9,7 @@ import { groupState, lagOf, partlyBegun } from "./groups.js";
 import { changed, link } from "./place.js";
 import { changeButton, openedRow, table } from "./parts.js";
 import { linkToRecord } from "./record.js";
+import { missingTopics, tasks } from "./tasks.js";
 import { linkBack } from "./visits.js";
 
 // So many records that hold the group up stand above the table; the others open from their rows.
@@ -28,6 +29,7 @@ export const group = {
     return [
       h("h1", null, h("a", { class: "dim", href: linkBack("#/groups") }, "Groups / "), line(told.name)),
       summary(told),
+      missingTopics(told),
       held.slice(0, SHOWN_WAITING).map((at) => h("section", { class: "opened", key: nameOf(at), "aria-label": nameOf(at) }, waitingRecord(told, at, session))),
       h(
         "div",
@@ -37,6 +39,7 @@ export const group = {
       ),
       partitions(told, query, session),
       deliveries(told),
+      tasks(told),
     ];
   },
 };

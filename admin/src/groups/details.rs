@@ -13,7 +13,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use super::{DeadLetters, Group, assignment, progress::Progress};
+use super::{DeadLetters, Group, StreamsDetails, assignment, progress::Progress};
 use crate::{Cluster, Error, Result, connection::Connection};
 
 /// A group, its members and how far they are.
@@ -37,6 +37,9 @@ pub struct GroupDetails {
     /// What a share group with a dead-letter topic has given up; not in lists of groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<DeadLetters>,
+    /// The tasks of a Streams group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub streams: Option<StreamsDetails>,
 }
 
 /// A member of a group.
@@ -146,6 +149,9 @@ impl Cluster {
                     found.extend(classic_group(group, coordinator)?);
                 }
             }
+            let mut left = names.clone();
+            left.retain(|name| !found.iter().any(|group| group.name == *name));
+            found.extend(self.streams_groups(&connection, coordinator, &left).await?);
             Ok(found)
         })
         .await
@@ -181,6 +187,7 @@ async fn new_groups(
             members: group.members.into_iter().map(new_member).collect(),
             progress: Vec::new(),
             dead_letters: None,
+            streams: None,
         });
     }
     Ok(found)
@@ -228,6 +235,7 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Opt
         members: group.members.into_iter().map(member).collect(),
         progress: Vec::new(),
         dead_letters: None,
+        streams: None,
     }))
 }
 

@@ -285,6 +285,7 @@ fn share_group(group: described::DescribedGroup, coordinator: i32) -> Result<Opt
         members: group.members.into_iter().map(member).collect(),
         progress: Vec::new(),
         dead_letters: None,
+        streams: None,
     }))
 }
 

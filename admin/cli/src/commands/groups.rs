@@ -3,6 +3,7 @@
 mod describe;
 mod reset;
 mod share;
+mod streams;
 
 use std::collections::HashMap;
 

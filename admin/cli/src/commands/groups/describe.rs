@@ -98,6 +98,9 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
         return Ok(());
     }
     super::share::show(group, wide, out)?;
+    if let Some(streams) = &group.streams {
+        super::streams::show(streams, out)?;
+    }
     let waiting = Progress::worst_first(&group.progress);
     let shown = if wide { waiting.len() } else { SHOWN_WAITING };
     for (at, waiting) in waiting.iter().take(shown) {

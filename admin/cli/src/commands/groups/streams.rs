@@ -1,0 +1,32 @@
+//! What `milena groups describe` shows of a Streams group alone: its tasks, and topics that it waits for.
+
+use milena_admin::StreamsDetails;
+
+use crate::{
+    Done,
+    output::{Cell, Out, Table, escape},
+};
+
+pub fn show(streams: &StreamsDetails, out: &mut Out) -> Done {
+    if !streams.missing_topics.is_empty() {
+        let names = streams.missing_topics.join(", ");
+        out.say(&format!("\nNo task is assigned until these topics exist: {}", escape::line(&names)))?;
+    }
+    if streams.tasks.is_empty() {
+        return Ok(());
+    }
+    let list = |names: &[String]| Cell::maybe((!names.is_empty()).then(|| names.join(",")));
+    let mut table = Table::new(&["TASK", "TOPICS", "ACTIVE", "STANDBY", "WARM-UP"]);
+    for task in &streams.tasks {
+        let active = Cell::maybe(task.active.as_ref());
+        table.row([
+            task.id.as_str().into(),
+            list(&task.topics),
+            active,
+            list(&task.standby),
+            list(&task.warmup),
+        ]);
+    }
+    out.say("\nTasks:")?;
+    Ok(out.side_table(table, usize::MAX)?)
+}

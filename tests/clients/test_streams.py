@@ -87,14 +87,3 @@ def test_a_consumer_with_the_group_id_of_an_application_leaves_it_alone(broker, 
         instance.kill()
         if stranger:
             stranger.kill()
-
-
-@pytest.mark.own_broker
-def test_groups_of_the_streams_protocol_are_refused_in_words(broker, name):
-    streams.create_topics(broker, name)
-    instance = streams.Instance(broker.bootstrap, name, group_protocol="streams")
-    try:
-        says = "UnsupportedVersionException: The cluster does not support the STREAMS group protocol"
-        wait.until(lambda: says in instance.output(), says)
-    finally:
-        instance.kill()

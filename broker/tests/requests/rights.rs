@@ -168,10 +168,42 @@ fn who_has_no_right_is_told_what_kafka_tells() {
 
 #[test]
 fn every_api_that_needs_a_right_is_tried() {
-    let tried: std::collections::BTreeSet<i16> = refused::CASES.iter().map(|case| case.api as i16).collect();
+    let tried: std::collections::BTreeSet<&str> = refused::CASES.iter().map(|case| case.api).collect();
     let needing = milena_broker::api::TABLE.iter().filter(|row| !row.needs.is_empty());
-    let left_out: Vec<&str> = needing.filter(|row| !tried.contains(&row.key)).map(|row| row.name).collect();
+    let left_out: Vec<&str> = needing.filter(|row| !tried.contains(row.name)).map(|row| row.name).collect();
     assert_eq!(left_out, [""; 0]);
+}
+
+#[test]
+fn internal_topics_of_a_streams_group_are_made_with_the_rights_of_its_member() {
+    const CREATE: i8 = 5;
+    let broker = Guarded::start();
+    let mut admin = broker.connect(AT_HOME);
+    let ((seen, _), host) = (topic(&mut admin, "seen"), AWAY.to_string());
+    // The group and its changelog are named after the topic.
+    let changelog = format!("{seen}-changelog");
+    assert_eq!(commit(&mut admin, &seen, &seen), 0);
+    broker.allow(&[acl(TOPIC, &seen, PREFIXED, DESCRIBE, &host), acl(GROUP, &seen, LITERAL, READ, &host)]);
+    let mut joining = refused::streams_member(&seen, &seen, &[&changelog]);
+    for tasks in [&mut joining.active_tasks, &mut joining.standby_tasks, &mut joining.warmup_tasks] {
+        *tasks = Some(Vec::new());
+    }
+    let mut client = broker.connect(AWAY);
+    let mut missing = || {
+        let answer = client.ask(1, &joining);
+        let status = answer.status.iter().flatten().find(|status| status.status_code == 3);
+        let detail = status.map(|status| status.status_detail.to_string());
+        if answer.error_code == 0 { Ok(detail) } else { Err(answer.error_code) }
+    };
+    let refusal =
+        format!("Internal topics are missing: {changelog}; Unauthorized to CREATE on topics {changelog}.");
+    assert_eq!(wait_for("the rights are known", &mut missing), Some(refusal));
+    broker.allow(&[acl(TOPIC, &changelog, LITERAL, CREATE, &host)]);
+    wait_for("the changelog is made", || match missing() {
+        Ok(None) => Ok(()),
+        other => Err(other),
+    });
+    assert_eq!(metadata(&mut admin, &changelog), (0, 1));
 }
 
 #[test]

@@ -21,12 +21,12 @@ BEGIN = int(time.time()) // 60 * 60_000
 class Instance:
     """One process of the application."""
 
-    def __init__(self, bootstrap, name, **settings):
+    def __init__(self, bootstrap, name, release=tools.RELEASE, **settings):
         self.state = Path(tempfile.mkdtemp(prefix="milena-streams-"))
         given = [f"{key.replace('_', '.')}={value}" for key, value in settings.items()]
         self.log = (self.state / "log").open("w+")
         self.process = subprocess.Popen(
-            [*clients.java()[:-1], "Streaming", bootstrap, name, str(self.state), *given],
+            [*clients.java(release)[:-1], "Streaming", bootstrap, name, str(self.state), *given],
             stdin=subprocess.PIPE,
             stdout=self.log,
             stderr=subprocess.STDOUT,

@@ -10,8 +10,8 @@ use super::{
     refused, text, topic, wait_for,
 };
 use kafka_protocol::messages::{
-    ApiKey, DeleteAclsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest,
-    TransactionalId, delete_acls_request::DeleteAclsFilter,
+    DeleteAclsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, TransactionalId,
+    delete_acls_request::DeleteAclsFilter,
 };
 
 /// A kind of resource and an operation on each line, and the APIs that tell more or do more with that than without. Topics that
@@ -38,7 +38,7 @@ const OPERATIONS: [&str; 13] = [
 ];
 
 /// A user that may change rules gets all rights.
-const CHANGES_RIGHTS: [ApiKey; 2] = [ApiKey::CreateAcls, ApiKey::DeleteAcls];
+const CHANGES_RIGHTS: [&str; 2] = ["CreateAcls", "DeleteAcls"];
 /// Brokers alone may ask that here, at a port of their own.
 const OF_BROKERS: &str = "AddPartitionsToTxn as if it were a broker";
 
@@ -60,7 +60,7 @@ fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
     };
     let cases =
         refused::CASES.iter().filter(|case| !CHANGES_RIGHTS.contains(&case.api) && case.asks != OF_BROKERS);
-    cases.filter(more).map(|case| format!("{:?}", case.api)).collect()
+    cases.filter(more).map(|case| case.api.to_owned()).collect()
 }
 
 /// Removes the rules for clients from away.

@@ -20,7 +20,7 @@ pub struct Topics {
 
 /// A request, and the error codes of Kafka's answer.
 pub struct Case {
-    pub api: ApiKey,
+    pub api: &'static str,
     pub asks: &'static str,
     pub kafka: &'static [i16],
     pub ask: fn(&mut Client, &Topics) -> Vec<i16>,
@@ -29,7 +29,7 @@ pub struct Case {
 macro_rules! cases {
     ($($api:ident $asks:literal => $kafka:expr, |$client:ident, $topics:pat_param| $ask:expr;)*) => {
         pub const CASES: &[Case] = &[$(Case {
-            api: ApiKey::$api,
+            api: stringify!($api),
             asks: concat!(stringify!($api), " ", $asks),
             kafka: &$kafka,
             ask: |$client, $topics| $ask,
@@ -55,6 +55,25 @@ fn group(id: &str) -> GroupId {
 
 fn producer(id: &str) -> TransactionalId {
     TransactionalId(text(id))
+}
+
+/// The heartbeat of a member of a Streams group with one subtopology, but for the tasks that it has.
+pub fn streams_member(group: &str, source: &str, changelogs: &[&str]) -> newer::StreamsGroupHeartbeatRequest {
+    use newer::streams_group_heartbeat_request::*;
+    let changelogs = changelogs.iter().map(|name| TopicInfo { name: text(name), ..Default::default() });
+    let part = Subtopology {
+        subtopology_id: text("0"),
+        source_topics: vec![text(source)],
+        state_changelog_topics: changelogs.collect(),
+        ..Default::default()
+    };
+    StreamsGroupHeartbeatRequest {
+        group_id: text(group),
+        member_id: text("member"),
+        rebalance_timeout_ms: 10_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![part] }),
+        ..Default::default()
+    }
 }
 
 /// The first fetch of a share session.
@@ -288,6 +307,18 @@ cases! {
     };
     DeleteShareGroupOffsets "takes more than to read" => [GROUP], |client, _| {
         vec![client.ask(0, &DeleteShareGroupOffsetsRequest::default().with_group_id(group("readers"))).error_code]
+    };
+    StreamsGroupHeartbeat "of a group, and with a topic" => [GROUP, TOPIC], |client, topics| {
+        let mut one = |id| client.ask(1, &streams_member(id, &topics.secret, &[])).error_code;
+        vec![one("hidden"), one("readers")]
+    };
+    StreamsGroupDescribe "" => [GROUP], |client, _| {
+        let request = newer::StreamsGroupDescribeRequest { group_ids: vec![text("hidden")], ..Default::default() };
+        vec![client.ask(1, &request).groups[0].error_code]
+    };
+    StreamsGroupTopologyDescriptionUpdate "" => [GROUP], |client, _| {
+        let request = newer::StreamsGroupTopologyDescriptionUpdateRequest { group_id: text("hidden"), ..Default::default() };
+        vec![client.ask(0, &request).error_code]
     };
     CreateTopics "" => [TOPIC], |client, _| {
         let topic = CreatableTopic::default().with_name(name("mine")).with_num_partitions(1).with_replication_factor(1);

@@ -1,0 +1,450 @@
+//! Streams groups: members that do as they are told, and what must hold whatever happens to them and their coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_coordinators::groups::log::Record;
+use milena_coordinators::groups::log::streams::{
+    CopartitionGroup, Endpoint, InternalTopic, Role, Subtopology, Task, Tasks, Topology,
+};
+use milena_coordinators::groups::offsets::{CommitPartition, CommitRequest, CommitTopic};
+use milena_coordinators::groups::streams::{
+    Description, GroupConfig, HeartbeatRequest, HeartbeatResponse, StatusCode, TaskOffsets,
+};
+use milena_coordinators::groups::{Config, Error, Response};
+
+use crate::mutate::{Random, cases, mutate};
+use crate::support::{TopicList, World};
+
+const GROUP: &str = "app";
+
+fn task(partition: i32) -> Task {
+    Task { subtopology: "0".into(), partition }
+}
+
+fn internal(name: &str, partitions: i32) -> InternalTopic {
+    InternalTopic { name: name.to_owned(), partitions, ..InternalTopic::default() }
+}
+
+/// Counts what is in `in`.
+fn counting() -> Topology {
+    let (source_topics, changelogs) = (vec!["in".to_owned()], vec![internal("counts", 0)]);
+    Topology::new(
+        0,
+        vec![Subtopology { id: "0".into(), source_topics, changelogs, ..Subtopology::default() }],
+    )
+}
+
+/// A thread of Kafka Streams. Its id is its process, a dash and a number.
+#[derive(Default)]
+struct Thread {
+    epoch: i32,
+    has: Tasks,
+    /// What it was told last, and does not have yet.
+    told: Option<Tasks>,
+    offsets: TaskOffsets,
+    end_offsets: TaskOffsets,
+}
+
+struct App {
+    world: World<()>,
+    topology: Arc<Topology>,
+    topics: TopicList,
+    picture: usize,
+    threads: BTreeMap<String, Thread>,
+}
+
+impl App {
+    fn new(partitions: i32, change: impl FnOnce(&mut GroupConfig)) -> Self {
+        let mut config = Config::default();
+        (config.streams.defaults.assignment_interval_ms, config.streams.defaults.initial_delay_ms) = (0, 0);
+        change(&mut config.streams.defaults);
+        let topics = TopicList([("in".to_owned(), partitions), ("counts".to_owned(), partitions)].into());
+        Self {
+            world: World::new(config),
+            topology: Arc::new(counting()),
+            topics,
+            picture: 0,
+            threads: BTreeMap::new(),
+        }
+    }
+
+    fn request(&mut self, id: &str) -> HeartbeatRequest {
+        let thread = self.threads.entry(id.to_owned()).or_default();
+        let of_role =
+            |role| thread.has.iter().filter(|held| held.0 == role).map(|held| held.1.clone()).collect();
+        let process = id.split('-').next().unwrap().to_owned();
+        HeartbeatRequest {
+            version: 1,
+            group_id: GROUP.to_owned(),
+            member_id: id.to_owned(),
+            member_epoch: thread.epoch,
+            rebalance_timeout_ms: Some(20_000),
+            topology: (thread.epoch == 0).then(|| self.topology.clone()),
+            owned: Role::ALL.map(|role| Some(of_role(role))),
+            endpoint: Some(Endpoint { host: process.clone(), port: 50_000 }),
+            process_id: Some(process),
+            tags: Some(vec![("zone".to_owned(), "a".to_owned())]),
+            offsets: Some(thread.offsets.clone()),
+            end_offsets: Some(thread.end_offsets.clone()),
+            ..HeartbeatRequest::default()
+        }
+    }
+
+    fn send(&mut self, request: HeartbeatRequest) {
+        self.picture += 1;
+        self.world.act(|coordinator, now_ms, effects| {
+            coordinator.see_topics(self.picture, || Arc::new(self.topics.clone()));
+            coordinator.streams_heartbeat(request, (), now_ms, effects);
+        });
+    }
+
+    /// All that is under way succeeds; the one answer that comes of it.
+    fn answer(&mut self) -> Response {
+        while !self.world.work.is_empty() {
+            self.world.work_done();
+        }
+        self.world.settle();
+        assert_eq!(self.world.replies.len(), 1, "{:?}", self.world.replies);
+        self.world.replies.remove(0).1
+    }
+
+    /// A heartbeat whose answer the thread hears, and has not acted on yet.
+    fn hear(&mut self, id: &str) -> HeartbeatResponse {
+        let request = self.request(id);
+        self.send(request);
+        let Response::StreamsHeartbeat(response) = self.answer() else { panic!("no heartbeat") };
+        let thread = self.threads.get_mut(id).unwrap();
+        match &response {
+            Ok(heartbeat) => {
+                thread.epoch = heartbeat.member_epoch;
+                thread.told = heartbeat.tasks.clone().or(thread.told.take());
+            }
+            Err(_) => *thread = Thread::default(),
+        }
+        response
+    }
+
+    fn obey(&mut self, id: &str) {
+        let thread = self.threads.entry(id.to_owned()).or_default();
+        thread.has = thread.told.take().unwrap_or(thread.has.clone());
+    }
+
+    /// Heartbeats of all, until nothing changes any more.
+    fn settle(&mut self) {
+        for _ in 0..8 {
+            for id in self.threads.keys().cloned().collect::<Vec<_>>() {
+                let _ = self.hear(&id);
+                self.obey(&id);
+                self.check();
+            }
+        }
+        assert_eq!(self.describe().state, "Stable");
+    }
+
+    fn join(&mut self, id: &str) {
+        self.threads.entry(id.to_owned()).or_default();
+        self.settle();
+    }
+
+    fn describe(&self) -> Description {
+        self.world.coordinator.describe_streams(GROUP).unwrap()
+    }
+
+    fn has(&self, id: &str, role: Role) -> Vec<i32> {
+        self.threads[id].has.iter().filter(|held| held.0 == role).map(|held| held.1.partition).collect()
+    }
+
+    /// No task runs twice, and no process has one twice.
+    fn check(&self) {
+        let (mut running, mut open) = (BTreeSet::new(), BTreeSet::new());
+        for (id, thread) in &self.threads {
+            for (role, task) in &thread.has {
+                assert!(*role != Role::Active || running.insert(task), "{task:?} runs twice");
+                assert!(open.insert((id.split('-').next(), task)), "the process of {id} has {task:?} twice");
+            }
+        }
+    }
+
+    fn commit(&mut self, id: &str, epoch: i32, partitions: &[i32], offset: i64) -> Result<(), Error> {
+        let partition = |partition: &i32| CommitPartition {
+            partition: *partition,
+            offset,
+            leader_epoch: -1,
+            metadata: None,
+            commit_timestamp_ms: None,
+        };
+        let partitions = partitions.iter().map(partition).collect();
+        let request = CommitRequest {
+            group_id: GROUP.to_owned(),
+            generation_id: epoch,
+            member_id: id.to_owned(),
+            group_instance_id: None,
+            retention_time_ms: None,
+            knows_group_id_not_found: true,
+            topics: vec![CommitTopic { name: "in".to_owned(), topic_id: None, partitions }],
+        };
+        self.world.act(|coordinator, now_ms, effects| coordinator.commit(request, (), now_ms, effects));
+        let Response::Commit(response) = self.answer() else { panic!("no commit") };
+        response.map(drop)
+    }
+
+    /// `a-1` runs all tasks, each of which has read so many records.
+    fn after_reading(partitions: i32, records: i64, change: impl FnOnce(&mut GroupConfig)) -> Self {
+        let mut app = Self::new(partitions, change);
+        app.join("a-1");
+        app.commit("a-1", app.threads["a-1"].epoch, &app.has("a-1", Role::Active), records).unwrap();
+        app
+    }
+
+    fn report(&mut self, id: &str, partition: i32, offset: i64, end: i64) {
+        let thread = self.threads.get_mut(id).unwrap();
+        thread.offsets.insert(task(partition), offset);
+        thread.end_offsets.insert(task(partition), end);
+        self.settle();
+    }
+
+    /// Time passes, and all go on sending heartbeats.
+    fn pass(&mut self, ms: i64) {
+        for _ in 0..ms / 10_000 {
+            self.world.advance_to(self.world.now_ms + 10_000);
+            self.settle();
+        }
+    }
+}
+
+#[test]
+fn a_task_with_little_state_moves_at_once() {
+    let mut app = App::after_reading(4, 10_000, |_| {});
+    app.join("b-1");
+    assert_eq!((app.has("b-1", Role::Active).len(), app.has("b-1", Role::Warmup).len()), (2, 0));
+}
+
+#[test]
+fn tasks_with_much_state_are_warmed_up_two_at_a_time() {
+    let mut app = App::after_reading(6, 1_000_000, |_| {});
+    app.join("b-1");
+    assert_eq!((app.has("a-1", Role::Active).len(), app.has("b-1", Role::Warmup)), (6, vec![3, 4]));
+    let epoch = app.describe().epoch;
+    app.report("b-1", 4, 50_000, 60_001);
+    assert_eq!((app.describe().epoch, app.has("b-1", Role::Active)), (epoch, vec![]));
+    app.report("b-1", 4, 50_001, 60_001);
+    assert_eq!((app.has("b-1", Role::Active), app.has("b-1", Role::Warmup)), (vec![4], vec![3, 5]));
+    // The next coordinator goes on with them.
+    app.world.move_coordinator(0);
+    app.report("b-1", 3, 9, 9);
+    app.report("b-1", 5, 9, 9);
+    assert_eq!((app.has("a-1", Role::Active), app.has("b-1", Role::Active)), (vec![0, 1, 2], vec![3, 4, 5]));
+    assert_eq!(app.has("b-1", Role::Warmup), []);
+}
+
+#[test]
+fn a_warm_up_whose_end_stays_unknown_ends_and_one_that_lags_does_not() {
+    let mut app = App::after_reading(4, 1_000_000, |_| {});
+    app.join("b-1");
+    app.report("b-1", 2, 70, i64::MAX);
+    app.report("b-1", 3, 70, 1_000_000);
+    app.pass(110_000);
+    assert_eq!(app.has("b-1", Role::Warmup), [2, 3]);
+    app.pass(200_000);
+    assert_eq!((app.has("b-1", Role::Active), app.has("b-1", Role::Warmup)), (vec![2], vec![3]));
+}
+
+#[test]
+fn nothing_is_warmed_up_in_one_process_or_where_that_is_switched_off() {
+    for (id, warmup_replicas) in [("a-2", 2), ("b-1", 0)] {
+        let mut app = App::after_reading(4, 1_000_000, |config| config.warmup_replicas = warmup_replicas);
+        app.join(id);
+        assert_eq!(app.has(id, Role::Active).len(), 2);
+    }
+}
+
+#[test]
+fn a_standby_stays_open_until_its_task_runs_there() {
+    let mut app = App::new(2, |config| config.standby_replicas = 1);
+    app.join("a-1");
+    app.join("b-1");
+    assert_eq!((app.has("b-1", Role::Active), app.has("b-1", Role::Standby)), (vec![1], vec![0]));
+    // a-1 falls silent.
+    app.threads.remove("a-1");
+    app.pass(40_000);
+    assert_eq!(app.has("b-1", Role::Standby), [0]);
+    app.world.advance_to(45_000);
+    let told = app.hear("b-1").unwrap().tasks.unwrap();
+    assert_eq!(told, Tasks::from([(Role::Active, task(0)), (Role::Active, task(1))]));
+}
+
+#[test]
+fn a_member_that_gives_up_nothing_is_removed_and_cannot_commit() {
+    let mut app = App::new(2, |_| {});
+    app.join("a-1");
+    let first = app.threads["a-1"].epoch;
+    app.hear("b-1").unwrap();
+    app.hear("a-1").unwrap();
+    app.world.advance_to(19_999);
+    app.hear("a-1").unwrap();
+    assert_eq!(app.commit("a-1", first, &[0, 1], 5), Ok(()));
+    assert_eq!(app.commit("b-1", first, &[1], 5), Err(Error::StaleMemberEpoch));
+    app.world.advance_to(20_000);
+    assert_eq!(app.commit("a-1", first, &[0, 1], 5), Err(Error::UnknownMemberId));
+    assert_eq!(app.hear("b-1").unwrap().tasks.unwrap().len(), 2);
+}
+
+#[test]
+fn the_first_members_wait_for_each_other_and_later_ones_for_the_interval() {
+    let mut app =
+        App::new(2, |config| (config.initial_delay_ms, config.assignment_interval_ms) = (3_000, 1_000));
+    let mut at = |now_ms, id| {
+        app.world.advance_to(now_ms);
+        let heartbeat = app.hear(id).unwrap();
+        (heartbeat.member_epoch, heartbeat.status.iter().map(|status| status.code).collect::<Vec<_>>())
+    };
+    let delayed = vec![StatusCode::AssignmentDelayed];
+    assert_eq!([at(1, "a-1"), at(3_000, "b-1")], [(1, delayed.clone()), (1, delayed.clone())]);
+    assert_eq!(
+        [at(3_001, "a-1"), at(4_000, "c-1"), at(4_001, "c-1")],
+        [(3, vec![]), (3, delayed), (4, vec![])]
+    );
+}
+
+#[test]
+fn repartition_topics_follow_what_feeds_them_and_what_they_are_joined_with() {
+    let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
+    let parts = vec![
+        Subtopology {
+            id: "0".into(),
+            repartition_sources: vec![internal("second", 0), internal("fixed", 7)],
+            changelogs: vec![internal("wide", 0)],
+            ..Subtopology::default()
+        },
+        Subtopology {
+            id: "1".into(),
+            source_topics: names(&["table"]),
+            repartition_sources: vec![internal("first", 0)],
+            repartition_sinks: names(&["second"]),
+            copartition_groups: vec![CopartitionGroup {
+                source_topics: vec![0],
+                repartition_sources: vec![0],
+                ..CopartitionGroup::default()
+            }],
+            ..Subtopology::default()
+        },
+        Subtopology {
+            id: "2".into(),
+            source_topics: names(&["in"]),
+            repartition_sinks: names(&["first", "fixed"]),
+            ..Subtopology::default()
+        },
+    ];
+    let mut app = App::new(2, |_| {});
+    app.topology = Arc::new(Topology::new(0, parts));
+    assert_eq!(app.hear("a-1").unwrap().status[0].detail, "Source topics table are missing.");
+    app.topics.0.insert("table".to_owned(), 5);
+    let heartbeat = app.hear("a-1").unwrap();
+    let wanted = [internal("second", 5), internal("fixed", 7), internal("wide", 7), internal("first", 5)];
+    assert_eq!((&heartbeat.missing_topics[..], heartbeat.creates_topics), (&wanted[..], true));
+    assert!(!app.hear("b-1").unwrap().creates_topics, "the first member is making them");
+    app.topics.0.extend(wanted.map(|topic| (topic.name, topic.partitions)));
+    app.settle();
+    assert_eq!(app.threads.values().map(|thread| thread.has.len()).sum::<usize>(), 7 + 5 + 2);
+}
+
+#[test]
+fn a_group_that_is_deleted_leaves_nothing_in_the_log() {
+    let mut app = App::after_reading(2, 5, |_| {});
+    app.world.advance_to(45_000);
+    app.world.act(|coordinator, now_ms, effects| coordinator.delete_group(GROUP, (), now_ms, effects));
+    assert_eq!(app.answer(), Response::DeleteGroup(Ok(())));
+    let newest: BTreeMap<_, _> =
+        app.world.log.iter().map(|(record, _)| (&record.key, &record.value)).collect();
+    assert!(newest.len() >= 7 && newest.values().all(|value| value.is_none()), "{newest:?}");
+}
+
+/// Keeps the newest record of each key.
+fn compact(world: &mut World<()>) {
+    let mut seen = BTreeSet::new();
+    world.log.reverse();
+    world.log.retain(|(record, _)| seen.insert(record.key.clone()) && record.value.is_some());
+    world.log.reverse();
+}
+
+#[test]
+fn no_task_runs_twice_and_all_run_in_the_end() {
+    const IDS: [&str; 5] = ["a-1", "a-2", "b-1", "b-2", "c-1"];
+    cases(40, 20, |random: &mut Random| {
+        let standbys = random.below(3);
+        let mut app = App::after_reading(5, 1_000_000, |config| config.standby_replicas = standbys);
+        for _ in 0..60 {
+            let id = IDS[random.below(IDS.len())];
+            match random.below(12) {
+                0..=3 => _ = app.hear(id),
+                4..=6 => app.obey(id),
+                7 => {
+                    // The answer is lost.
+                    app.obey(id);
+                    let request = app.request(id);
+                    app.send(request);
+                    app.answer();
+                }
+                8 => {
+                    // The coordinator dies at any step.
+                    app.obey(id);
+                    let request = app.request(id);
+                    app.send(request);
+                    if random.below(2) == 0 {
+                        app.world.work_done();
+                    }
+                    app.world.move_coordinator(random.below(4));
+                    app.world.replies.clear();
+                }
+                9 => {
+                    app.world.settle();
+                    compact(&mut app.world);
+                    app.world.move_coordinator(0);
+                }
+                10 => {
+                    let request = HeartbeatRequest { member_epoch: -1, topology: None, ..app.request(id) };
+                    app.threads.remove(id);
+                    app.send(request);
+                    app.answer();
+                }
+                _ => {
+                    let thread = app.threads.entry(id.to_owned()).or_default();
+                    let partition = i32::try_from(random.below(5)).unwrap();
+                    thread.offsets.insert(task(partition), 10);
+                    thread.end_offsets.insert(task(partition), 10);
+                }
+            }
+            app.check();
+        }
+        app.join("a-1");
+        // All have caught up with all.
+        for thread in app.threads.values_mut() {
+            thread.offsets = (0..5).map(|partition| (task(partition), 10)).collect();
+            thread.end_offsets = thread.offsets.clone();
+        }
+        app.settle();
+        let counts: Vec<usize> = app.threads.keys().map(|id| app.has(id, Role::Active).len()).collect();
+        assert_eq!(counts.iter().sum::<usize>(), 5);
+        assert!(counts.iter().max().unwrap() - counts.iter().min().unwrap() <= 1, "{counts:?}");
+        for member in app.describe().members {
+            assert_eq!(member.tasks, app.threads[&member.member_id].has);
+        }
+    });
+}
+
+#[test]
+fn records_that_are_nearly_right_are_read_or_refused() {
+    let mut app = App::after_reading(4, 1_000_000, |config| config.standby_replicas = 1);
+    app.join("b-1");
+    let samples: Vec<_> = app.world.log.iter().filter(|(record, _)| record.key[1] >= 17).collect();
+    assert_eq!(samples.iter().map(|(record, _)| record.key[1]).collect::<BTreeSet<_>>().len(), 6);
+    cases(4_000, 4_000, |random: &mut Random| {
+        let (record, _) = samples[random.below(samples.len())];
+        let value = mutate(random, record.value.as_deref().unwrap_or_default());
+        if let Ok(read) = Record::decode(&record.key, Some(&value)) {
+            let again = read.encode().unwrap();
+            assert_eq!(Record::decode(&again.key, again.value.as_deref()).unwrap(), read);
+        }
+    });
+}

@@ -100,10 +100,10 @@ impl<R> Group<R> {
         let is_first_here = self.sessions.get_mut(&asked.id).is_some_and(|session| session.take_loaded());
         let member = self.member(&asked.id)?;
         let has_endpoint = member.metadata.endpoint.is_some();
-        let may_have_missed_tasks = (asked.member_epoch != epoch_before || asked.tells_offsets)
-            && asked.owned.as_ref().is_some_and(|owned| !owned.iter().eq(member.current.assigned.keys()));
-        let needs_tasks =
-            asked.member_epoch == JOINING || has_new_tasks || is_first_here || may_have_missed_tasks;
+        let may_have_missed_tasks =
+            (is_first_here || asked.member_epoch != epoch_before || asked.tells_offsets)
+                && asked.owned.as_ref().is_some_and(|owned| !owned.iter().eq(member.current.assigned.keys()));
+        let needs_tasks = asked.member_epoch == JOINING || has_new_tasks || may_have_missed_tasks;
         let mut heartbeat = Box::new(Heartbeat {
             member_id: asked.id.to_string(),
             member_epoch: member.current.epoch,
@@ -121,7 +121,10 @@ impl<R> Group<R> {
             self.endpoints_epoch = self.endpoints_epoch.wrapping_add(1);
         }
         heartbeat.endpoints_epoch = self.endpoints_epoch;
-        if asked.endpoints_epoch != self.endpoints_epoch || are_endpoints_new || is_first_here {
+        if asked.endpoints_epoch != self.endpoints_epoch
+            || are_endpoints_new
+            || (is_first_here && has_endpoint)
+        {
             heartbeat.endpoints = Some(self.endpoints(&layout));
         }
         if !layout.missing.is_empty() && self.creation_due_ms <= cx.now_ms {

@@ -10,13 +10,15 @@ use crate::groups::log::streams::{Role, Task, Tasks};
 pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_replicas: usize) -> Vec<Tasks> {
     let mut board = Board::new(members);
     let mut jobs = jobs(tasks, members);
-    // Members that have too many give up some of each subtopology.
-    let mut by_partition: Vec<(i32, usize)> = jobs.iter().map(|job| job.task.partition).zip(0..).collect();
-    by_partition.sort_unstable();
+    // Members that have too many give up the last ones: those whose state a new member brings, then some of each subtopology.
+    let is_new = |seat: usize| members.get(seat).is_some_and(|member| member.target.is_empty());
+    let rank = |job: &Job<'_>| (job.holders.iter().any(|(.., seat)| is_new(*seat)), job.task.partition);
+    let mut order: Vec<((bool, i32), usize)> = jobs.iter().map(rank).zip(0..).collect();
+    order.sort_unstable();
 
     board.set_quota(jobs.len());
     for takes_copies in [false, true] {
-        for (_, index) in &by_partition {
+        for (_, index) in &order {
             let Some(job) = jobs.get_mut(*index).filter(|job| job.processes.is_empty()) else { continue };
             board.place_with_state(job, Role::Active, takes_copies);
         }
@@ -28,7 +30,7 @@ pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_repl
     let copies = standby_replicas.min(board.processes.len().saturating_sub(1));
     let stateful = jobs.iter().filter(|job| job.has_state).count();
     board.set_quota(jobs.len().saturating_add(stateful.saturating_mul(copies)));
-    for (_, index) in by_partition.iter().rev() {
+    for (_, index) in order.iter().rev() {
         let Some(job) = jobs.get_mut(*index).filter(|job| job.has_state) else { continue };
         while job.processes.len() <= copies && board.place_with_state(job, Role::Standby, true) {}
     }

@@ -66,6 +66,15 @@ fn after_a_restart_tasks_go_where_most_of_their_state_is() {
     );
 }
 
+#[test]
+fn an_instance_that_comes_back_gets_the_tasks_that_it_has_on_its_disk() {
+    let tasks = tasks(&[(4, true)]);
+    let mut members = members(&[0, 1], &assign(&tasks, &members(&[0], &[]), 0));
+    let offsets = [(task(0, 0), 9), (task(0, 2), 9)].into();
+    members[1].progress = Some(Arc::new(Progress { offsets, ..Progress::default() }));
+    assert_eq!(active(&assign(&tasks, &members, 0)[1]), [task(0, 0), task(0, 2)].into());
+}
+
 proptest! {
     #[test]
     fn targets_are_whole_even_and_sticky(

@@ -36,6 +36,12 @@ def comparable(answer):
     return ("an id" if answer.int else "no id") if isinstance(answer, uuid.UUID) else answer
 
 
+def without_epochs(answer):
+    """How many epochs a new topic takes in Kafka depends on time."""
+    members = {"Members": list(map(without_epochs, answer["Members"]))} if "Members" in answer else {}
+    return {name: value for name, value in answer.items() if not name.endswith("Epoch")} | members
+
+
 def converse(queue):
     """Each step's name and its answer."""
     said = {}
@@ -51,8 +57,8 @@ def converse(queue):
     said["named offsets of no group"] = nobody.offsets({"jobs": [0, 9], "missing": [0]})
     said["delete offsets of no group"] = nobody.delete_offsets("jobs")
     said["delete no group"] = nobody.delete()
-    said["no member id"] = group.beat("", 0, ["jobs"])
-    said["long member id"] = group.beat("m" * 37, 0, ["jobs"])
+    said["no member id"] = group.beat("", 0, ["jobs"])["ErrorCode"]
+    said["long member id"] = group.beat("m" * 37, 0, ["jobs"])["ErrorCode"]
     said["no group id"] = group.beat(A, 0, ["jobs"], GroupId=" ")
     said["empty rack"] = group.beat(A, 0, ["jobs"], RackId="")
     said["no topics"] = group.beat(A, 0, [])
@@ -68,9 +74,9 @@ def converse(queue):
     said["second member"] = group.join(B, ["jobs"], 1)
     said["first member again"] = group.beat(A)
     said["old epoch"] = group.beat(A, 1)
-    said["another subscription"] = group.join(B, ["mail", "missing"], 2)
+    said["another subscription"] = without_epochs(group.join(B, ["mail", "missing"], 2))
     group.beat(A)
-    said["two members"] = group.describe()
+    said["two members"] = without_epochs(group.describe())
     said["listed"] = group.ask("ListGroups", 5, TypesFilter=["Share"], StatesFilter=["stable"])
     said["reset with members"] = group.reset(jobs={0: 1})
     said["delete offsets with members"] = group.delete_offsets("jobs")
@@ -79,13 +85,13 @@ def converse(queue):
 
     consumer = Member(queue)
     assert consumer.fetch() == [(0, 4, 1)]
-    assert consumer.acknowledge((0, 1, ACCEPT), (3, 3, ACCEPT)) == 0
+    assert consumer.acknowledge((1, 2, ACCEPT), (4, 4, ACCEPT)) == 0
     wait.until(lambda: group.standing()["jobs", 0][1] == 2, "the lag")
     said["lag"] = group.offsets({"jobs": [0], "other": [0]})
     said["version 0"] = group.offsets({"jobs": [0]}, version=0)
     said["left"] = group.beat(A, -1)
     group.beat(B, -1)
-    said["empty"] = group.describe()
+    said["empty"] = without_epochs(group.describe())
     said["reset"] = group.reset(mail={1: 0, 2: 0}, other={0: 0}, missing={0: 0})
     said["after the reset"] = group.offsets({"mail": [0, 1], "other": [0]})
     said["delete offsets"] = group.delete_offsets("mail", "missing")
@@ -121,7 +127,7 @@ def as_another_kind(group):
     joining = {"MemberId": A, "RebalanceTimeoutMs": 10_000, "SubscribedTopicNames": ["jobs"], "TopicPartitions": []}
     return {
         "JoinGroup": call("JoinGroup", 9, GroupId=name, **times, **protocols)["ErrorCode"],
-        "SyncGroup": call("SyncGroup", 5, GroupId=name, MemberId=A)["ErrorCode"],
+        "SyncGroup": call("SyncGroup", 4, GroupId=name, MemberId=A)["ErrorCode"],
         "Heartbeat": call("Heartbeat", 4, GroupId=name, MemberId=A),
         "LeaveGroup": call("LeaveGroup", 5, GroupId=name, Members=[{"MemberId": A}]),
         "ConsumerGroupHeartbeat": call("ConsumerGroupHeartbeat", 1, GroupId=name, **joining),

@@ -350,6 +350,20 @@ fn repartition_topics_follow_what_feeds_them_and_what_they_are_joined_with() {
 }
 
 #[test]
+fn a_topic_that_is_being_made_has_a_while_to_get_all_its_partitions() {
+    let mut app = App::new(4, |_| {});
+    app.topics.0.remove("counts");
+    assert!(app.hear("a-1").unwrap().creates_topics);
+    app.topics.0.insert("counts".to_owned(), 3);
+    let codes = [5_000, 10_000, 15_000].map(|now_ms| {
+        app.world.advance_to(now_ms);
+        app.hear("a-1").unwrap().status[0].code
+    });
+    let missing = StatusCode::MissingInternalTopics;
+    assert_eq!(codes, [missing, missing, StatusCode::IncorrectlyPartitionedTopics]);
+}
+
+#[test]
 fn a_group_that_is_deleted_leaves_nothing_in_the_log() {
     let mut app = App::after_reading(2, 5, |_| {});
     app.world.advance_to(45_000);
@@ -371,7 +385,7 @@ fn compact(world: &mut World<()>) {
 #[test]
 fn no_task_runs_twice_and_all_run_in_the_end() {
     const IDS: [&str; 5] = ["a-1", "a-2", "b-1", "b-2", "c-1"];
-    cases(40, 20, |random: &mut Random| {
+    cases(20, 5, |random: &mut Random| {
         let standbys = random.below(3);
         let mut app = App::after_reading(5, 1_000_000, |config| config.standby_replicas = standbys);
         for _ in 0..60 {

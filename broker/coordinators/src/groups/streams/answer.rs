@@ -127,7 +127,8 @@ impl<R> Group<R> {
         {
             heartbeat.endpoints = Some(self.endpoints(&layout));
         }
-        if !layout.missing.is_empty() && self.creation_due_ms <= cx.now_ms {
+        let is_newest = cx.topics.is_some_and(|known| known.version == layout.topics_version);
+        if !layout.missing.is_empty() && is_newest && self.creation_due_ms <= cx.now_ms {
             heartbeat.creates_topics = true;
             self.creation_due_ms = cx.now_ms.saturating_add(i64::from(config.heartbeat_interval_ms / 2));
         }

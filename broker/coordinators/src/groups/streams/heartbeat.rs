@@ -17,6 +17,10 @@ use crate::groups::log::streams::{
 };
 use crate::groups::offsets::Offsets;
 
+/// A new topic's partitions may appear in several steps, and a wrong number of them ends the application. So long they are
+/// waited for.
+const PARTITIONS_WAIT_MS: i64 = 10_000;
+
 impl<R> Group<R> {
     /// Takes a heartbeat. It is answered when there are targets, and what it rests on is committed.
     pub(crate) fn heartbeat(
@@ -54,7 +58,11 @@ impl<R> Group<R> {
         }
         let topology = self.topology_for(request)?;
         let known = cx.topics.ok_or(Error::CoordinatorLoadInProgress)?;
-        let layout = match self.layout.as_ref().filter(|layout| layout.topics_version == known.version) {
+        let is_in_time = cx.now_ms < self.creation_due_ms.saturating_add(PARTITIONS_WAIT_MS);
+        let still_holds = |layout: &&Arc<Layout>| {
+            layout.topics_version == known.version || (is_in_time && layout.is_partly_made(&*known.topics))
+        };
+        let layout = match self.layout.as_ref().filter(still_holds) {
             Some(layout) => layout.clone(),
             None => Arc::new(Layout::new(topology, known)?),
         };

@@ -69,6 +69,14 @@ impl Layout {
         self.trouble.is_none()
     }
 
+    /// Whether a topic that is missing here has come with some of its partitions only.
+    pub(super) fn is_partly_made(&self, topics: &dyn Topics) -> bool {
+        let is_short = |wanted: &InternalTopic| {
+            topics.topic(&wanted.name).is_some_and(|found| found.partitions < wanted.partitions)
+        };
+        self.missing.iter().any(is_short)
+    }
+
     /// How many tasks a subtopology has, once all topics are there.
     pub(super) fn task_count(&self, part: &Subtopology) -> i32 {
         part.inputs().filter_map(|topic| self.partitions.get(topic).copied()).max().unwrap_or(0)

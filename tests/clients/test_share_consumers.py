@@ -1,4 +1,4 @@
-"""Records of share groups: the same requests to Milena and to Apache Kafka 4.4, real clients, and kills of both sides."""
+"""Records of share groups: the same requests to Milena and to Apache Kafka 4.4, real clients, and kills."""
 
 import json
 import os
@@ -117,7 +117,9 @@ def test_sessions(server, name):
     def code(api, *said, **more):
         return member.send(api, said, **more)["ErrorCode"]
 
-    assert [code("ShareFetch", epoch=1), code("ShareFetch", epoch=-1), code("ShareAcknowledge", epoch=1)] == [NO_SESSION] * 3
+    assert [code("ShareFetch", epoch=1), code("ShareFetch", epoch=-1), code("ShareAcknowledge", epoch=1)] == [
+        NO_SESSION
+    ] * 3
     assert code("ShareAcknowledge", epoch=0) == INVALID_SESSION_EPOCH
     assert code("ShareFetch", (0, 0, ACCEPT), epoch=0) == INVALID_REQUEST
     assert [code("ShareFetch", MemberId=wrong) for wrong in ("", "x" * 37)] == [INVALID_REQUEST] * 2
@@ -155,6 +157,24 @@ def test_each_consumer_that_waits_gets_its_part_of_an_append(milena, name):
         waiting = [threads.submit(member.poll, count=1, MaxWaitMs=290_000, **RECORD_LIMIT) for member in members]
         queue.produce(8)
         assert sorted(one.result() for one in waiting) == [[(offset, offset, 1)] for offset in range(8)]
+
+
+def test_partitions_with_a_backlog_take_turns(milena, name):
+    queue = Queue(milena.bootstrap, name, partitions=2).begin()
+    for partition in range(2):
+        queue.produce(2000, partition=partition)
+    member, served = Member(queue), []
+    both = [{"TopicId": queue.id, "Partitions": [{"PartitionIndex": 0}, {"PartitionIndex": 1}]}]
+
+    def serve():
+        answer = member.send("ShareFetch", Topics=both, MaxWaitMs=100, MaxRecords=1, **RECORD_LIMIT)
+        found = [partition for topic in answer["Responses"] for partition in topic["Partitions"]]
+        served.extend(partition["PartitionIndex"] for partition in found if partition["AcquiredRecords"])
+        # The session's epoch goes on by two in each round.
+        member.acknowledge()
+        return served[-4:] == [0, 1, 0, 1]
+
+    wait.until(serve, "turns")
 
 
 def test_a_lock_ends_unless_it_is_renewed(server, name):
@@ -223,7 +243,9 @@ def test_aborted_records_are_left_out(server, name):
         data = [{"Name": name, "PartitionData": [{"Index": 0, "Records": batch}]}]
 
         def is_written(data=data):
-            answer = shares.call(server.bootstrap, "Produce", 12, TransactionalId=name, Acks=-1, TimeoutMs=60_000, TopicData=data)
+            answer = shares.call(
+                server.bootstrap, "Produce", 12, TransactionalId=name, Acks=-1, TimeoutMs=60_000, TopicData=data
+            )
             return answer["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0
 
         wait.until(is_written, "the records")
@@ -287,7 +309,9 @@ def test_the_share_coordinator(server, name):
         return wait.until(lambda: (result := attempt())["ErrorCode"] not in (14, 15, 16) and result, api)
 
     def batches(*rows):
-        return [dict(zip(("FirstOffset", "LastOffset", "DeliveryState", "DeliveryCount"), row, strict=True)) for row in rows]
+        return [
+            dict(zip(("FirstOffset", "LastOffset", "DeliveryState", "DeliveryCount"), row, strict=True)) for row in rows
+        ]
 
     def write(*rows, **fields):
         fields = {"StateEpoch": 2, "LeaderEpoch": 3, "StartOffset": 5, "DeliveryCompleteCount": 2, **fields}
@@ -297,13 +321,19 @@ def test_the_share_coordinator(server, name):
         found = ask("ReadShareGroupStateSummary", 1)
         return [found[key] for key in ("StateEpoch", "LeaderEpoch", "StartOffset", "DeliveryCompleteCount")]
 
-    assert (summary(), write(), ask("ReadShareGroupState")["ErrorCode"]) == ([0, 0, -1, -1], INVALID_REQUEST, INVALID_REQUEST)
+    assert (summary(), write(), ask("ReadShareGroupState")["ErrorCode"]) == (
+        [0, 0, -1, -1],
+        INVALID_REQUEST,
+        INVALID_REQUEST,
+    )
     assert ask("InitializeShareGroupState", StateEpoch=2, StartOffset=1)["ErrorCode"] == 0
     assert ask("InitializeShareGroupState", StateEpoch=1)["ErrorCode"] == FENCED_STATE_EPOCH
     assert ask("ReadShareGroupState", LeaderEpoch=3)["StartOffset"] == 1
     assert (write((0, 9, 0, 1)), write((7, 8, 2, 1), (9, 12, 0, 2), StartOffset=3)) == (0, 0)
     assert (write(LeaderEpoch=2), write(StateEpoch=1)) == (FENCED_LEADER_EPOCH, FENCED_STATE_EPOCH)
-    assert ask("ReadShareGroupState", LeaderEpoch=3)["StateBatches"] == batches((5, 6, 0, 1), (7, 8, 2, 1), (9, 12, 0, 2))
+    assert ask("ReadShareGroupState", LeaderEpoch=3)["StateBatches"] == batches(
+        (5, 6, 0, 1), (7, 8, 2, 1), (9, 12, 0, 2)
+    )
     assert summary() == [2, 3, 5, 2]
     assert ask("ReadShareGroupState", Partition=1)["ErrorCode"] == UNKNOWN_PARTITION
     assert (ask("DeleteShareGroupState")["ErrorCode"], summary()) == (0, [0, 0, -1, -1])
@@ -327,8 +357,12 @@ def test_what_is_in_flight_is_shown(milena, name):
     member.fetch()
     assert member.acknowledge((1, 2, RELEASE, ACCEPT)) == 0
     asked = [{"ResourceType": shares.GROUP, "ResourceName": name, "ConfigurationKeys": ["milena.share.partitions"]}]
-    rows = json.loads(shares.call(milena.bootstrap, "DescribeConfigs", 4, Resources=asked)["Results"][0]["Configs"][0]["Value"])
-    assert {row["live"]: [(one["state"], one["deliveries"], one["member"]) for one in row["inFlight"]] for row in rows} == {
+    rows = json.loads(
+        shares.call(milena.bootstrap, "DescribeConfigs", 4, Resources=asked)["Results"][0]["Configs"][0]["Value"]
+    )
+    assert {
+        row["live"]: [(one["state"], one["deliveries"], one["member"]) for one in row["inFlight"]] for row in rows
+    } == {
         True: [("acquired", 1, member.id), ("available", 1, None), ("acknowledged", 1, None)],
         False: [("available", 0, None), ("available", 1, None), ("acknowledged", 1, None)],
     }
@@ -342,7 +376,10 @@ def test_a_killed_broker_remembers_what_was_acknowledged_and_where_a_group_began
         "share.coordinator.state.topic.num.partitions": 1,
     }
     broker = start_broker(config=shares.SETTINGS | pruning | {"group.share.max.share.sessions": 2})
-    queue, late = Queue(broker.bootstrap, name).begin(), Queue(broker.bootstrap, f"{name}-late", share_auto_offset_reset="latest")
+    queue, late = (
+        Queue(broker.bootstrap, name).begin(),
+        Queue(broker.bootstrap, f"{name}-late", share_auto_offset_reset="latest"),
+    )
     queue.produce(4)
     late.begin().produce(3)
     member, waiting = Member(queue), Member(late)
@@ -369,7 +406,12 @@ def order(three, word, broker):
 
 def test_leader_coordinator_and_dead_letters_on_three_brokers(start_broker, name):
     three = start_broker(config=shares.SETTINGS, arguments=["--brokers", "3"])
-    queue = Queue(three.bootstrap, name, brokers=[[0, 1, 2], [1, 2, 0], [2, 0, 1]], errors_deadletterqueue_topic_name=f"dlq.{name}")
+    queue = Queue(
+        three.bootstrap,
+        name,
+        brokers=[[0, 1, 2], [1, 2, 0], [2, 0, 1]],
+        errors_deadletterqueue_topic_name=f"dlq.{name}",
+    )
     queue.begin().create(f"dlq.{name}", brokers=[[1, 2, 0]], errors_deadletterqueue_group_enable="true")
     for partition in range(3):
         queue.produce(4, partition=partition)
@@ -420,11 +462,15 @@ def test_the_console_share_consumer(milena, name):
 
 @long
 @pytest.mark.parametrize("library", ["librdkafka", "Java", "franz-go"])
-def test_with_consumers_and_brokers_killed_each_record_comes_and_none_after_a_clean_end(start_broker, name, start_worker, library):
+def test_with_consumers_and_brokers_killed_each_record_comes_and_none_after_a_clean_end(
+    start_broker, name, start_worker, library
+):
     seed = int(os.environ.get("MILENA_TEST_SEED") or random.randrange(1 << 32))
     print(f"MILENA_TEST_SEED={seed}")
     chance = random.Random(seed)
-    three = start_broker(config=shares.SETTINGS | {"group.share.record.lock.duration.ms": 5000}, arguments=["--brokers", "3"])
+    three = start_broker(
+        config=shares.SETTINGS | {"group.share.record.lock.duration.ms": 5000}, arguments=["--brokers", "3"]
+    )
     queue = Queue(three.bootstrap, name, brokers=[[0, 1, 2], [1, 2, 0], [2, 0, 1]], share_delivery_count_limit=10)
     workers, sent, ends = [start_worker(library, queue) for _ in range(2)], set(), [0, 0, 0]
     everyone = list(workers)

@@ -67,7 +67,7 @@ async fn answer(
             ));
         }
     }
-    let taken = take_all(call, queues, (&session, &settings), read).await;
+    let taken = take_all(call, queues, (&*session, &*settings), read).await;
     if epoch == FINAL_EPOCH {
         queues.close_session(&session);
     }

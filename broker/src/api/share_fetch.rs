@@ -82,7 +82,7 @@ async fn answer(
     };
     let settings = queues.settings(group_id);
     update_session(call, &session, request)?;
-    let taken = take_all(call, queues, (&session, &settings), read).await;
+    let taken = take_all(call, queues, (&*session, &*settings), read).await;
     let found = if epoch == FINAL_EPOCH {
         queues.close_session(&session);
         Vec::new()
@@ -159,7 +159,6 @@ async fn fetch(
                 // The batches of a partition that fit are rarely just as many bytes.
                 min_bytes: size(request.min_bytes).min(max_bytes / 2),
                 max_bytes,
-                turn: size(request.share_session_epoch),
                 is_late: Instant::now() >= deadline,
                 may_read: &|topic| rights.allow(AclOperation::Read, AclResourceType::Topic, topic),
             };

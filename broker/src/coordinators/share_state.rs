@@ -12,6 +12,7 @@ use milena_coordinators::share_state::{
     Config, Coordinator, Error, Event, Request, Response, SharePartitionKey, State, Summary,
 };
 use milena_crds::names::SHARE_STATE_TOPIC;
+use milena_replicas::View;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, oneshot},
@@ -178,12 +179,17 @@ impl Coordinators {
             Some(leader) => {
                 let new = || Arc::new(Semaphore::new(MAX_REQUESTS_PER_BROKER));
                 let turns = self.share_turns.0.lock().entry(leader).or_insert_with(new).clone();
-                let _turn = turns.acquire().await;
-                // The wait may have been for requests to a broker that has died.
-                if self.node.view().image.leader(SHARE_STATE_TOPIC, index) != Some(leader) {
-                    return Err(refusal(Error::NotCoordinator));
+                let asked = Box::pin(async {
+                    let _turn = turns.acquire().await;
+                    remote::ask(&self.peers, leader, key, request).await
+                });
+                // A broker that has gone silent is not waited for once another one leads.
+                let has_moved =
+                    |view: &View| (view.image.leader(SHARE_STATE_TOPIC, index) != Some(leader)).then_some(());
+                tokio::select! {
+                    answer = asked => answer,
+                    Some(()) = self.node.wait_for(PATIENCE, has_moved) => Err(refusal(Error::NotCoordinator)),
                 }
-                Box::pin(remote::ask(&self.peers, leader, key, request)).await
             }
         }
     }

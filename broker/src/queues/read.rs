@@ -61,7 +61,13 @@ pub(super) fn deliver(
         read => read?,
     };
     let acquired = queue.change(settings, |records| {
-        records.acquire(member_id, wish, (offsets.start, &batches), queue.now_ms(), &settings.limits)
+        records.acquire(
+            member_id,
+            wish,
+            (offsets.start, batches.as_slice()),
+            queue.now_ms(),
+            &settings.limits,
+        )
     });
     let acquired = acquired.unwrap_or_default();
     let is_needed = |batch: &LogBatch| {

@@ -49,6 +49,8 @@ struct State {
     /// Of the next request; none once the session is closed.
     epoch: Option<i32>,
     entries: BTreeMap<PartitionId, Entry>,
+    /// The next fetch begins behind this one, so that a partition with a backlog does not keep the others waiting.
+    last_served: Option<PartitionId>,
 }
 
 #[derive(Default)]
@@ -70,8 +72,6 @@ pub struct Asking<'a> {
     pub min_bytes: usize,
     /// Most bytes.
     pub max_bytes: usize,
-    /// Which of its partitions comes first: another one each time.
-    pub turn: usize,
     /// Whether it waits no longer.
     pub is_late: bool,
     /// Whether the consumer may read a topic.
@@ -114,7 +114,8 @@ impl Queues {
         connection: &ConnectionSessions,
     ) -> Result<Arc<Session>, ResponseError> {
         let key: SessionKey = (group_id.into(), member_id.into());
-        let state = Mutex::new(State { epoch: Some(INITIAL_EPOCH + 1), entries: BTreeMap::new() });
+        let state =
+            Mutex::new(State { epoch: Some(INITIAL_EPOCH + 1), entries: BTreeMap::new(), last_served: None });
         let session = Arc::new(Session {
             group_id: key.0.clone(),
             member_id: key.1.clone(),
@@ -283,10 +284,10 @@ impl Session {
                 return Look::Wait;
             }
         }
-        let first = asking.turn.checked_rem(places.len()).unwrap_or(0);
+        let first = places.partition_point(|(id, ..)| Some(*id) <= state.last_served);
         places.rotate_left(first);
         let (mut wish, mut room) = (asking.wish, Room { bytes: asking.max_bytes, is_empty: true });
-        let mut has_missed = false;
+        let (mut has_missed, mut last_served) = (false, state.last_served);
         for (id, place, _) in places {
             if wish.max_records <= 0 || room.bytes == 0 {
                 break;
@@ -302,6 +303,7 @@ impl Session {
                     let bytes: usize = delivery.batches.iter().map(|batch| batch.len()).sum();
                     room = Room { bytes: room.bytes.saturating_sub(bytes), is_empty: false };
                     found.insert(id, Ok(delivery));
+                    last_served = Some(id);
                     is_urgent = true;
                 }
                 Err(PartitionError { code, message, .. }) => {
@@ -310,6 +312,7 @@ impl Session {
                 }
             }
         }
+        state.last_served = last_served;
         match (is_urgent, has_missed) {
             (true, _) => Look::Answer(state.answer(found)),
             (false, true) => Look::Again,

@@ -105,7 +105,7 @@ def main():
                 figures[kind.name] = measure(server, program, options)
             finally:
                 server.close()
-    print(f"\n{options.consumers} consumers, {options.partitions} partitions, {options.rate} records of 1 KB a second\n")
+    print(f"\n{options.consumers} consumers, {options.partitions} partitions, {options.rate} KB a second\n")
     print("| | Milena | Kafka | ratio |\n|---|---|---|---|")
     is_within = True
     for name, ours in figures["Milena"].items():

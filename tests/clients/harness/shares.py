@@ -54,7 +54,9 @@ class Queue:
     def configure(self, **settings):
         """Sets settings of the group, and waits until every broker has them."""
         resource = {"ResourceType": GROUP, "ResourceName": self.name}
-        altered = call(self.bootstrap, "IncrementalAlterConfigs", 1, Resources=[{**resource, "Configs": pairs(settings)}])
+        altered = call(
+            self.bootstrap, "IncrementalAlterConfigs", 1, Resources=[{**resource, "Configs": pairs(settings)}]
+        )
         assert altered["Responses"][0]["ErrorCode"] == 0, altered
 
         def has_them(address):
@@ -118,7 +120,9 @@ class Queue:
     def start_offset(self, partition=0):
         """As the share coordinator has it."""
         topics = [{"TopicId": self.id, "Partitions": [{"Partition": partition}]}]
-        answer = call(self.share_coordinator(partition), "ReadShareGroupStateSummary", 1, GroupId=self.name, Topics=topics)
+        answer = call(
+            self.share_coordinator(partition), "ReadShareGroupStateSummary", 1, GroupId=self.name, Topics=topics
+        )
         (result,) = answer["Results"][0]["Partitions"]
         assert result["ErrorCode"] == 0, result
         return result["StartOffset"]
@@ -210,7 +214,9 @@ class Member:
     def acknowledge(self, *acknowledgements, **more):
         """The error code."""
         answer = self.send("ShareAcknowledge", acknowledgements, **more)
-        return answer["ErrorCode"] or answer["Responses"][0]["Partitions"][0]["ErrorCode"]
+        codes = [partition["ErrorCode"] for topic in answer["Responses"] for partition in topic["Partitions"]]
+        # Kafka does not name a partition for which nothing was acknowledged.
+        return answer["ErrorCode"] or (codes[0] if acknowledgements else max(codes, default=0))
 
     def hang_up(self):
         self.client.socket.close()
@@ -231,9 +237,9 @@ LIBRARIES = {
 
 
 class Worker:
-    """A share consumer as a program. It prints the value and the delivery count of each record; rejects those that begin
-    with `reject`, releases those that begin with `release` the first time, and accepts the others. It closes its consumer when
-    its input ends."""
+    """A share consumer as a program. It prints the value and the delivery count of each record; rejects those that
+    begin with `reject`, releases those that begin with `release` the first time, and accepts the others. It closes its
+    consumer when its input ends."""
 
     def __init__(self, library, queue):
         command = [*map(str, LIBRARIES[library]()), queue.bootstrap, queue.name, queue.name]

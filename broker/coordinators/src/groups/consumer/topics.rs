@@ -36,14 +36,14 @@ pub(crate) struct KnownTopics {
 
 /// Changes when a topic comes, goes, or gets more partitions. 0 for no topics.
 pub(crate) fn hash_topics(mut found: Vec<Topic>) -> i64 {
-        found.sort_unstable();
-        found.dedup();
-        // FNV-1a: the same in every release, for the log keeps it.
-        let bytes = found
-            .iter()
-            .flat_map(|topic| topic.id.into_bytes().into_iter().chain(topic.partitions.to_be_bytes()));
-        let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-        });
-        if found.is_empty() { 0 } else { i64::from_be_bytes(hash.to_be_bytes()) }
+    found.sort_unstable();
+    found.dedup();
+    // FNV-1a: the same in every release, for the log keeps it.
+    let bytes = found
+        .iter()
+        .flat_map(|topic| topic.id.into_bytes().into_iter().chain(topic.partitions.to_be_bytes()));
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
+    });
+    if found.is_empty() { 0 } else { i64::from_be_bytes(hash.to_be_bytes()) }
 }

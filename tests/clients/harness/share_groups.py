@@ -40,7 +40,8 @@ class ShareGroup:
         def has_them():
             answer = self.beat(member, topics=topics)
             assert answer["ErrorCode"] == 0, answer
-            return sum(len(topic["Partitions"]) for topic in answer["Assignment"]["TopicPartitions"]) == count and answer
+            assigned = answer["Assignment"]["TopicPartitions"]
+            return sum(len(topic["Partitions"]) for topic in assigned) == count and answer
 
         return wait.until(has_them, f"{count} partitions for {member}")
 
@@ -49,7 +50,8 @@ class ShareGroup:
 
     def offsets(self, topics=None, version=1):
         topics = topics and [{"TopicName": name, "Partitions": partitions} for name, partitions in topics.items()]
-        return self.ask("DescribeShareGroupOffsets", version, "Groups", Groups=[{"GroupId": self.name, "Topics": topics}])
+        asked = {"GroupId": self.name, "Topics": topics}
+        return self.ask("DescribeShareGroupOffsets", version, "Groups", Groups=[asked])
 
     def standing(self):
         """Start offset and lag by topic and partition."""
@@ -68,7 +70,8 @@ class ShareGroup:
         return self.ask("AlterShareGroupOffsets", 0, GroupId=self.name, Topics=asked)
 
     def delete_offsets(self, *topics):
-        return self.ask("DeleteShareGroupOffsets", 0, GroupId=self.name, Topics=[{"TopicName": name} for name in topics])
+        asked = [{"TopicName": name} for name in topics]
+        return self.ask("DeleteShareGroupOffsets", 0, GroupId=self.name, Topics=asked)
 
     def delete(self):
         return self.ask("DeleteGroups", 2, "Results", GroupsNames=[self.name])

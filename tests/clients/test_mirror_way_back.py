@@ -40,12 +40,15 @@ def there_and_back(source, here, admin_of, meanwhile=lambda: None):
     ours.produce("orders", numbered(2, "last"), idempotent=False)
     here.set_serving("Source")
     here.serves("Source")
-    assert [offset(source, "orders", index) for index in range(3)] == [24, 11, 1]
+    ends = [offset(source, "orders", index) for index in range(3)]
+    assert ends == [offset(here, "orders", index) for index in range(3)]
+    # A coordinator that was killed may write its last markers again.
+    assert ends[0] in (24, 25) and ends[1:] in ([11, 1], [12, 1])
     assert committed(there, "orders", range(3)) == committed(ours, "orders", range(3))
     assert committed(there, "new") == committed(ours, "new") != []
     assert there.call("describe_config", topic="new")["segment.ms"][0] == "700000"
     # The producer goes on with its sequences, and the source serves both topics.
-    assert ours.produce("orders", numbered(1), idempotent=True) == [[0, 24]]
+    assert ours.produce("orders", numbered(1), idempotent=True) == [[0, ends[0]]]
     assert there.produce("new", numbered(1)) == [[0, 4]]
     here.has(source, "new")
     here.has(source, "orders")

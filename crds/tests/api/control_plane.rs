@@ -161,6 +161,8 @@ fn spawn(program: &Path, directory: &Path, flags: &[String]) -> Process {
     let name = program.file_name().unwrap().to_string_lossy().into_owned();
     let log = std::fs::File::create(directory.join(format!("{name}.log"))).unwrap();
     let mut command = Command::new(program);
+    // A start spends a third of its time on garbage, unless it may have more memory.
+    command.env("GOGC", "400");
     command.args(flags).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     Process(command.spawn().unwrap_or_else(|error| panic!("{}: {error}", program.display())))
 }

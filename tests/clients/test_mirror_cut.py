@@ -4,6 +4,7 @@ import contextlib
 import re
 import socket
 import stat
+import struct
 import time
 
 import pytest

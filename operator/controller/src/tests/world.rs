@@ -236,7 +236,9 @@ impl World {
             let new: PartitionState = text.parse().unwrap();
             if let Some(old) = old.as_ref().and_then(|old| away(old, &key.parse().unwrap())) {
                 let old: PartitionState = old.parse().unwrap();
-                assert!(new.leader_epoch > old.leader_epoch && new.partition_epoch > old.partition_epoch);
+                let is_above =
+                    new.leader_epoch > old.leader_epoch && new.partition_epoch > old.partition_epoch;
+                assert!(if write.spec.held.contains_key(key) { new == old } else { is_above });
                 continue;
             }
             match old.as_ref().and_then(|old| old.partitions.get(key)) {

@@ -9,7 +9,7 @@ BOTH = {"name": "both", "port": 9093, "configuration": {"ipFamilyPolicy": "Requi
 
 
 def test_clients_come_by_either_family(space):
-    if len(kubectl("get", "nodes", "-o", "jsonpath={.items[0].spec.podCIDRs[*]}").split()) < 2:
+    if len(kubectl("get", "servicecidr", "kubernetes", "-o", "jsonpath={.spec.cidrs[*]}").split()) < 2:
         pytest.skip("the cluster has one address family")
     space.apply(cluster("dual", 3, listeners=[BOTH]))
     space.wait_ready("kafkacluster", "dual")

@@ -10,7 +10,7 @@ import pytest
 
 from harness import buckets, wait
 from harness.backups import TIERED, metric, milena, next_moment, wait_in_bucket
-from harness.buckets import Azurite, FakeGcs, Minio, Proxy, refusal
+from harness.buckets import Azurite, FakeGcs, Minio, Proxy, SeaweedFs, refusal
 from harness.records import Record, contents, numbered
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("buckets")]
@@ -95,14 +95,14 @@ def produce_one_segment(admin, topic, records):
 
 
 @pytest.mark.parametrize(
-    "proxy", [Minio, pytest.param(Azurite, marks=long), pytest.param(FakeGcs, marks=long)], indirect=True
+    "proxy", [Minio, *(pytest.param(kind, marks=long) for kind in (SeaweedFs, Azurite, FakeGcs))], indirect=True
 )
 def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_of, name):
-    production, in_parts = tiered(), not isinstance(proxy.server, FakeGcs)
-    admin, records = admin_of(production), large(18 if in_parts else 2)
+    production = tiered()
+    admin, records = admin_of(production), large(18)
     produce_one_segment(admin, "orders", records)
     wait_in_bucket(production, "orders", len(records))
-    assert in_parts == any("partNumber=2" in path or "comp=blocklist" in path for _, path in proxy.requests)
+    assert any(part in path for _, path in proxy.requests for part in ("partNumber=2", "comp=blocklist", "upload_id"))
     assert values(admin.read_all("orders")) == values(records)
     assert next_moment(proxy.url(name), proxy.env())["tieredTopics"] == 1
     assert production.stop() == 0
@@ -119,6 +119,51 @@ def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_
         "there is no moment" in milena("backup", "list", proxy.url(f"{name}-copy"), env=proxy.env(), check=False).stderr
     )
     assert [path for method, path in proxy.requests if method != "GET" and f"{name}/" in path] == []
+
+
+@long
+@pytest.mark.parametrize(
+    ("proxy", "variable", "value"),
+    [
+        (FakeGcs, "STORAGE_EMULATOR_HOST", "{}"),
+        (
+            Azurite,
+            "AZURE_STORAGE_CONNECTION_STRING",
+            "DefaultEndpointsProtocol=http;AccountName=tester;AccountKey={key};BlobEndpoint=http://{}/tester;",
+        ),
+        (Azurite, "AZURE_STORAGE_CONNECTION_STRING", "UseDevelopmentStorage=true;DevelopmentStorageProxyUri=http://{}"),
+    ],
+    ids=["Google", "Azure", "Azure's development storage"],
+    indirect=["proxy"],
+)
+def test_one_variable_of_the_clouds_tools_leads_to_the_server(proxy, start_broker, admin_of, name, variable, value):
+    value = value.format(proxy.server.address, key=Azurite.credentials["AZURE_STORAGE_ACCOUNT_KEY"])
+    env = proxy.env({variable: value})
+    del env["MILENA_OBJECT_STORAGE_ENDPOINT"]
+    broker = start_broker(config=TIERED, arguments=["--object-storage", proxy.url(name)], env=env)
+    admin, records = admin_of(broker), numbered(3)
+    admin.produce(admin.create("orders"), records)
+    wait_in_bucket(broker, "orders", 3)
+    assert values(admin.read_all("orders")) == values(records)
+    assert next_moment(proxy.url(name), env)["tieredTopics"] == 1
+    assert proxy.requests == [], "nobody asks for credentials"
+
+
+@long
+@pytest.mark.parametrize("proxy", [FakeGcs], indirect=True)
+def test_a_part_that_an_emulator_takes_twice_damages_no_segment(proxy, tiered, admin_of):
+    parts = itertools.count()
+
+    def lose_first_answer(request, forward):
+        is_first = "upload_id" in request.path and next(parts) == 0
+        return buckets.lost_answer(request, forward) if is_first else forward(request)
+
+    proxy.fault = lose_first_answer
+    broker = tiered()
+    admin, records = admin_of(broker), large(18)
+    produce_one_segment(admin, "orders", records)
+    wait_in_bucket(broker, "orders", len(records))
+    assert next(parts) > 0 and values(admin.read_all("orders")) == values(records)
 
 
 @long
@@ -258,7 +303,7 @@ def test_the_identity_of_a_pod_gives_credentials(request, name, tmp_path, kind, 
             {"AWS_CONTAINER_CREDENTIALS_FULL_URI": issuer, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": token},
             json.dumps(keys),
         ),
-        "Google": ({}, bearer),
+        "Google": ({"GOOGLE_BASE_URL": proxy.endpoint}, bearer),
         "Azure": (
             {
                 "AZURE_STORAGE_ACCOUNT_NAME": "tester",
@@ -280,7 +325,10 @@ def test_the_identity_of_a_pod_gives_credentials(request, name, tmp_path, kind, 
         return refusal(403, "AccessDenied")(request, forward)
 
     proxy.fault = cloud
-    said = milena("backup", "list", proxy.url(name), env=proxy.env(env), check=False).stderr
+    env = proxy.env(env)
+    if way == "Google":
+        del env["MILENA_OBJECT_STORAGE_ENDPOINT"]  # That would name an emulator, which gets no credentials.
+    said = milena("backup", "list", proxy.url(name), env=env, check=False).stderr
     assert "AccessDenied" in said, said
     assert len(asked) == 1 and (way == "Google" or "of-the-pod" in asked[0])
     assert len(shown) == 1 and "issued" in shown[0]

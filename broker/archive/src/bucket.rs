@@ -2,6 +2,10 @@
 
 #[cfg(feature = "clouds")]
 mod cloud;
+#[cfg(feature = "clouds")]
+mod connection_string;
+#[cfg(feature = "clouds")]
+mod emulator;
 mod faults;
 mod folder;
 mod health;
@@ -344,7 +348,7 @@ fn open_store(location: &Location, options: &Options) -> Result<Arc<dyn Store>, 
     match location.scheme() {
         Scheme::File => Ok(Arc::new(folder::Folder::new(location.root().into()))),
         #[cfg(feature = "clouds")]
-        _ => Ok(Arc::new(cloud::Cloud::open(location, options)?)),
+        _ => cloud::open(location, options),
         #[cfg(not(feature = "clouds"))]
         _ => Err(format!(
             "{location}: this build knows file:// alone. The images have the clouds; so has a build with --features clouds"

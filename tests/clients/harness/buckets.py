@@ -35,14 +35,18 @@ def installed(name, program, command):
     return str(home / program)
 
 
+def from_conda_forge(package):
+    return lambda home: ["micromamba", "create", "-qy", "-p", home, "-c", "conda-forge", package]
+
+
 class Server:
     """A server with the empty bucket `records`. `credentials` are the variables by which a broker may use it."""
 
-    path = ""
+    path, ports = "", 1
 
     def __init__(self):
         self.root = Path(tempfile.mkdtemp(prefix="milena-bucket-"))
-        self.port = wait.free_ports()
+        self.port = wait.free_ports(self.ports)
         self.address = f"127.0.0.1:{self.port}"
         command, env = self.prepare()
         with (self.root / "log").open("wb") as log:
@@ -84,10 +88,7 @@ class Minio(Server):
     credentials = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "only-for-tests"}
 
     def prepare(self):
-        package = "minio-server=2025.01.20.14.49.07"
-        program = installed(
-            "minio", "bin/minio", lambda home: ["micromamba", "create", "-qy", "-p", home, "-c", "conda-forge", package]
-        )
+        program = installed("minio", "bin/minio", from_conda_forge("minio-server=2025.01.20.14.49.07"))
         (self.root / "data" / BUCKET).mkdir(parents=True)
         user, password = self.credentials.values()
         env = {"MINIO_ROOT_USER": user, "MINIO_ROOT_PASSWORD": password, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
@@ -97,9 +98,37 @@ class Minio(Server):
         return self.ask("GET", "/minio/health/cluster")[0] == 200
 
 
+class SeaweedFs(Server):
+    scheme, credentials, ports = "s3", Minio.credentials, 8
+
+    def prepare(self):
+        program = installed("seaweedfs", "bin/weed", from_conda_forge("seaweedfs=4.18"))
+        key = dict(zip(("accessKey", "secretKey"), self.credentials.values(), strict=True))
+        actions = ["Read", "Write", "List"]
+        identities = [{"name": "tester", "credentials": [key], "actions": actions}]
+        # The tests sign nothing when they make the bucket.
+        identities.append({"name": "anonymous", "actions": [f"Admin:{BUCKET}"]})
+        (self.root / "s3.json").write_text(json.dumps({"identities": identities}))
+        names = [f"{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
+        options = [f"-{name}={self.port + index}" for index, name in enumerate(names)]
+        options += [f"-{part}.localSocket={self.root / part}.sock" for part in ("s3", "filer")]
+        options += ["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-master.peers=none"]
+        return [program, "server", "-ip=127.0.0.1", "-dir=.", "-volume.max=32", *options], {}
+
+    def has_bucket(self):
+        return self.ask("PUT", f"/{BUCKET}")[0] == 200
+
+
 class Azurite(Server):
     scheme, path = "az", "/tester"
     KEY = b"only-for-tests"
+    # The second is the account that UseDevelopmentStorage=true means.
+    KEYS = {
+        "tester": KEY,
+        "devstoreaccount1": base64.b64decode(
+            "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw=="
+        ),
+    }
     credentials = {"AZURE_STORAGE_ACCOUNT_NAME": "tester", "AZURE_STORAGE_ACCOUNT_KEY": base64.b64encode(KEY).decode()}
 
     def prepare(self):
@@ -118,45 +147,32 @@ class Azurite(Server):
             ],
         )
         options = ["--blobPort", str(self.port), "--inMemoryPersistence", "--disableTelemetry", "--silent"]
-        return [program, *options], {"AZURITE_ACCOUNTS": ":".join(self.credentials.values())}
+        accounts = ";".join(f"{name}:{base64.b64encode(key).decode()}" for name, key in self.KEYS.items())
+        return [program, *options], {"AZURITE_ACCOUNTS": accounts}
 
     def has_bucket(self):
+        return all(self.make_container(account, key) for account, key in self.KEYS.items())
+
+    def make_container(self, account, key):
         headers = {"x-ms-date": email.utils.formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
         named = "".join(f"{name}:{value}\n" for name, value in headers.items())
-        signed = "PUT" + "\n" * 12 + f"{named}/tester{self.path}/{BUCKET}\nrestype:container"
-        signature = base64.b64encode(hmac.digest(self.KEY, signed.encode(), "sha256")).decode()
-        headers["Authorization"] = f"SharedKey tester:{signature}"
-        return self.ask("PUT", f"{self.path}/{BUCKET}?restype=container", headers=headers)[0] == 201
+        signed = "PUT" + "\n" * 12 + f"{named}/{account}/{account}/{BUCKET}\nrestype:container"
+        signature = base64.b64encode(hmac.digest(key, signed.encode(), "sha256")).decode()
+        headers["Authorization"] = f"SharedKey {account}:{signature}"
+        return self.ask("PUT", f"/{account}/{BUCKET}?restype=container", headers=headers)[0] == 201
 
 
 class FakeGcs(Server):
-    """It reads and lists by Google's XML API, which brokers speak, and writes by the JSON API alone: writes and their
-    conditions are translated on the way. It has no uploads in parts."""
-
-    scheme = "gs"
-    credentials = {"GOOGLE_BEARER_TOKEN": "only-for-tests"}
+    scheme, credentials = "gs", {}
 
     def prepare(self):
         module = "github.com/fsouza/fake-gcs-server@v1.56.1"
         program = installed("fake-gcs-server", "bin/fake-gcs-server", lambda _: ["go", "install", module])
-        options = ["-scheme", "http", "-host", "127.0.0.1", "-port", str(self.port), "-public-host", self.address]
+        options = ["-scheme", "http", "-host", "127.0.0.1", "-port", str(self.port)]
         return [program, "-backend", "memory", "-log-level", "error", *options], {}
 
     def has_bucket(self):
         return self.ask("POST", "/storage/v1/b", json.dumps({"name": BUCKET}))[0] == 200
-
-    def forward(self, request):
-        headers = {name: value for name, value in request.headers.items() if name != "host"}
-        if request.method != "PUT":
-            return self.ask(request.method, request.path, request.body, headers)
-        query = {"uploadType": "media", "name": urllib.parse.unquote(request.path).removeprefix(f"/{BUCKET}/")}
-        if "x-goog-if-generation-match" in headers:
-            query["ifGenerationMatch"] = headers["x-goog-if-generation-match"]
-        status, _, body = self.ask(
-            "POST", f"/upload/storage/v1/b/{BUCKET}/o?{urllib.parse.urlencode(query)}", request.body
-        )
-        made = json.loads(body) if status == 200 else {}
-        return status, [("ETag", made.get("etag", "")), ("x-goog-generation", made.get("generation", ""))], b""
 
 
 @dataclass
@@ -195,7 +211,7 @@ class Proxy:
     def env(self, credentials=None):
         """For a broker or the command line."""
         return {
-            **{name: "" for name in os.environ if name.startswith(("AWS_", "AZURE_", "GOOGLE_"))},
+            **{name: "" for name in os.environ if name.startswith(("AWS_", "AZURE_", "GOOGLE_", "STORAGE_"))},
             **dict.fromkeys(("AWS_METADATA_ENDPOINT", "IDENTITY_ENDPOINT"), f"http://{self.address}"),
             **dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), self.address),
             # Google's credentials of whoever runs the tests lie there.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use object_store::{
     Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig, UpdateVersion,
     aws::AmazonS3Builder,
-    azure::MicrosoftAzureBuilder,
+    azure::{AzureConfigKey, MicrosoftAzureBuilder},
     gcp::GoogleCloudStorageBuilder,
     list::{PaginatedListOptions, PaginatedListStore},
     multipart::{MultipartStore, PartId},
@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 
 use super::{
     BucketError, Entry, Location, Options, Scheme, Version,
+    connection_string::Connection,
+    emulator::Emulator,
     http::Http,
     store::{Answer, Condition, Page, Store},
 };
@@ -23,7 +25,8 @@ use super::{
 /// The file among the credentials with the authorities that the server's certificate is checked by.
 const AUTHORITIES: &str = "ca.crt";
 /// Longest piece of a server's answer that an error repeats, in characters.
-const SHOWN: usize = 400;
+pub(super) const SHOWN: usize = 400;
+const NO_ENDPOINT: &str = "an endpoint is the address of a server, such as https://minio.example.com:9000";
 /// Codes in answers that no repeat changes, whatever their status, and what to do about them.
 const LASTING: [(&str, &str); 9] = [
     ("NoSuchBucket", "there is no such bucket: make it"),
@@ -44,24 +47,38 @@ impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
 /// By name, in lower case.
 type Variables = BTreeMap<String, String>;
 
-pub(super) struct Cloud {
+struct Cloud {
     location: Location,
     options: Options,
     /// With what it was made from.
     client: Mutex<(Arc<dyn Client>, Variables)>,
 }
 
-impl Cloud {
-    pub(super) fn open(location: &Location, options: &Options) -> Result<Cloud, String> {
-        let variables = read_variables(options)?;
-        let client = build(location, options, &variables).map_err(|error| format!("{location}: {error}"))?;
-        Ok(Cloud {
-            location: location.clone(),
-            options: options.clone(),
-            client: Mutex::new((client, variables)),
-        })
+pub(super) fn open(location: &Location, options: &Options) -> Result<Arc<dyn Store>, String> {
+    let (variables, failed) = (read_variables(options)?, |error: String| format!("{location}: {error}"));
+    if location.scheme() == Scheme::Google
+        && let Some(endpoint) = find_emulator(options, &variables).map_err(failed)?
+    {
+        let http = Http::new(variables.get(AUTHORITIES).map(String::as_str)).map_err(failed)?;
+        return Ok(Arc::new(Emulator { http, endpoint, bucket: location.root().to_owned() }));
     }
+    let client = Mutex::new((build(location, options, &variables).map_err(failed)?, variables));
+    Ok(Arc::new(Cloud { location: location.clone(), options: options.clone(), client }))
+}
 
+/// The server for `gs://`, where one is named that is not Google's.
+fn find_emulator(options: &Options, variables: &Variables) -> Result<Option<String>, String> {
+    // Google's libraries take the variable without a scheme, too, or with the API's path.
+    let host = variables.get("storage_emulator_host").map(|host| host.trim()).filter(|host| !host.is_empty());
+    let host = host.map(|host| if host.contains("://") { host.to_owned() } else { format!("http://{host}") });
+    let Some(named) = options.endpoint.clone().or(host) else { return Ok(None) };
+    let endpoint = named.trim().trim_end_matches('/').trim_end_matches("/storage/v1");
+    let uri = endpoint.parse::<hyper::Uri>().ok().filter(|_| is_endpoint(endpoint)).ok_or(NO_ENDPOINT)?;
+    let is_googles = uri.host().is_some_and(|host| host.ends_with(".googleapis.com"));
+    Ok((!is_googles).then(|| endpoint.to_owned()))
+}
+
+impl Cloud {
     fn ask<'a, T, F>(
         &'a self,
         key: &'a str,
@@ -123,19 +140,22 @@ fn known<'a, K: std::str::FromStr>(
 }
 
 fn build(location: &Location, options: &Options, variables: &Variables) -> Result<Arc<dyn Client>, String> {
+    let connection = variables.get("azure_storage_connection_string");
+    let connection = connection.filter(|text| location.scheme() == Scheme::Azure && !text.is_empty());
+    let connection = connection.map(|text| Connection::parse(text)).transpose()?;
     let endpoint = options.endpoint.as_deref().map(|endpoint| endpoint.trim().trim_end_matches('/'));
+    let endpoint = endpoint.or(connection.as_ref().map(|connection| connection.endpoint.as_str()));
     // `object_store` panics at its first request where these make no URI, or no header.
     let names_endpoint = |name: &str| match location.scheme() {
         Scheme::Azure => {
             matches!(name, "azure_storage_endpoint" | "azure_endpoint" | "azurite_blob_storage_url")
         }
-        _ => name.starts_with("aws_endpoint"),
+        Scheme::Google => name == "google_base_url",
+        Scheme::S3 | Scheme::File => name.starts_with("aws_endpoint"),
     };
     let endpoints = variables.iter().filter(|(name, _)| names_endpoint(name)).map(|(_, url)| url.as_str());
     if !endpoint.into_iter().chain(endpoints.filter(|url| !url.is_empty())).all(is_endpoint) {
-        return Err(
-            "an endpoint is the address of a server, such as https://minio.example.com:9000".to_owned()
-        );
+        return Err(NO_ENDPOINT.to_owned());
     }
     let in_headers = ["aws_access_key_id", "aws_session_token", "aws_region", "aws_default_region"];
     let mut texts = in_headers.iter().filter_map(|name| variables.get(*name)).chain(&options.region);
@@ -180,6 +200,10 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
             if let Some(key) = variables.get("azure_storage_key") {
                 builder = builder.with_access_key(key);
             }
+            // Last: it counts before the other variables, as for Azure's own tools.
+            if let Some(connection) = &connection {
+                builder = apply_connection(builder, connection);
+            }
             builder
                 .with_container_name(name)
                 .with_retry(once)
@@ -210,6 +234,17 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
         }
     };
     built.map_err(|error| error.to_string())
+}
+
+fn apply_connection(builder: MicrosoftAzureBuilder, connection: &Connection) -> MicrosoftAzureBuilder {
+    // Only a key signs with the account's name, and the builder wants one in any case.
+    let builder = builder.with_account(connection.account.as_deref().unwrap_or("unnamed"));
+    let (kind, name, secret) = match (&connection.key, &connection.signature) {
+        (Some(key), _) => ("access_key", AzureConfigKey::AccessKey, key),
+        (None, Some(signature)) => ("sas_token", AzureConfigKey::SasKey, signature),
+        (None, None) => return builder,
+    };
+    builder.with_config(AzureConfigKey::CredentialType, kind).with_config(name, secret)
 }
 
 fn is_endpoint(text: &str) -> bool {
@@ -349,5 +384,25 @@ impl Store for Cloud {
 
     fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
         self.ask(key, |client, path| async move { client.delete(&path).await })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_for_gs_that_is_not_googles_is_an_emulator() {
+        let find = |endpoint: Option<&str>, host: &str| {
+            let options = Options { endpoint: endpoint.map(str::to_owned), ..Options::default() };
+            find_emulator(&options, &[("storage_emulator_host".to_owned(), host.to_owned())].into())
+        };
+        for host in ["gcs:4443", "http://gcs:4443/", "http://gcs:4443/storage/v1/"] {
+            assert_eq!(find(None, host), Ok(Some("http://gcs:4443".to_owned())));
+        }
+        assert_eq!(find(Some("https://other"), "gcs:4443"), Ok(Some("https://other".to_owned())));
+        assert_eq!(find(Some("https://storage.europe-west3.rep.googleapis.com"), "gcs:4443"), Ok(None));
+        assert_eq!(find(None, ""), Ok(None));
+        assert_eq!(find(None, "gcs:port"), Err(NO_ENDPOINT.to_owned()));
     }
 }

@@ -1,0 +1,243 @@
+//! An emulator of Google Cloud Storage, such as fake-gcs-server, by the JSON API and without credentials. `object_store` speaks
+//! the XML API, by which emulators take no writes.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use hyper::{
+    HeaderMap, Method, Request, StatusCode,
+    header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HeaderName, LOCATION, RANGE},
+};
+use object_store::{
+    PutPayload,
+    client::{HttpRequestBody, HttpService as _},
+};
+use serde::{Deserialize, de::DeserializeOwned};
+
+use super::{
+    BucketError, Entry, Version,
+    cloud::SHOWN,
+    http::Http,
+    size_of_pieces,
+    store::{Answer, Condition, Page, Store},
+    upload::PART,
+};
+
+pub(super) struct Emulator {
+    pub http: Http,
+    /// Without a slash at its end.
+    pub endpoint: String,
+    pub bucket: String,
+}
+
+/// The API writes its numbers as strings.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Object {
+    name: String,
+    size: String,
+    generation: String,
+    updated: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Objects {
+    items: Option<Vec<Object>>,
+    prefixes: Option<Vec<String>>,
+    next_page_token: Option<String>,
+}
+
+impl Emulator {
+    /// `api`: empty, `/download` or `/upload`. `rest` follows the path of the bucket's objects.
+    async fn send(
+        &self,
+        method: Method,
+        (api, rest): (&str, String),
+        range: Option<(HeaderName, String)>,
+        pieces: &[Bytes],
+    ) -> Result<(HeaderMap, Bytes), BucketError> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{}{api}/storage/v1/b/{}/o{rest}", self.endpoint, self.bucket))
+            .header(CONTENT_TYPE, "application/octet-stream")
+            .header(CONTENT_LENGTH, size_of_pieces(pieces));
+        if let Some((name, value)) = range {
+            request = request.header(name, value);
+        }
+        let body = HttpRequestBody::from(pieces.iter().cloned().collect::<PutPayload>());
+        let request = request.body(body).map_err(|error| BucketError::Denied(error.to_string()))?;
+        let (head, body) = self.http.call(request).await.map_err(unavailable)?.into_parts();
+        let body = body.bytes().await.map_err(unavailable)?;
+        let shown = || {
+            let text: String = String::from_utf8_lossy(&body).trim().chars().take(SHOWN).collect();
+            format!("{}: {text}", head.status)
+        };
+        match head.status {
+            // The second: an upload goes on.
+            status if status.is_success() || status == StatusCode::PERMANENT_REDIRECT => {
+                Ok((head.headers, body))
+            }
+            StatusCode::NOT_FOUND => Err(BucketError::NotFound),
+            StatusCode::PRECONDITION_FAILED => Err(BucketError::LostRace),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(BucketError::Denied(format!(
+                "an emulator gets no credentials: name another address of Google's own storage in GOOGLE_BASE_URL ({})",
+                shown()
+            ))),
+            _ => Err(BucketError::Unavailable(shown())),
+        }
+    }
+
+    async fn download(&self, key: &str, range: Option<String>) -> Result<(HeaderMap, Bytes), BucketError> {
+        let path = ("/download", format!("/{}?alt=media", escape(key)));
+        self.send(Method::GET, path, range.map(|range| (RANGE, range)), &[]).await
+    }
+
+    async fn continue_upload(&self, id: &str, range: String, pieces: &[Bytes]) -> Result<Bytes, BucketError> {
+        let path = ("/upload", format!("?uploadType=resumable&upload_id={id}"));
+        Ok(self.send(Method::PUT, path, Some((CONTENT_RANGE, range)), pieces).await?.1)
+    }
+}
+
+impl Store for Emulator {
+    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)> {
+        Box::pin(async move {
+            let (headers, body) = self.download(key, None).await?;
+            let generation = headers.get("x-goog-generation").and_then(|value| value.to_str().ok());
+            Ok((body, version(generation.unwrap_or_default())?))
+        })
+    }
+
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
+        let range = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
+        Box::pin(async move {
+            let (headers, body) = self.download(key, Some(range)).await?;
+            let is_part = headers.contains_key(CONTENT_RANGE);
+            is_part.then_some(body).ok_or_else(|| unavailable("the emulator ignores ranges"))
+        })
+    }
+
+    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version> {
+        let generation = match condition {
+            Condition::Always => None,
+            Condition::Absent => Some("0"),
+            Condition::Is(was) => Some(was.generation.as_deref().unwrap_or("0")),
+        };
+        let condition =
+            generation.map(|one| format!("&ifGenerationMatch={}", escape(one))).unwrap_or_default();
+        let path = ("/upload", format!("?uploadType=media&name={}{condition}", escape(key)));
+        Box::pin(async move {
+            let (_, body) = self.send(Method::POST, path, None, pieces).await.map_err(of_bucket)?;
+            version(&read::<Object>(&body)?.generation)
+        })
+    }
+
+    fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String> {
+        let path = ("/upload", format!("?uploadType=resumable&name={}", escape(key)));
+        Box::pin(async move {
+            let (headers, _) = self.send(Method::POST, path, None, &[]).await.map_err(of_bucket)?;
+            // The host in it may be one that only the emulator's own container knows.
+            let url = headers.get(LOCATION).and_then(|url| url.to_str().ok()).unwrap_or_default();
+            let id = url.split(['?', '&']).find_map(|pair| pair.strip_prefix("upload_id="));
+            id.map(str::to_owned).ok_or_else(|| unavailable("the emulator names no upload"))
+        })
+    }
+
+    /// The id of a part is where it ends.
+    fn put_part<'a>(
+        &'a self,
+        _: &'a str,
+        id: &'a str,
+        index: usize,
+        pieces: &'a [Bytes],
+    ) -> Answer<'a, String> {
+        let start = index as u64 * PART as u64;
+        let end = start + size_of_pieces(pieces);
+        Box::pin(async move {
+            self.continue_upload(id, format!("bytes {start}-{}/*", end.saturating_sub(1)), pieces).await?;
+            Ok(end.to_string())
+        })
+    }
+
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()> {
+        let size = parts.last().map_or("0", String::as_str);
+        Box::pin(async move {
+            let made: Object = read(&self.continue_upload(id, format!("bytes */{size}"), &[]).await?)?;
+            if made.size == size {
+                return Ok(());
+            }
+            // fake-gcs-server appends a part once more that is repeated.
+            self.delete(key).await?;
+            Err(unavailable(format!("the emulator has made {} bytes of {size}", made.size)))
+        })
+    }
+
+    fn abort_upload<'a>(&'a self, _: &'a str, id: &'a str) -> Answer<'a, ()> {
+        let path = ("/upload", format!("?uploadType=resumable&upload_id={id}"));
+        Box::pin(async move {
+            match self.send(Method::DELETE, path, None, &[]).await {
+                // That is how the API says that it worked.
+                Err(BucketError::Unavailable(why)) if why.starts_with("499") => Ok(()),
+                outcome => outcome.map(drop),
+            }
+        })
+    }
+
+    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> Answer<'a, Page> {
+        let delimiter = if deep { "" } else { "&delimiter=%2F" };
+        let page = page.map(|page| format!("&pageToken={}", escape(page))).unwrap_or_default();
+        let path = ("", format!("?prefix={}{delimiter}{page}", escape(start)));
+        Box::pin(async move {
+            let listed: Objects = read(&self.send(Method::GET, path, None, &[]).await.map_err(of_bucket)?.1)?;
+            let entries = listed.items.into_iter().flatten().map(|object| {
+                let modified: jiff::Timestamp = object.updated.parse().map_err(unavailable)?;
+                let size = object.size.parse::<u64>().map_err(unavailable)?;
+                Ok(Entry { name: object.name, size, modified_ms: modified.as_millisecond() })
+            });
+            let folders = listed.prefixes.iter().flatten().map(|one| one.trim_end_matches('/').to_owned());
+            Ok(Page {
+                entries: entries.collect::<Result<_, BucketError>>()?,
+                folders: folders.collect(),
+                next: listed.next_page_token.filter(|next| !next.is_empty()),
+            })
+        })
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
+        let path = ("", format!("/{}", escape(key)));
+        Box::pin(async move { self.send(Method::DELETE, path, None, &[]).await.map(drop) })
+    }
+}
+
+fn unavailable(why: impl ToString) -> BucketError {
+    BucketError::Unavailable(why.to_string())
+}
+
+/// What a write or a list does not find is the bucket.
+fn of_bucket(error: BucketError) -> BucketError {
+    match error {
+        BucketError::NotFound => BucketError::Denied("there is no such bucket: make it".to_owned()),
+        error => error,
+    }
+}
+
+fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, BucketError> {
+    serde_json::from_slice(body)
+        .map_err(|error| unavailable(format!("no answer of Google's JSON API: {error}")))
+}
+
+fn version(generation: &str) -> Result<Version, BucketError> {
+    if generation.is_empty() {
+        return Err(unavailable("the emulator names no generation of the object"));
+    }
+    Ok(Version { e_tag: None, generation: Some(generation.to_owned()) })
+}
+
+/// For a segment of a path, or a value in a query.
+fn escape(text: &str) -> String {
+    let escaped = text.bytes().map(|byte| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    });
+    escaped.collect()
+}

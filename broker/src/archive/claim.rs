@@ -13,10 +13,13 @@ use milena_archive::{
 };
 use milena_control::{cluster::Topic, private_file};
 use milena_crds::partition::Member;
-use tokio::{task::block_in_place, time::sleep};
+use tokio::{
+    task::block_in_place,
+    time::{sleep, timeout},
+};
 use tracing::warn;
 
-use super::{Claimed, RETRY_DELAY, Storage};
+use super::{Claimant, Claimed, RETRY_DELAY, Storage};
 use crate::{coordinators::OFFSETS_TOPIC, disks::generation, node::Node};
 
 /// In the first log directory: the URL and the claim.
@@ -68,37 +71,59 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
     if cluster_id.is_empty() {
         return Err(BucketError::Unavailable("the cluster has no id yet".to_owned()));
     }
-    let own = Claim { cluster_id, name: storage.cluster.clone(), beginning: None };
+    let claimant = storage.claimant.as_ref();
+    let own = Claim {
+        cluster_id,
+        name: claimant.map(|claimant| claimant.name.clone()).unwrap_or_default(),
+        uids: claimant.map(Claimant::uids).transpose()?.unwrap_or_default(),
+        beginning: None,
+    };
     let known = storage.claimed.borrow().as_ref().map(|claimed| claimed.claim.clone());
     let claim = loop {
-        if let Some((claim, _)) = Claim::read(bucket).await? {
-            break claim;
-        }
-        // A lifecycle rule may have deleted it for its age.
-        let claim = match known.clone().filter(|known| known.is_of_same_cluster(&own)) {
-            Some(known) => known,
-            None => Claim { beginning: plan_beginning(storage, node).await?, ..own.clone() },
+        let (claim, version) = match Claim::read(bucket).await? {
+            Some((claim, version)) => {
+                check_owner(storage, &claim, &own)
+                    .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
+                // A restore that finds the claim changed is done once more.
+                let may_wait = claim.is_restoring() && claim.belongs_to(&own);
+                if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
+                    break claim;
+                }
+                (Claim { uids: own.uids.clone(), ..claim }, Some(version))
+            }
+            // A lifecycle rule may have deleted it for its age.
+            None => match known.clone().filter(|known| known.has_same_names(&own)) {
+                Some(known) => (Claim { uids: own.uids.clone(), ..known }, None),
+                None => (Claim { beginning: plan_beginning(storage, node).await?, ..own.clone() }, None),
+            },
         };
-        match claim.write(bucket, None).await {
+        match claim.write(bucket, version.as_ref()).await {
             Err(BucketError::LostRace) => sleep(Duration::from_millis(50)).await,
             written => break written.map(|()| claim)?,
         }
     };
-    if !claim.is_of_same_cluster(&own) {
-        let error = BucketError::Denied(format!(
-            "{url} belongs to the cluster {} {}: give this one another prefix. To begin with that cluster's records, name \
-             {url} in restoreFrom (--restore-from). If this one has that cluster's volumes, and that one runs no more, keep \
-             the prefix and delete {url}/cluster.json",
-            claim.name, claim.cluster_id
-        ).replace("  ", " "));
-        storage.gate.set(Err(error.clone()));
-        return Err(error);
+    if let Some(claimant) = claimant {
+        claimant.note_held(&claim);
     }
     if known.as_ref() != Some(&claim) {
         remember(node, url, &claim);
         storage.take_claim(claim.clone()).map_err(BucketError::Denied)?;
     }
     Ok(claim)
+}
+
+/// Refuses the claim of another cluster, and says what to do.
+fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), BucketError> {
+    let url = storage.ungated.location();
+    if claim.has_same_names(own) {
+        return storage.claimant.as_ref().map_or(Ok(()), |claimant| claimant.check_objects(claim, url));
+    }
+    Err(BucketError::Denied(format!(
+        "{url} belongs to the cluster {} {}: give this one another prefix. To begin with that cluster's records, name \
+         {url} in restoreFrom (--restore-from). If this one has that cluster's volumes, and that one runs no more, keep \
+         the prefix and delete {url}/cluster.json",
+        claim.name, claim.cluster_id
+    ).replace("  ", " ")))
 }
 
 /// What a new cluster begins with. One that has served clients begins with nothing, whatever it is told now.
@@ -149,9 +174,15 @@ pub(super) async fn keep(storage: &Storage, node: &Node) {
         }
         storage.note_obstacle(None);
         loop {
-            sleep(CHECK_INTERVAL).await;
-            if let Err(BucketError::Denied(_)) = settle(storage, node).await {
-                break;
+            // At once where the claim lacks an object: that may soon be the only one that is left.
+            match &storage.claimant {
+                Some(claimant) => drop(timeout(CHECK_INTERVAL, claimant.until_objects_change()).await),
+                None => sleep(CHECK_INTERVAL).await,
+            }
+            match settle(storage, node).await {
+                Ok(claim) if !claim.is_restoring() => {}
+                Err(BucketError::Denied(_)) => break,
+                _ => sleep(RETRY_DELAY).await,
             }
         }
     }

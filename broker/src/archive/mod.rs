@@ -4,6 +4,7 @@
 mod args;
 mod catalog;
 mod claim;
+mod claimant;
 mod condition;
 mod metrics;
 mod offsets;
@@ -31,6 +32,7 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 pub use args::ObjectStorageArgs;
+pub use claimant::Claimant;
 pub use metrics::metrics_text;
 
 use crate::{broker::Broker, node::Node};
@@ -50,8 +52,8 @@ pub struct Storage {
     /// Whether the bucket has been reached, and found to be this cluster's.
     was_open: AtomicBool,
     args: ObjectStorageArgs,
-    /// The name of the KafkaCluster; empty without Kubernetes.
-    cluster: String,
+    /// None without Kubernetes.
+    claimant: Option<Claimant>,
     /// This cluster's claim, once it is known.
     claimed: watch::Sender<Option<Arc<Claimed>>>,
     /// Why the prefix is not claimed, or the restore does not get on.
@@ -114,7 +116,9 @@ impl Storage {
         let Some(claimed) = self.claimed.borrow().clone() else { return };
         self.gate.set(Err(BucketError::Denied("the copy is deleted".to_owned())));
         let url = self.bucket.location();
-        match delete_copy(&self.ungated, Some(&claimed.claim)).await {
+        // The claim may be one that a restored volume has brought along.
+        let uids = self.claimant.as_ref().map(Claimant::known_uids).unwrap_or_default();
+        match delete_copy(&self.ungated, Some(&Claim { uids, ..claimed.claim.clone() })).await {
             Ok(objects) => info!(%url, objects, "the copy is deleted, and so is what it wrote"),
             Err(error) => warn!(%url, %error, "what the copy wrote stays: milena backup delete removes it"),
         }
@@ -129,11 +133,11 @@ impl Storage {
 }
 
 /// Gives a broker its bucket, where one is named, before its logs are opened. Only a cluster that is yet to be made from another
-/// waits for the bucket; in Kubernetes, as `cluster` says, for as long as that takes.
+/// waits for the bucket; in Kubernetes, as `claimant` says, for as long as that takes.
 ///
 /// # Errors
 /// What has to be changed.
-pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) -> Result<(), String> {
+pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claimant>) -> Result<(), String> {
     let Some(url) = &args.object_storage else { return Ok(()) };
     if let Some(origin) = args.origin().filter(|origin| origin.overlaps(url)) {
         return Err(format!(
@@ -148,15 +152,14 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) 
     let ungated = Bucket::open(url, &args.options())?;
     let (bucket, gate) = ungated.behind_gate();
     let storage = node.object_storage.get_or_init(|| {
-        let (args, cluster) = (args.clone(), cluster.unwrap_or_default().to_owned());
         let (was_open, claimed, obstacle, missed_moment, outlook, archive) = Default::default();
         Arc::new(Storage {
             bucket,
             ungated,
             gate,
             was_open,
-            args,
-            cluster,
+            args: args.clone(),
+            claimant,
             claimed,
             obstacle,
             missed_moment,
@@ -172,7 +175,7 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) 
         storage.take_claim(claim)?;
     }
     while waits && let Err(error) = claim::settle(storage, node).await {
-        if cluster.is_none() {
+        if storage.claimant.is_none() {
             return Err(error.to_string());
         }
         storage.note_obstacle(Some(error.to_string()));
@@ -181,7 +184,7 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, cluster: Option<&str>) 
     }
     storage.note_obstacle(None);
     match condition::ignored_origin(storage) {
-        Some(why) if cluster.is_none() => Err(why),
+        Some(why) if storage.claimant.is_none() => Err(why),
         _ => Ok(()),
     }
 }

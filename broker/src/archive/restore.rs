@@ -81,7 +81,7 @@ async fn restore(storage: &Storage, broker: &Broker) -> Result<(), String> {
         0 => i32::try_from(image.brokers.len()).unwrap_or(i32::MAX),
         wanted => wanted,
     };
-    let restarts = !beginning.is_copy && !storage.cluster.is_empty();
+    let restarts = !beginning.is_copy && storage.claimant.is_some();
     let target = Target { brokers, settings: own.all(), restarts };
 
     make_topics(node, &catalog, beginning, target).await?;

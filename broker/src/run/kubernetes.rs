@@ -56,8 +56,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let api_server =
         Access::find().map_err(|error| format!("cannot find the Kubernetes API server: {error}"))?;
     let (id, cluster) = (place.broker, place.cluster.clone());
-    // A copy that is restored into another namespace has the same name and id, and must not pass for the bucket's owner.
-    let claimant = format!("{}/{cluster}", place.namespace);
+    let name = format!("{}/{cluster}", place.namespace);
     let began = tokio::select! {
         began = join_cluster(&cli, place, api_server.clone()) => began?,
         signal = signals.wait() => {
@@ -93,8 +92,9 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     ));
     // Set once, here.
     let _ = probes.broker.set(broker.clone());
+    let claimant = archive::Claimant::new(name, kubernetes.lineage());
     tokio::select! {
-        opened = archive::open(&broker.node, &cli.archive, Some(&claimant)) => opened?,
+        opened = archive::open(&broker.node, &cli.archive, Some(claimant)) => opened?,
         signal = signals.wait() => {
             info!("{signal}: stopping, before the cluster has begun from its origin");
             kubernetes.release().await;

@@ -1,36 +1,35 @@
-//! A copy of another cluster: what it tells the operator, and what goes when it is deleted.
+//! A copy of another cluster: what it tells the operator, what goes when it is deleted, and whose its prefix is.
 
 use k8s_openapi::api::coordination::v1::Lease;
-use kube::{ResourceExt as _, api::DeleteParams};
-use milena_crds::{KafkaCluster, KafkaTopic, names};
+use kube::{
+    ResourceExt as _,
+    api::{DeleteParams, Patch, PatchParams, PostParams},
+};
+use milena_control::ControlPlane as _;
+use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, names};
+use serde_json::{Value, json};
 
 use crate::{
-    scene::{Scene, wait_for},
+    scene::{Scene, topic, wait_for},
     support::{Process, create, free_ports},
 };
+
+/// Brokers take the URLs from their environment, and never reach these.
+fn copy_spec() -> Value {
+    json!({ "objectStorage": { "url": "s3://records/copy" }, "copyOf": { "url": "s3://records/production" } })
+}
 
 impl Scene {
     pub async fn a_copy_deletes_what_it_wrote_at_its_end_alone(&self) {
         let [origin, own] = ["origin", "own"].map(|name| self.data_dir.path().join(name));
         let [origin_url, own_url] = [&origin, &own].map(|folder| format!("file://{}", folder.display()));
-        let kubeconfig = self.data_dir.path().join("kubeconfig");
-        std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
         let mut production = Process::start(&["--object-storage", &origin_url]);
         create(&mut production.connect(), "orders", 2);
         assert!(production.terminate());
 
-        let internal = format!("127.0.0.1:{}", free_ports(1));
-        let variables = [
-            ("KUBECONFIG", kubeconfig.to_str().unwrap()),
-            ("MILENA_CLUSTER", "demo"),
-            ("MILENA_NAMESPACE", "default"),
-            ("MILENA_POD_NAME", "demo-1"),
-            ("MILENA_POD_IP", "127.0.0.1"),
-            ("MILENA_INTERNAL_LISTEN", &internal),
-            ("MILENA_OBJECT_STORAGE", &own_url),
-            ("MILENA_COPY_OF", &origin_url),
-        ];
-        let mut copy = Process::start_with(&[], &variables);
+        self.replace_cluster(copy_spec()).await;
+        let mut copy =
+            self.start_pod(&[("MILENA_OBJECT_STORAGE", &own_url), ("MILENA_COPY_OF", &origin_url)]);
         let lease = self.says_of_its_bucket("Restoring: ").await;
         let topic = wait_for("the topic is made", async || {
             self.api::<KafkaTopic>().get_opt("orders").await.unwrap().ok_or("not yet")
@@ -49,6 +48,114 @@ impl Scene {
         assert!(copy.terminate());
         assert_eq!(std::fs::read_dir(&own).unwrap().count(), 0);
         assert!(origin.join("cluster.json").exists() && origin.join("catalog").exists());
+    }
+
+    pub async fn a_restored_backup_takes_the_prefix_only_when_told(&self) {
+        let folder = self.data_dir.path().join("bucket");
+        let owners = || {
+            let claim = std::fs::read(folder.join("cluster.json")).unwrap_or_default();
+            serde_json::from_slice::<Value>(&claim).unwrap_or_default()["uids"].clone()
+        };
+        let belongs_to = async |cluster: &str| {
+            let uids = json!([cluster, self.api::<KafkaPartitions>().get("demo-0").await.unwrap().uid()]);
+            wait_for("the claim", async || (owners() == uids).then_some(()).ok_or_else(owners)).await;
+        };
+        let first = self.replace_cluster(json!({})).await;
+        let mut broker =
+            self.start_pod(&[("MILENA_OBJECT_STORAGE", &format!("file://{}", folder.display()))]);
+        self.says_of_its_bucket("Ready").await;
+        self.write_states([].into()).await;
+        belongs_to(&first).await;
+
+        // Deleted and applied anew: its KafkaPartitions have stayed.
+        assert!(broker.terminate());
+        let second = self.replace_cluster(json!({})).await;
+        broker.kill_and_restart();
+        belongs_to(&second).await;
+
+        // As in another Kubernetes cluster: the same names and volume, other uids, and the annotation of an earlier restore.
+        assert!(broker.terminate());
+        let before = owners();
+        self.api::<KafkaPartitions>().delete("demo-0", &DeleteParams::default()).await.unwrap();
+        self.write_states([].into()).await;
+        let restored = self.replace_cluster(json!({})).await;
+        let take_over = |uid: &str| json!({ "annotations": { "milena.dev/takes-over": uid } });
+        self.patch_cluster(take_over(&first)).await;
+        broker.kill_and_restart();
+        let lease = self.says_of_its_bucket("PrefixRefused: ").await;
+        let said = &lease.annotations()[names::OBJECT_STORAGE];
+        let command =
+            format!("kubectl -n default annotate --overwrite kc demo milena.dev/takes-over={second}");
+        assert!(said.contains("copyOf") && said.contains(&command), "{said}");
+        assert_eq!(owners(), before);
+
+        self.patch_cluster(take_over(&second)).await;
+        self.says_of_its_bucket("Ready").await;
+        belongs_to(&restored).await;
+    }
+
+    pub async fn a_copy_that_was_orphaned_gives_its_topics_to_its_successor(&self) {
+        let first = self.replace_cluster(copy_spec()).await;
+        let broker = self.start_broker().await;
+        let watch = broker.watch_copy("demo").await;
+        let mut count = 0;
+        let mut topics_go_with = async |owner: Option<&str>| {
+            wait_for("the owner of a new topic", async || {
+                count += 1;
+                let name = format!("topic-{count}");
+                broker.create_topic(topic(&name, 1)).await.unwrap();
+                let made = self.api::<KafkaTopic>().get(&name).await.unwrap();
+                let found = made.owner_references().first().map(|owner| owner.uid.clone());
+                if found.as_deref() == owner { Ok(()) } else { Err(found) }
+            })
+            .await;
+        };
+        topics_go_with(Some(&first)).await;
+
+        self.api::<KafkaCluster>().delete("demo", &DeleteParams::orphan()).await.unwrap();
+        // The garbage collector's part.
+        self.patch_cluster(json!({ "finalizers": null })).await;
+        topics_go_with(None).await;
+        assert!(!watch.is_deleted().await);
+
+        let second = self.replace_cluster(copy_spec()).await;
+        topics_go_with(Some(&second)).await;
+        assert!(!watch.is_deleted().await);
+        self.api::<KafkaCluster>().delete("demo", &DeleteParams::default()).await.unwrap();
+        assert!(watch.is_deleted().await);
+    }
+
+    /// Broker 1 as a program.
+    fn start_pod(&self, more: &[(&str, &str)]) -> Process {
+        let kubeconfig = self.data_dir.path().join("kubeconfig");
+        std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
+        let internal = format!("127.0.0.1:{}", free_ports(1));
+        let variables = [
+            ("KUBECONFIG", kubeconfig.to_str().unwrap()),
+            ("MILENA_CLUSTER", "demo"),
+            ("MILENA_NAMESPACE", "default"),
+            ("MILENA_POD_NAME", "demo-1"),
+            ("MILENA_POD_IP", "127.0.0.1"),
+            ("MILENA_INTERNAL_LISTEN", &internal),
+        ];
+        Process::start_with(&[], &[&variables, more].concat())
+    }
+
+    /// Makes the KafkaCluster anew, always with the same cluster id, and answers with its uid.
+    async fn replace_cluster(&self, mut spec: Value) -> String {
+        let clusters = self.api::<KafkaCluster>();
+        if clusters.get_opt("demo").await.unwrap().is_some() {
+            clusters.delete("demo", &DeleteParams::default()).await.unwrap();
+        }
+        (spec["brokers"], spec["storage"]) = (json!(2), json!({ "size": "1Gi" }));
+        let mut cluster = KafkaCluster::new("demo", serde_json::from_value(spec).unwrap());
+        cluster.annotations_mut().insert(names::CLUSTER_ID.to_owned(), "MkU3OEVBNTcwNTJENDM2Qg".to_owned());
+        clusters.create(&PostParams::default(), &cluster).await.unwrap().uid().unwrap()
+    }
+
+    async fn patch_cluster(&self, metadata: Value) {
+        let patch = Patch::Merge(json!({ "metadata": metadata }));
+        self.api::<KafkaCluster>().patch("demo", &PatchParams::default(), &patch).await.unwrap();
     }
 
     async fn says_of_its_bucket(&self, start: &str) -> Lease {

@@ -107,6 +107,14 @@ async fn a_copy_begins_from_a_bucket_and_ends_with_its_cluster() {
     Scene::new(&assets).await.a_copy_deletes_what_it_wrote_at_its_end_alone().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prefix_and_a_copys_topics_follow_a_cluster_that_is_made_anew() {
+    let Some(assets) = control_plane::assets() else { return };
+    let scene = Scene::new(&assets).await;
+    scene.a_restored_backup_takes_the_prefix_only_when_told().await;
+    scene.a_copy_that_was_orphaned_gives_its_topics_to_its_successor().await;
+}
+
 /// How the attempts have ended, in their order.
 async fn change_isr(broker: &Kubernetes, changes: Vec<IsrChange>) -> Vec<Outcome> {
     let mut outcomes = vec![None; changes.len()];

@@ -24,6 +24,10 @@ pub struct Claim {
     /// The name of the KafkaCluster, for a copied object brings the id along; empty without Kubernetes.
     #[serde(default)]
     pub name: String,
+    /// The uid of the KafkaCluster, then those of other objects of it: a restored backup has the id, perhaps the name, and none
+    /// of these. Empty without Kubernetes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uids: Vec<String>,
     /// What the cluster began from, where it was not empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beginning: Option<Beginning>,
@@ -100,9 +104,15 @@ impl Claim {
         serde_json::to_vec(self).map(Bytes::from).map_err(|error| BucketError::Denied(error.to_string()))
     }
 
-    /// Whether both are of one cluster.
-    pub fn is_of_same_cluster(&self, other: &Claim) -> bool {
+    /// Whether both are of one cluster, or one is of a restored backup of the other's.
+    pub fn has_same_names(&self, other: &Claim) -> bool {
         self.cluster_id == other.cluster_id && self.name == other.name
+    }
+
+    /// Whether it is the claim of the cluster that would write `own`.
+    pub fn belongs_to(&self, own: &Claim) -> bool {
+        self.has_same_names(own)
+            && (self.uids.is_empty() || self.uids.iter().any(|uid| own.uids.contains(uid)))
     }
 
     /// Whether its cluster is a copy.
@@ -143,7 +153,7 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
     let (there, url) = (Claim::read(bucket).await?.map(|(claim, _)| claim), bucket.location());
     match there.as_ref().or(own) {
         None => return Err(BucketError::Denied(format!("no cluster has written to {url}"))),
-        Some(claim) if !claim.is_copy() || own.is_some_and(|own| !own.is_of_same_cluster(claim)) => {
+        Some(claim) if !claim.is_copy() || own.is_some_and(|own| !claim.belongs_to(own)) => {
             let which = if own.is_some() { "another cluster" } else { "a cluster that is no copy" };
             return Err(BucketError::Denied(format!("{url} belongs to {which}: nothing is deleted")));
         }

@@ -18,7 +18,7 @@ fn catalog(topics: &[&str]) -> Catalog {
 
 fn claim(cluster_id: &str, is_copy: bool) -> Claim {
     let beginning = Some(Beginning { is_copy, ..Beginning::default() });
-    Claim { cluster_id: cluster_id.to_owned(), name: String::new(), beginning }
+    Claim { cluster_id: cluster_id.to_owned(), beginning, ..Claim::default() }
 }
 
 #[tokio::test]
@@ -130,6 +130,16 @@ async fn of_a_copy_only_what_it_wrote_goes() {
     assert_eq!(delete_copy(&copy, Some(&own)).await, Ok(0), "its second broker");
     assert_eq!(root.list("").await.unwrap().len(), 3 + 1);
     assert_eq!(production.list("").await.unwrap().len(), 3);
+}
+
+#[tokio::test]
+async fn a_restored_backup_of_a_copy_deletes_nothing_of_that_copy() {
+    let with = |uids: [&str; 2]| Claim { uids: uids.map(str::to_owned).into(), ..claim("copy", true) };
+    let bucket = Bucket::in_memory();
+    with(["cluster", "partitions"]).write(&bucket, None).await.unwrap();
+    let refused = delete_copy(&bucket, Some(&with(["restored", "restored too"]))).await;
+    assert!(matches!(refused, Err(BucketError::Denied(_))));
+    assert_eq!(delete_copy(&bucket, Some(&with(["applied anew", "partitions"]))).await, Ok(1));
 }
 
 #[tokio::test]

@@ -1,20 +1,18 @@
 //! A cluster that is a copy: its topics and users go with it, and its brokers have to know whether it is deleted when they are
 //! stopped. By then Kubernetes has taken their rights away, so they watch for it.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
 use k8s_openapi::{api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::OwnerReference};
 use kube::{
-    Api, Client, Resource as _,
+    Api, Client, Resource as _, ResourceExt as _,
     api::{ObjectMeta, PostParams},
     runtime::watcher::{Config, Event},
 };
 use milena_crds::KafkaCluster;
 use milena_kubeclient::Guarded;
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
 use super::{Kubernetes, watches::events};
@@ -23,7 +21,7 @@ use super::{Kubernetes, watches::events};
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The KafkaCluster, where it owns the objects that brokers make.
-pub type Owner = Arc<OnceLock<OwnerReference>>;
+pub type Owner = Arc<Mutex<Option<OwnerReference>>>;
 
 /// What has become of the KafkaCluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,25 +51,31 @@ impl Kubernetes {
         );
         let (owner, (verdict, mut fate)) = (self.owner.clone(), watch::channel(None));
         self.follower.lock().spawn(async move {
+            let mut watched = None;
             while let Some(event) = events.next().await {
                 let (object, is_gone) = match event {
                     Ok(Event::Apply(object) | Event::InitApply(object)) => (object, false),
                     Ok(Event::Delete(object)) => (object, true),
                     _ => continue,
                 };
-                let Some(seen) = object.0.as_ref().ok().and_then(|cluster| cluster.owner_ref(&())) else {
-                    continue;
+                let Ok(cluster) = object.0.as_ref() else { continue };
+                let is_another = watched.replace(cluster.uid()).is_some_and(|uid| uid != cluster.uid());
+                let goes = is_gone || cluster.meta().deletion_timestamp.is_some();
+                let is_copy = cluster.spec.copy_of.is_some();
+                let before = *verdict.borrow();
+                let fate = match before {
+                    Some(Fate::Deleted) => Fate::Deleted,
+                    _ if cluster.finalizers().iter().any(|name| name == "orphan") => Fate::Orphaned,
+                    // Until another copy takes the brokers over.
+                    Some(Fate::Orphaned) if goes || !is_copy => Fate::Orphaned,
+                    Some(Fate::Lives) if is_another => Fate::Deleted,
+                    _ if goes => Fate::Deleted,
+                    _ => Fate::Lives,
                 };
-                let is_another = owner.get_or_init(|| seen.clone()).uid != seen.uid;
-                if object.meta().finalizers.iter().flatten().any(|name| name == "orphan") {
-                    verdict.send_replace(Some(Fate::Orphaned));
-                    return;
-                }
-                if is_gone || is_another || object.meta().deletion_timestamp.is_some() {
-                    verdict.send_replace(Some(Fate::Deleted));
-                    return;
-                }
-                verdict.send_replace(Some(Fate::Lives));
+                // Kubernetes deletes an object whose owner is gone.
+                let owns = is_copy && !(goes && fate == Fate::Orphaned);
+                *owner.lock() = cluster.owner_ref(&()).filter(|_| owns);
+                verdict.send_replace(Some(fate));
             }
         });
         let _ = timeout(TIMEOUT, fate.wait_for(Option::is_some)).await;

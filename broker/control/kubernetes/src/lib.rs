@@ -12,6 +12,7 @@ mod isr;
 mod keys;
 mod known_users;
 mod lease;
+mod lineage;
 mod listeners;
 pub mod memory;
 mod mirrors;
@@ -81,6 +82,7 @@ use users::Users;
 
 pub use copy::CopyWatch;
 pub use lease::{Registered, snapshots::Snapshot};
+pub use lineage::{Lineage, TAKES_OVER};
 pub use place::{KubernetesArgs, Place};
 
 /// Field manager of everything that brokers write.
@@ -130,6 +132,7 @@ pub struct Kubernetes {
     mirrors: Mirrors,
     isr: Isr,
     owner: copy::Owner,
+    lineage: watch::Receiver<Lineage>,
     registration: Registration,
     /// The key by which the others know this broker.
     key: KeyPair,
@@ -201,7 +204,7 @@ impl Kubernetes {
         let objects = Arc::new(RwLock::default());
         let isr = Isr::new(patient.clone(), &place, Arc::clone(&objects));
         let picture = Picture::new(place.clone(), endpoint, index, objects);
-        let reporter = registration.reporter();
+        let (lineage, reporter) = (picture.lineage(), registration.reporter());
         let mut tasks = JoinSet::new();
         if let Some(known_users) = known_users.clone() {
             tasks.spawn(known_users.follow(shown.clone()));
@@ -226,6 +229,7 @@ impl Kubernetes {
             mirrors: Mirrors::new(client, &place),
             isr,
             owner,
+            lineage,
             registration,
             key,
             forgetful,
@@ -243,6 +247,11 @@ impl Kubernetes {
     /// The broker epoch and whether the API server is reached, and a signal at each change.
     pub fn registration(&self) -> watch::Receiver<Registered> {
         self.registration.state()
+    }
+
+    /// Which objects the cluster is made of.
+    pub fn lineage(&self) -> watch::Receiver<Lineage> {
+        self.lineage.clone()
     }
 
     /// The key by which the others know this broker.

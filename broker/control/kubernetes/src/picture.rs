@@ -22,6 +22,7 @@ use milena_crds::{
 };
 use milena_internal::{Endpoint, read_operator};
 use parking_lot::RwLock;
+use tokio::sync::watch;
 use tracing::warn;
 use uuid::Uuid;
 
@@ -29,6 +30,7 @@ use super::{
     index::Index,
     isr::Objects,
     lease::record,
+    lineage::{Lineage, TAKES_OVER},
     place::Place,
     plans,
     watches::{Change, ObjectChange, operator_judges},
@@ -53,6 +55,7 @@ pub struct Picture {
     wanted: Option<BTreeSet<i32>>,
     topics: Arc<RwLock<Index>>,
     objects: Arc<RwLock<Objects>>,
+    lineage: watch::Sender<Lineage>,
     listed: Listed,
     /// Something was seen that brokers are to be judged by at once.
     unjudged: bool,
@@ -92,6 +95,7 @@ impl Picture {
             wanted: None,
             topics,
             objects,
+            lineage: watch::Sender::default(),
             listed: Listed::default(),
             unjudged: false,
             next_judgement: Instant::ZERO,
@@ -118,6 +122,11 @@ impl Picture {
         self.assembler.image()
     }
 
+    /// Which objects the cluster is made of, now and later.
+    pub fn lineage(&self) -> watch::Receiver<Lineage> {
+        self.lineage.subscribe()
+    }
+
     /// Whether what was deleted by the deletion of that KafkaTopic is still there, and has no other one since.
     pub fn is_leaving(&self, topic: Uuid, uid: Uuid) -> bool {
         let image = self.assembler.image();
@@ -141,10 +150,16 @@ impl Picture {
             Change::Topic(ObjectChange::Listed) => self.listed.topics = true,
             Change::Partitions(ObjectChange::Applied(mut object)) => {
                 object.hold_if_copy();
+                self.lineage.send_if_modified(|lineage| {
+                    object
+                        .uid()
+                        .is_some_and(|uid| lineage.partitions.insert(object.name_any(), uid) != object.uid())
+                });
                 self.objects.write().apply(&object);
                 self.assembler.apply_partitions(&object);
             }
             Change::Partitions(ObjectChange::Gone(name)) => {
+                self.lineage.send_if_modified(|lineage| lineage.partitions.remove(&name).is_some());
                 self.objects.write().remove(&name);
                 self.assembler.remove_partitions(&name);
             }
@@ -234,6 +249,9 @@ impl Picture {
             // What is known of renewals is old.
             self.leases.watch_broken(now);
         }
+        let takes_over = cluster.annotations().get(TAKES_OVER).map(|uid| uid.trim().to_owned());
+        self.lineage
+            .send_modify(|lineage| (lineage.cluster, lineage.takes_over) = (cluster.uid(), takes_over));
         if let Some(id) = cluster.cluster_id() {
             self.assembler.set_cluster_id(Arc::from(id));
         }

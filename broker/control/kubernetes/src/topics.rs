@@ -235,7 +235,7 @@ impl Topics {
             name: Some(name.to_owned()),
             labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
             annotations: Some(annotations),
-            owner_references: self.owner.get().map(|owner| vec![owner.clone()]),
+            owner_references: self.owner.lock().clone().map(|owner| vec![owner]),
             ..ObjectMeta::default()
         };
         KafkaTopic { metadata, spec, status: None }

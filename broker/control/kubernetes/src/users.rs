@@ -122,7 +122,7 @@ impl Users {
             name: Some(name.to_owned()),
             labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
             annotations: Some([(CREATED_BY.to_owned(), self.maker.clone())].into()),
-            owner_references: self.owner.get().map(|owner| vec![owner.clone()]),
+            owner_references: self.owner.lock().clone().map(|owner| vec![owner]),
             ..ObjectMeta::default()
         };
         let object = KafkaUser { metadata, spec, status: None };

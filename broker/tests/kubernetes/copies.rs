@@ -147,7 +147,7 @@ impl Scene {
         if clusters.get_opt("demo").await.unwrap().is_some() {
             clusters.delete("demo", &DeleteParams::default()).await.unwrap();
         }
-        (spec["brokers"], spec["storage"]) = (json!(2), json!({ "size": "1Gi" }));
+        (spec["brokers"], spec["storage"]) = (json!(2), json!({ "size": "1Gi", "deleteWithCluster": true }));
         let mut cluster = KafkaCluster::new("demo", serde_json::from_value(spec).unwrap());
         cluster.annotations_mut().insert(names::CLUSTER_ID.to_owned(), "MkU3OEVBNTcwNTJENDM2Qg".to_owned());
         clusters.create(&PostParams::default(), &cluster).await.unwrap().uid().unwrap()

@@ -74,6 +74,8 @@ pub const RETRY_UPGRADE: &str = "milena.dev/retry-upgrade";
 /// Annotation of a KafkaCluster: etcd was restored from a backup, see [`crate::restore::Declared`]. The operator takes it
 /// out once the newest state of every partition is put back.
 pub const RESTORED: &str = "milena.dev/restored";
+/// Annotation of a KafkaCluster: the uid of the KafkaCluster whose prefix in the bucket it takes over.
+pub const TAKES_OVER: &str = "milena.dev/takes-over";
 /// Annotation of a KafkaCluster and of its KafkaPartitions: the cluster id as Kafka clients see it. The operator writes it, so
 /// that a KafkaCluster that is restored, or made anew, keeps it.
 pub const CLUSTER_ID: &str = "milena.dev/cluster-id";

@@ -82,7 +82,7 @@ use users::Users;
 
 pub use copy::CopyWatch;
 pub use lease::{Registered, snapshots::Snapshot};
-pub use lineage::{Lineage, TAKES_OVER};
+pub use lineage::Lineage;
 pub use place::{KubernetesArgs, Place};
 
 /// Field manager of everything that brokers write.

@@ -2,9 +2,6 @@
 
 use std::collections::BTreeMap;
 
-/// Annotation of a KafkaCluster: the uid of the KafkaCluster whose prefix in the bucket it takes over.
-pub const TAKES_OVER: &str = "milena.dev/takes-over";
-
 /// The objects of a cluster as a broker has seen them last.
 #[derive(Clone, Debug, Default)]
 pub struct Lineage {
@@ -12,7 +9,7 @@ pub struct Lineage {
     pub(crate) cluster: Option<String>,
     /// The uids of the KafkaPartitions, by their names.
     pub(crate) partitions: BTreeMap<String, String>,
-    /// What the annotation [`TAKES_OVER`] says.
+    /// What the annotation [`milena_crds::names::TAKES_OVER`] says.
     pub takes_over: Option<String>,
 }
 

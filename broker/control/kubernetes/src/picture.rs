@@ -30,7 +30,7 @@ use super::{
     index::Index,
     isr::Objects,
     lease::record,
-    lineage::{Lineage, TAKES_OVER},
+    lineage::Lineage,
     place::Place,
     plans,
     watches::{Change, ObjectChange, operator_judges},
@@ -249,7 +249,7 @@ impl Picture {
             // What is known of renewals is old.
             self.leases.watch_broken(now);
         }
-        let takes_over = cluster.annotations().get(TAKES_OVER).map(|uid| uid.trim().to_owned());
+        let takes_over = cluster.annotations().get(names::TAKES_OVER).map(|uid| uid.trim().to_owned());
         self.lineage
             .send_modify(|lineage| (lineage.cluster, lineage.takes_over) = (cluster.uid(), takes_over));
         if let Some(id) = cluster.cluster_id() {

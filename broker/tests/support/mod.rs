@@ -160,7 +160,8 @@ impl Process {
 /// system gives to outgoing connections, which may take a port before its broker has it, and apart from other processes'.
 pub fn free_ports(count: u16) -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let base = 15_000 + u16::try_from(std::process::id() % 1_000).unwrap() * 16;
+    // Above those of the real-client tests, which would take the port of a broker that a test has stopped.
+    let base = 20_000 + u16::try_from(std::process::id() % 700).unwrap() * 16;
     let free = |port: &u16| (*port..*port + count).all(is_free);
     let candidate = |_| base + NEXT.fetch_add(count, Ordering::Relaxed) % 1_000;
     (0..300).map(candidate).find(free).expect("free ports")

@@ -242,7 +242,6 @@ def age(kafka, topic, magics):
     return records
 
 
-@pytest.mark.long
 def test_messages_from_before_there_were_batches(kafka, start_broker, admin_of):
     """A cluster that was upgraded for years has them where nothing is ever deleted. Kafka reads them to this day."""
     kafka.start()

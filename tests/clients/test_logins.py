@@ -122,7 +122,6 @@ def test_keys_of_the_issuer_change(secured, open_client, name):
     user.produce(secured.address("oauth"), name, numbered(1))
 
 
-@pytest.mark.long
 def test_a_password_from_kafkas_tool(secured, open_client, name):
     """Users that kafka-configs.sh makes, with as many iterations as it says, and takes away again."""
 

@@ -53,7 +53,7 @@ def test_records_are_written_and_read_by(client, shared, name):
         one.close()
 
 
-@pytest.mark.parametrize("version", [pytest.param("TLSv1.2", marks=pytest.mark.long), "TLSv1.3"])
+@pytest.mark.parametrize("version", ["TLSv1.2", "TLSv1.3"])
 def test_kafkas_tools_speak(version, shared, name, tmp_path):
     settings = tmp_path / "client.properties"
     settings.write_text(

@@ -72,7 +72,6 @@ def test_kafka_topics(room: Room, admin_of, name: str) -> None:
     assert name not in topics(room, "--list").stdout.split()
 
 
-@pytest.mark.long
 def test_kafka_configs(room: Room, admin_of, name: str) -> None:
     admin_of(room).create(name)
     topic = ["--entity-type", "topics", "--entity-name", name]

@@ -9,7 +9,6 @@ TLS = {"name": "secure", "port": 9093, "tls": True}
 
 
 @pytest.mark.skipif(not tools.are_there(), reason="Kafka's tools are not there")
-@pytest.mark.long
 def test_a_topic_is_made_through_the_service(space):
     space.apply(cluster("old", 1, listeners=[TLS], zookeeper={}), options=["--server-side"])
     space.wait_ready("kafkacluster", "old")

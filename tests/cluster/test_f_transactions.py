@@ -1,5 +1,4 @@
 """Leaders and coordinators die under transactions: each is there as a whole or not at all, as its producer was told."""
-import pytest
 from harness import machine, replicas
 from harness.kube import topic
 from harness.transactions import Transactions
@@ -7,7 +6,6 @@ from harness.transactions import Transactions
 PARTITIONS = 6
 
 
-@pytest.mark.long
 def test_every_broker_is_killed_once_under_transactions(demo):
     settings = {"min.insync.replicas": 2}
     demo.apply(topic("transactional", partitions=PARTITIONS, replicas=3, config=settings))

@@ -90,7 +90,6 @@ def test_what_the_operator_signs(renewal, company):
               == company.next.certificate.read_text().strip())
 
 
-@pytest.mark.long
 def test_a_certificate_of_the_users(renewal, company):
     def refusal():
         conditions = renewal.get("kafkacluster", "renewal")["status"]["conditions"]

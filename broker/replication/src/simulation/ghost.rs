@@ -69,7 +69,7 @@ struct Seen {
     /// By offset: beyond what is promised, for a fault took it from every member of ISR and ELR.
     excused: Vec<bool>,
     /// Records that were lost so: a leader that does not know yet may still acknowledge one that no client had seen
-    /// committed, and a follower that does not know yet may show one.
+    /// committed, and a follower or a deposed leader that does not know yet may show one.
     doomed: BTreeSet<(i64, Record)>,
     /// By leader epoch: the highest latest offset that a leader of it has told.
     told: BTreeMap<i32, i64>,
@@ -205,6 +205,7 @@ impl Ghost {
             seen.acknowledged.resize(at(high_watermark), false);
             seen.excused.resize(at(high_watermark), false);
         }
+        let deposed = leader.epoch() < store.true_state(partition).leader_epoch;
         let mut differs = None;
         for offset in from..high_watermark {
             let Some(record) = log.record(offset) else { continue };
@@ -216,7 +217,7 @@ impl Ghost {
                 seen.excused[index] = known.is_none()
                     && seen.doomed.contains(&(offset, record))
                     && !holds(store.true_state(partition), nodes, partition, offset, record);
-            } else if known != Some(record) {
+            } else if known != Some(record) && !(deposed && seen.doomed.contains(&(offset, record))) {
                 differs.get_or_insert(format!(
                     "partition {partition}, offset {offset}: broker {broker} has {record:?}, known is {known:?}"
                 ));

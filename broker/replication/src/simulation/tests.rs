@@ -52,6 +52,13 @@ fn replay() {
     }
 }
 
+/// The only in-sync replica loses a record in a power cut, and an earlier leader that restarts without the API server
+/// still shows it: a loss beyond the promise, and no second one.
+#[test]
+fn a_deposed_leader_may_show_what_every_in_sync_replica_lost() {
+    must_hold(1_798_258_483_573);
+}
+
 #[test]
 fn nothing_is_lost_in_the_fixed_runs() {
     let (mut acknowledgements, mut cuts, mut troubles) = (0, 0, 0);

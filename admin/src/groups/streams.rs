@@ -90,7 +90,8 @@ fn details(group: &described::DescribedGroup, coordinator: i32, topics: &[Topic]
     let (mut members, mut tasks) = (Vec::new(), BTreeMap::new());
     for member in &group.members {
         let (client, has) = (member.client_id.to_string(), &member.assignment);
-        let roles: [(_, fn(&mut StreamsTask, String)); 3] = [
+        type NoteRole = fn(&mut StreamsTask, String);
+        let roles: [(_, NoteRole); 3] = [
             (&has.active_tasks, |task, client| task.active = Some(client)),
             (&has.standby_tasks, |task, client| task.standby.push(client)),
             (&has.warmup_tasks, |task, client| task.warmup.push(client)),

@@ -247,6 +247,21 @@ spec:
                     maxLength: 64
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
+                  errors.deadletterqueue.auto.create.topics.enable:
+                    description: 'Make a share group''s dead-letter topic where it is not there. Default: false.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
+                  errors.deadletterqueue.topic.name.prefix:
+                    description: 'What the names of dead-letter topics have to begin with; empty: anything. Default: dlq..'
+                    maxLength: 32767
+                    type: string
                   fetch.max.bytes:
                     description: 'Most bytes that one fetch request is answered with. Default: 57671680.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -370,6 +385,34 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.coordinator.append.linger.ms:
+                    description: 'How long the coordinator collects records for one write. Without effect: a coordinator writes what has come together at once. Default: -1.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least -1, at most 2147483647'
+                      rule: int(string(self)) >= -1 && int(string(self)) <= 2147483647
+                  group.coordinator.background.threads:
+                    description: 'Threads for assignors and regular expressions. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 2.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.coordinator.cached.buffer.max.bytes:
+                    description: 'Largest buffer that the coordinator keeps. Without effect: buffers size themselves. Default: 1048588.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 524288, at most 2147483647'
+                      rule: int(string(self)) >= 524288 && int(string(self)) <= 2147483647
+                  group.coordinator.threads:
+                    description: 'Threads of the group coordinator. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 4.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
                   group.initial.rebalance.delay.ms:
                     description: 'How long an empty group waits for more members before its first assignment. Default: 3000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -398,6 +441,322 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.share.assignment.interval.ms:
+                    description: 'The default of share.assignment.interval.ms for groups that do not set it. Default: 1000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.share.assignor.offload.enable:
+                    description: 'The default of share.assignor.offload.enable for groups that do not set it. Without effect: the coordinator chooses where an assignor runs. Default: true.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
+                  group.share.assignors:
+                    description: 'The assignor of share groups. Default: simple.'
+                    maxLength: 32767
+                    pattern: ^((simple)( *, *(simple))*)?$
+                    type: string
+                  group.share.delivery.count.limit:
+                    description: 'The default of share.delivery.count.limit for groups that do not set it. Default: 5.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 2 to 10'
+                      rule: int(string(self)) >= 2 && int(string(self)) <= 10
+                  group.share.heartbeat.interval.ms:
+                    description: 'The default of share.heartbeat.interval.ms for groups that do not set it. Default: 5000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.share.initialize.retry.interval.ms:
+                    description: 'After this long a share group''s coordinator asks again for a partition''s state to be made. Default: 30000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.share.max.assignment.interval.ms:
+                    description: 'Greatest share.assignment.interval.ms that a group may have. Default: 15000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.share.max.delivery.count.limit:
+                    description: 'Greatest share.delivery.count.limit that a group may have. Default: 10.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 5 to 25'
+                      rule: int(string(self)) >= 5 && int(string(self)) <= 25
+                  group.share.max.heartbeat.interval.ms:
+                    description: 'Greatest share.heartbeat.interval.ms that a group may have. Default: 15000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.share.max.partition.max.record.locks:
+                    description: 'Greatest share.partition.max.record.locks that a group may have. Default: 4000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 2000 to 10000'
+                      rule: int(string(self)) >= 2000 && int(string(self)) <= 10000
+                  group.share.max.record.lock.duration.ms:
+                    description: 'Greatest share.record.lock.duration.ms that a group may have. Default: 60000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 30000 to 3600000'
+                      rule: int(string(self)) >= 30000 && int(string(self)) <= 3600000
+                  group.share.max.session.timeout.ms:
+                    description: 'Greatest share.session.timeout.ms that a group may have. Default: 60000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.share.max.share.sessions:
+                    description: 'Most share sessions that one broker keeps: one for each share consumer that fetches from it. Default: 2000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.share.max.size:
+                    description: 'Most members of a share group. Default: 200.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 1 to 1000'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 1000
+                  group.share.min.assignment.interval.ms:
+                    description: 'Least share.assignment.interval.ms that a group may have. Default: 0.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.share.min.delivery.count.limit:
+                    description: 'Least share.delivery.count.limit that a group may have. Default: 2.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 2 to 5'
+                      rule: int(string(self)) >= 2 && int(string(self)) <= 5
+                  group.share.min.heartbeat.interval.ms:
+                    description: 'Least share.heartbeat.interval.ms that a group may have. Default: 5000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.share.min.partition.max.record.locks:
+                    description: 'Least share.partition.max.record.locks that a group may have. Default: 100.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 100 to 2000'
+                      rule: int(string(self)) >= 100 && int(string(self)) <= 2000
+                  group.share.min.record.lock.duration.ms:
+                    description: 'Least share.record.lock.duration.ms that a group may have. Default: 15000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 1000 to 30000'
+                      rule: int(string(self)) >= 1000 && int(string(self)) <= 30000
+                  group.share.min.session.timeout.ms:
+                    description: 'Least share.session.timeout.ms that a group may have. Default: 45000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.share.partition.max.record.locks:
+                    description: 'The default of share.partition.max.record.locks for groups that do not set it. Default: 2000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 100 to 10000'
+                      rule: int(string(self)) >= 100 && int(string(self)) <= 10000
+                  group.share.record.lock.duration.ms:
+                    description: 'The default of share.record.lock.duration.ms for groups that do not set it. Default: 30000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 1000 to 3600000'
+                      rule: int(string(self)) >= 1000 && int(string(self)) <= 3600000
+                  group.share.session.timeout.ms:
+                    description: 'The default of share.session.timeout.ms for groups that do not set it. Default: 45000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.acceptable.recovery.lag:
+                    description: 'The default of streams.acceptable.recovery.lag for groups that do not set it. Default: 10000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0'
+                      rule: int(string(self)) >= 0
+                  group.streams.assignment.interval.ms:
+                    description: 'The default of streams.assignment.interval.ms for groups that do not set it. Default: 1000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.streams.assignor.offload.enable:
+                    description: 'The default of streams.assignor.offload.enable for groups that do not set it. Without effect: the coordinator chooses where an assignor runs. Default: true.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
+                  group.streams.assignors:
+                    description: 'Assignors that Streams groups may name; the first is taken where a group names none. Default: sticky.'
+                    maxLength: 32767
+                    pattern: ^((sticky)( *, *(sticky))*)?$
+                    type: string
+                  group.streams.heartbeat.interval.ms:
+                    description: 'The default of streams.heartbeat.interval.ms for groups that do not set it. Default: 5000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.initial.rebalance.delay.ms:
+                    description: 'The default of streams.initial.rebalance.delay.ms for groups that do not set it. Default: 3000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.streams.max.assignment.interval.ms:
+                    description: 'Greatest streams.assignment.interval.ms that a group may have. Default: 15000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.streams.max.heartbeat.interval.ms:
+                    description: 'Greatest streams.heartbeat.interval.ms that a group may have. Default: 15000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.max.session.timeout.ms:
+                    description: 'Greatest streams.session.timeout.ms that a group may have. Default: 60000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.max.size:
+                    description: 'Most members of a Streams group. Default: 2147483647.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.max.standby.replicas:
+                    description: 'Greatest streams.num.standby.replicas that a group may have. Default: 2.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.streams.max.warmup.replicas:
+                    description: 'Greatest streams.num.warmup.replicas that a group may have. Default: 20.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.streams.min.assignment.interval.ms:
+                    description: 'Least streams.assignment.interval.ms that a group may have. Default: 0.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.streams.min.heartbeat.interval.ms:
+                    description: 'Least streams.heartbeat.interval.ms that a group may have. Default: 5000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.min.session.timeout.ms:
+                    description: 'Least streams.session.timeout.ms that a group may have. Default: 45000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.min.task.offset.interval.ms:
+                    description: 'Least streams.task.offset.interval.ms that a group may have. Default: 15000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.num.standby.replicas:
+                    description: 'The default of streams.num.standby.replicas for groups that do not set it. Default: 0.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.streams.num.warmup.replicas:
+                    description: 'The default of streams.num.warmup.replicas for groups that do not set it. Default: 2.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0, at most 2147483647'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  group.streams.rack.aware.assignment.tags:
+                    description: The default of streams.rack.aware.assignment.tags for groups that do not set it.
+                    maxLength: 32767
+                    type: string
+                  group.streams.session.timeout.ms:
+                    description: 'The default of streams.session.timeout.ms for groups that do not set it. Default: 45000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.task.offset.interval.ms:
+                    description: 'The default of streams.task.offset.interval.ms for groups that do not set it. Default: 60000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  group.streams.topology.description.plugin.class:
+                    description: With Kafka's plugin named here, coordinators keep the descriptions of Streams topologies in memory.
+                    enum:
+                    - ''
+                    - org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin
+                    maxLength: 32767
+                    type: string
                   leader.imbalance.check.interval.seconds:
                     description: 'How often auto.leader.rebalance.enable looks at leadership. Default: 300.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -738,6 +1097,13 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                  max.decompressed.message.bytes:
+                    description: 'The default of max.decompressed.message.bytes for topics that do not set it. Default: 2147483639.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 1 to 2147483639'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483639
                   max.incremental.fetch.session.cache.slots:
                     description: 'Most fetch sessions that one broker keeps; consumers beyond it send full requests. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -1183,6 +1549,104 @@ spec:
                     - SSL
                     maxLength: 32767
                     type: string
+                  share.coordinator.append.linger.ms:
+                    description: 'How long the coordinator collects records for one write. Without effect: a coordinator writes what has come together at once. Default: -1.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least -1, at most 2147483647'
+                      rule: int(string(self)) >= -1 && int(string(self)) <= 2147483647
+                  share.coordinator.cached.buffer.max.bytes:
+                    description: 'Largest buffer that the coordinator keeps. Without effect: buffers size themselves. Default: 1048588.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 524288, at most 2147483647'
+                      rule: int(string(self)) >= 524288 && int(string(self)) <= 2147483647
+                  share.coordinator.cold.partition.snapshot.interval.ms:
+                    description: 'How often the state of idle share partitions is written again, so that old records can go. Default: 300000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  share.coordinator.load.buffer.size:
+                    description: 'Bytes that are read at once when share state is loaded. Without effect: buffers size themselves. Default: 5242880.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  share.coordinator.snapshot.update.records.per.snapshot:
+                    description: 'After so many changes a share partition''s whole state is written. Default: 500.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 0 to 500'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 500
+                  share.coordinator.state.topic.compression.codec:
+                    description: 'Codec of __share_group_state. Without effect: the records of coordinators are not compressed. Default: 0.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least -2147483648, at most 2147483647'
+                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                  share.coordinator.state.topic.min.isr:
+                    description: 'min.insync.replicas of __share_group_state when it is made. Default: 2.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 32767'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 32767
+                  share.coordinator.state.topic.num.partitions:
+                    description: 'Partitions of __share_group_state when it is made; not to be changed later. Default: 50.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  share.coordinator.state.topic.prune.interval.ms:
+                    description: 'How often records of __share_group_state that nothing needs are deleted. Default: 300000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  share.coordinator.state.topic.replication.factor:
+                    description: 'Replicas of __share_group_state when it is made. Default: 3.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 32767'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 32767
+                  share.coordinator.state.topic.segment.bytes:
+                    description: 'segment.bytes of __share_group_state when it is made. Default: 104857600.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  share.coordinator.threads:
+                    description: 'Threads of the share coordinator. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 1.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  share.coordinator.write.timeout.ms:
+                    description: 'How long a change of share state waits to be replicated. Default: 5000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 1, at most 2147483647'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  share.fetch.purgatory.purge.interval.requests:
+                    description: 'When waiting share fetches are purged. Without effect: waiting requests need no purging. Default: 1000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least -2147483648, at most 2147483647'
+                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
                   socket.listen.backlog.size:
                     description: 'Connections that the system holds before they are accepted. Without effect: the size that the operating system chooses is used. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -1341,6 +1805,19 @@ spec:
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
+                    errors.deadletterqueue.auto.create.topics.enable:
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
+                    errors.deadletterqueue.topic.name.prefix:
+                      maxLength: 32767
+                      type: string
                     follower.replication.throttled.rate:
                       maximum: 9.223372036854776e18
                       minimum: 0.0
@@ -1352,6 +1829,41 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     group.consumer.assignor.offload.enable:
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
+                    group.coordinator.cached.buffer.max.bytes:
+                      maximum: 2147483647.0
+                      minimum: 524288.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    group.share.assignment.interval.ms:
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    group.share.assignor.offload.enable:
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
+                    group.streams.assignment.interval.ms:
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    group.streams.assignor.offload.enable:
                       enum:
                       - false
                       - 'false'
@@ -1567,6 +2079,11 @@ spec:
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
+                    max.decompressed.message.bytes:
+                      maximum: 2147483639.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
                     message.max.bytes:
                       maximum: 2147483647.0
                       minimum: 0.0
@@ -1749,6 +2266,11 @@ spec:
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
+                    share.coordinator.cached.buffer.max.bytes:
+                      maximum: 2147483647.0
+                      minimum: 524288.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
                     transaction.partition.verification.enable:
                       enum:
                       - false
@@ -1772,7 +2294,7 @@ spec:
                 additionalProperties:
                   properties:
                     consumer.assignment.interval.ms:
-                      description: 'The group''s partitions are shared out again only so long after the last time; from `group.consumer.min.assignment.interval.ms` to `group.consumer.max.assignment.interval.ms`. Default: 1000.'
+                      description: 'The group''s partitions are shared out again only so long after the last time. Default: 1000.'
                       maximum: 2147483647.0
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
@@ -1789,13 +2311,167 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     consumer.heartbeat.interval.ms:
-                      description: 'How often the group''s members are heard of; from `group.consumer.min.heartbeat.interval.ms` to `group.consumer.max.heartbeat.interval.ms`. Default: 5000.'
+                      description: 'How often the group''s members are heard of. Default: 5000.'
                       maximum: 2147483647.0
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     consumer.session.timeout.ms:
-                      description: 'A member of the group that is not heard of for this long is given up; from `group.consumer.min.session.timeout.ms` to `group.consumer.max.session.timeout.ms`. Default: 45000.'
+                      description: 'A member of the group that is not heard of for this long is given up. Default: 45000.'
+                      maximum: 2147483647.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    errors.deadletterqueue.copy.record.enable:
+                      description: 'A dead letter has the key and value of its record, beside the headers that say where that is. Default: false.'
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
+                    errors.deadletterqueue.topic.name:
+                      description: 'The share group''s dead-letter topic, for records that are rejected or delivered too often; empty: none.'
+                      maxLength: 32767
+                      type: string
+                    share.assignment.interval.ms:
+                      description: 'Partitions are assigned again only so long after the last time. Default: 1000.'
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    share.assignor.offload.enable:
+                      description: 'Whether the assignor runs in a thread of its own. Without effect: the coordinator chooses where an assignor runs. Default: true.'
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
+                    share.auto.offset.reset:
+                      description: 'Where the group begins in a partition that it has not read yet. Default: latest.'
+                      maxLength: 32767
+                      pattern: ^(earliest|latest|by_duration:[+]?[Pp][0-9DdTtHhMmSs.,]+)$
+                      type: string
+                    share.delivery.count.limit:
+                      description: 'How often a record is delivered before it is given up. Default: 5.'
+                      maximum: 2147483647.0
+                      minimum: 2.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    share.heartbeat.interval.ms:
+                      description: 'How often members are heard of. Default: 5000.'
+                      maximum: 2147483647.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    share.isolation.level:
+                      description: 'With `read_committed`, records of open and aborted transactions are not delivered. Default: read_uncommitted.'
+                      enum:
+                      - read_committed
+                      - read_uncommitted
+                      maxLength: 32767
+                      type: string
+                    share.partition.max.record.locks:
+                      description: 'Most records of one partition that are in flight. Default: 2000.'
+                      maximum: 2147483647.0
+                      minimum: 100.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    share.record.lock.duration.ms:
+                      description: 'How long a member holds a record before it is delivered again. Default: 30000.'
+                      maximum: 2147483647.0
+                      minimum: 1000.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    share.renew.acknowledge.enable:
+                      description: 'Let members renew the locks of records that they still work on. Default: true.'
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
+                    share.session.timeout.ms:
+                      description: 'A member that is not heard of for this long is given up. Default: 45000.'
+                      maximum: 2147483647.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    streams.acceptable.recovery.lag:
+                      description: 'How many offsets a task''s state may be behind and count as caught up. Default: 10000.'
+                      maximum: 9.223372036854776e18
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    streams.assignment.interval.ms:
+                      description: 'Tasks are assigned again only so long after the last time. Default: 1000.'
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    streams.assignor.name:
+                      description: 'The group''s assignor. Default: sticky.'
+                      enum:
+                      - sticky
+                      maxLength: 32767
+                      type: string
+                    streams.assignor.offload.enable:
+                      description: 'Whether the assignor runs in a thread of its own. Without effect: the coordinator chooses where an assignor runs. Default: true.'
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
+                    streams.heartbeat.interval.ms:
+                      description: 'How often members are heard of. Default: 5000.'
+                      maximum: 2147483647.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    streams.initial.rebalance.delay.ms:
+                      description: 'How long a new group waits for more members before its first assignment. Default: 3000.'
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    streams.num.standby.replicas:
+                      description: 'Standby tasks for each task with state. Default: 0.'
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    streams.num.warmup.replicas:
+                      description: 'Most warm-up tasks at a time. Default: 2.'
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    streams.rack.aware.assignment.tags:
+                      description: Keys of the client tags that members are expected to have, for spreading standby tasks.
+                      maxLength: 32767
+                      type: string
+                    streams.session.timeout.ms:
+                      description: 'A member that is not heard of for this long is given up. Default: 45000.'
+                      maximum: 2147483647.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    streams.task.offset.interval.ms:
+                      description: 'How often members report the offsets of their tasks'' state. Default: 60000.'
                       maximum: 2147483647.0
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$

@@ -120,6 +120,17 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(string(self)) >= 0
+                  errors.deadletterqueue.group.enable:
+                    description: 'Let share groups use this topic as their dead-letter topic. Default: false.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
                   file.delete.delay.ms:
                     description: 'How long the file of a dropped segment stays on disk. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -179,6 +190,13 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(string(self)) >= 1
+                  max.decompressed.message.bytes:
+                    description: 'Largest record that is taken in a compressed batch, in bytes after decompression. Default: 2147483639.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 1 to 2147483639'
+                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483639
                   max.message.bytes:
                     description: 'Largest batch of records that is taken, after compression, with its header. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$

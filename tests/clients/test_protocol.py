@@ -178,7 +178,7 @@ CODES = {
     "a cluster alone": [42],
     "a broker alone": [42],
     "commit": [0, 3, 100],
-    "commit to no group": [69, 69, 69],
+    "commit to no group": [3, 69, 100],
     "fetch": [0, 0, 100],
     "fetch all": [0, 0],
     "fetch of no group": [0, 0],

@@ -138,7 +138,7 @@ def settings(client, theirs, topic):
             elif name in here:
                 assert TYPES[here[name]["ConfigType"]] == kind or kind in ("CLASS", "STRING"), name
                 value = here[name]["Value"]
-                if ("null" if value is None else value) != default:
+                if (value or "null") != (default or "null"):
                     other_defaults.append([f"`{name}`", f"`{default}`", f"`{value or 'null'}`"])
             states.append("refused" if why else "idle" if name in idle else "works")
         counts.append([f"{scope}s", len(states), *map(states.count, ["works", "idle", "refused"])])

@@ -37,6 +37,7 @@ QUICK = SETTINGS | {
 }
 A, B, C = "member-a", "member-b", "member-c"
 GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID = 69, 25
+AWAY = -2
 
 
 def comparable(answer):
@@ -52,7 +53,6 @@ def tasks(*partitions, number=0):
 
 def bad_requests(server):
     group = StreamsGroup(server, "bad", subtopology(sources=["two"]))
-    group.create_topics(two=2, three=3)
     yield "describe no group", group.describe()
     yield "describe no name", group.describe(GroupIds=[""])
     yield "go on in no group", group.send(A, 1)
@@ -107,7 +107,7 @@ def internal_topics(server):
     answer = group.join(A, UserEndpoint={"Host": "a", "Port": 50000})
     yield "missing internal topics", [answer["MemberEpoch"], [one["StatusCode"] for one in answer["Status"]]]
     group.await_topics("keyed", "state")
-    yield "internal topics are there", group.beat(A)
+    yield "internal topics are there", wait.until(lambda: not (told := group.beat(A))["Status"] and told, "tasks")
     yield "their partitions", group.describe()
     asked = [{"ResourceType": 2, "ResourceName": "state", "ConfigurationKeys": ["cleanup.policy"]}]
     yield "their settings", group.call("DescribeConfigs", 4, Resources=asked)["Results"][0]["Configs"][0]["Value"]
@@ -115,8 +115,9 @@ def internal_topics(server):
 
 def members(server):
     group = StreamsGroup(server, "app", subtopology(sources=["four"], changelogs=["counts"]))
-    group.create_topics(four=4, counts=4)
-    yield "first member", group.join(A, UserEndpoint={"Host": "a", "Port": 1}, RackId="r")
+    # Kafka answers UNKNOWN_SERVER_ERROR to a first member that has an endpoint and gets its tasks at once.
+    yield "first member", group.join(A, RackId="r")
+    yield "its endpoint", group.beat(A, UserEndpoint={"Host": "a", "Port": 1})
     first = group.told[A]["MemberEpoch"]
     yield "nothing new", group.beat(A)
     yield "version 0", group.beat(A, version=0)
@@ -251,6 +252,8 @@ def conversions(server):
 
 def converse(server):
     """Each step's name and its answer."""
+    # Kafka's coordinators hear of topics later than its clients do. These are made before the first coordinator is.
+    StreamsGroup(server.bootstrap, "").create_topics(two=2, three=3, four=4, counts=4)
     talks = (bad_requests, bad_topologies, members, internal_topics, static_members, conversions)
     return {step: comparable(answer) for talk in talks for step, answer in talk(server.bootstrap)}
 
@@ -277,8 +280,8 @@ def test_kafka_still_answers_so_and_each_reads_the_groups_of_the_other(start_bro
         check_answers(answers)
 
         group = StreamsGroup(kafka.bootstrap, "moved", subtopology(sources=["four"], changelogs=["counts"]))
-        group.join(A, InstanceId="one", UserEndpoint={"Host": "a", "Port": 50000}, ClientTags=[{"Key": "k"}])
-        group.join(B)
+        group.join(A, InstanceId="one", ClientTags=[{"Key": "k"}])
+        group.join(B, UserEndpoint={"Host": "b", "Port": 50000})
         group.beat(A)
         before = comparable(group.describe()["Members"])
         kafka.stop()
@@ -329,7 +332,7 @@ def test_a_mirror_passes_members_on_and_they_join_anew_after_the_cut_and_the_way
     parts = [subtopology(sources=["two"], changelogs=["state"])]
     there = StreamsGroup(source.bootstrap, "app", *parts)
     there.create_topics(two=2)
-    with mirror.Mirroring(source, config=SETTINGS) as here:
+    with mirror.Mirroring(source, config=SETTINGS, keepSourceInStep=True) as here:
         group = StreamsGroup(here.bootstrap, "app", *parts)
         group.await_topics("two")
         group.join(A)
@@ -443,6 +446,35 @@ def test_tasks_are_warmed_up_before_they_move_and_the_tool_of_kafka_shows_them(s
         assert group.describe()["ErrorCode"] == GROUP_ID_NOT_FOUND
         left = [topic["Name"] for topic in group.call("Metadata", 12, Topics=None)["Topics"]]
         assert not [topic for topic in left if topic.endswith(("-changelog", "-repartition"))]
+
+
+@pytest.mark.long
+def test_a_static_instance_restarts_and_disturbs_no_other(start_broker, name):
+    broker = start_broker(config=QUICK | {"group.streams.session.timeout.ms": 1800000})
+    admin = Admin(broker.bootstrap)
+
+    def threads(field):
+        return {member["InstanceId"]: member[field] for member in group.describe()["Members"]}
+
+    def is_stable():
+        return len(threads("MemberId")) == 4 and group.describe()["GroupState"] == "Stable"
+
+    with application(broker, name) as (group, instances, start):
+        start(group_instance_id="one")
+        start(group_instance_id="two")
+        wait.until(is_stable, "four threads with their tasks")
+        send(admin, name, 0, INPUTS // 2)
+        await_outputs(admin, name, INPUTS // 2, instances, nothing_missing_nothing_twice)
+        ids, epochs, assignments = map(threads, ("MemberId", "MemberEpoch", "Assignment"))
+
+        instances[0].close()
+        assert threads("MemberEpoch") == epochs | {"one-1": AWAY, "one-2": AWAY}
+        send(admin, name, INPUTS // 2, INPUTS // 2)
+        instances[0].start()
+        await_outputs(admin, name, INPUTS, instances, nothing_missing_nothing_twice)
+        wait.until(is_stable, "both threads to be back")
+        assert (threads("MemberEpoch"), threads("Assignment")) == (epochs, assignments)
+        assert {thread for thread, member in threads("MemberId").items() if member != ids[thread]} == {"one-1", "one-2"}
 
 
 @pytest.mark.long

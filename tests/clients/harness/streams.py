@@ -25,12 +25,11 @@ class Instance:
         self.state = Path(tempfile.mkdtemp(prefix="milena-streams-"))
         given = [f"{key.replace('_', '.')}={value}" for key, value in settings.items()]
         self.log = (self.state / "log").open("w+")
-        self.process = subprocess.Popen(
-            [*clients.java(release)[:-1], "Streaming", bootstrap, name, str(self.state), *given],
-            stdin=subprocess.PIPE,
-            stdout=self.log,
-            stderr=subprocess.STDOUT,
-        )
+        self.command = [*clients.java(release)[:-1], "Streaming", bootstrap, name, str(self.state), *given]
+        self.start()
+
+    def start(self):
+        self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=self.log, stderr=subprocess.STDOUT)
 
     def output(self):
         self.log.seek(0)
@@ -42,9 +41,13 @@ class Instance:
         self.process.wait()
         shutil.rmtree(self.state, ignore_errors=True)
 
-    def stop(self):
+    def close(self):
+        """Ends it in order. Its state directory stays for the next `start`."""
         self.process.stdin.close()
         self.process.wait(wait.PATIENCE)
+
+    def stop(self):
+        self.close()
         self.kill()
 
 

@@ -8,9 +8,9 @@ import types
 
 import pytest
 
-from harness import buckets, wait
+from harness import buckets, issuer, wait
 from harness.backups import TIERED, metric, milena, next_moment, wait_in_bucket
-from harness.buckets import Azurite, FakeGcs, Minio, Proxy, SeaweedFs, refusal
+from harness.buckets import Azurite, FakeGcs, Minio, Proxy, SeaweedFs, SecureMinio, refusal
 from harness.records import Record, contents, numbered
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("buckets")]
@@ -279,6 +279,45 @@ def test_a_secret_is_replaced_while_the_broker_runs(tiered, admin_of, tmp_path):
     (tmp_path / "new").rename(tmp_path / "AWS_SECRET_ACCESS_KEY")
     wait_in_bucket(broker, "orders", 3)
     assert "withdrawn" not in broker.output()
+
+
+@pytest.mark.parametrize("proxy", [SecureMinio], indirect=True)
+def test_a_server_behind_https_is_believed_once_the_secret_has_its_authority(proxy, tiered, admin_of, name, tmp_path):
+    server = proxy.server
+    proxy.endpoint, secret = f"https://{server.address}", tmp_path / "secret"
+    secret.mkdir()
+    issuer.authority(tmp_path, "another")[0].rename(secret / "ca.crt")
+    broker = tiered("", "--object-storage-credentials", str(secret))
+    admin, records = admin_of(broker), large(18)
+    produce_one_segment(admin, "orders", records)
+    broker.says("the server's certificate is not believed", "ca.crt")
+    assert not (server.root / "data" / buckets.BUCKET / name).exists()
+
+    (tmp_path / "ca.crt").write_text(server.authority.read_text())
+    (tmp_path / "ca.crt").rename(secret / "ca.crt")
+    wait_in_bucket(broker, "orders", len(records))
+    assert values(admin.read_all("orders")) == values(records)
+    for variable in ("AWS_CA_BUNDLE", "SSL_CERT_FILE"):
+        assert next_moment(proxy.url(name), proxy.env() | {variable: str(server.authority)})["tieredTopics"] == 1
+
+
+@long
+@pytest.mark.parametrize(
+    ("proxy", "endpoint", "authority", "says"),
+    [
+        (SecureMinio, "https://127.0.0.1", None, "the server's certificate is not believed"),
+        (SecureMinio, "https://localhost", "authority.crt", "the server's certificate is for other names"),
+        (SecureMinio, "https://127.0.0.1", "nowhere.crt", "cannot read AWS_CA_BUNDLE"),
+        (SecureMinio, "https://127.0.0.1", "authority.key", "ca.crt: "),
+        (SecureMinio, "http://127.0.0.1", None, "begin the endpoint with https://"),
+        (Minio, "https://127.0.0.1", None, "begin the endpoint with http://"),
+    ],
+    indirect=["proxy"],
+)
+def test_mistakes_with_https_are_named(proxy, name, endpoint, authority, says):
+    proxy.endpoint = f"{endpoint}:{proxy.server.port}"
+    env = proxy.env() | ({"AWS_CA_BUNDLE": str(proxy.server.root / authority)} if authority else {})
+    assert says in milena("backup", "list", proxy.url(name), env=env, check=False).stderr
 
 
 @pytest.mark.parametrize(

@@ -23,20 +23,29 @@ use crate::{memory, node::Node};
 const MEMORY_PART: usize = 16;
 /// A copy holds a part of an upload and the chunk that follows it.
 const COPY_BYTES: usize = 3 * CHUNK_BYTES;
+/// Threads that may wait for a disk beside those of copies and reads: for retention and compaction.
+const OTHER_WAITS: usize = 4;
 
 /// What this broker's partitions share of its bucket, where it has one.
 fn archive(node: &Node) -> Option<&Arc<Archive>> {
     let storage = node.object_storage.get()?;
     Some(storage.archive.get_or_init(|| {
         let config = node.config();
-        let memory = memory::budgets().limit().map_or(usize::MAX, |limit| limit / MEMORY_PART);
         let limits = Limits {
-            copiers: config.remote_copiers.min(memory / COPY_BYTES).max(1),
-            readers: config.remote_readers.min(memory / CHUNK_BYTES).max(1),
+            copiers: fit_to_memory(config.remote_copiers, COPY_BYTES),
+            readers: fit_to_memory(config.remote_readers, CHUNK_BYTES),
             cache_dirs: node.dirs.in_service().map(|dir| dir.path().to_owned()).collect(),
         };
+        milena_archive::threads::start(
+            limits.copiers.saturating_add(limits.readers).saturating_add(OTHER_WAITS),
+        );
         Archive::new(storage.bucket.clone(), limits)
     }))
+}
+
+/// How many of the copies or reads that are `wanted` may go on at a time, where each takes so many bytes.
+fn fit_to_memory(wanted: usize, bytes: usize) -> usize {
+    memory::budgets().limit().map_or(wanted, |limit| wanted.min(limit / MEMORY_PART / bytes)).max(1)
 }
 
 /// A replica that has just been opened, with its part in the bucket where there is one. `is_new`: its log was made for it.

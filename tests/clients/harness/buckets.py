@@ -11,6 +11,7 @@ import json
 import os
 import shutil
 import socket
+import ssl
 import struct
 import subprocess
 import tempfile
@@ -19,7 +20,7 @@ import urllib.parse
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import venvs, wait
+from . import issuer, venvs, wait
 
 BUCKET = "records"
 
@@ -65,8 +66,11 @@ class Server:
         except OSError:
             return False
 
+    def connect(self):
+        return http.client.HTTPConnection(self.address, timeout=wait.PATIENCE)
+
     def ask(self, method, path, body=b"", headers=None):
-        connection = http.client.HTTPConnection(self.address, timeout=wait.PATIENCE)
+        connection = self.connect()
         try:
             connection.request(method, path, body, headers or {})
             answer = connection.getresponse()
@@ -96,6 +100,24 @@ class Minio(Server):
 
     def has_bucket(self):
         return self.ask("GET", "/minio/health/cluster")[0] == 200
+
+
+class SecureMinio(Minio):
+    """Behind HTTPS. Its certificate is of the authority in `authority`, and names 127.0.0.1 alone."""
+
+    def prepare(self):
+        signer = issuer.authority(self.root)
+        self.authority, certs = signer[0], self.root / "certs"
+        certs.mkdir()
+        certificate, key = issuer.certificate(self.root, "server", signer, "/CN=bucket", "IP:127.0.0.1")
+        certificate.rename(certs / "public.crt")
+        key.rename(certs / "private.key")
+        return super().prepare()
+
+    def connect(self):
+        context = ssl.create_default_context(cafile=self.authority)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        return http.client.HTTPSConnection(self.address, timeout=wait.PATIENCE, context=context)
 
 
 class SeaweedFs(Server):

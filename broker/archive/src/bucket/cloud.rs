@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fs, ops::Range, path::Path as FilePath, sync::Arc};
 
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use object_store::{
     Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig, UpdateVersion,
     aws::AmazonS3Builder,
@@ -19,7 +20,7 @@ use super::{
     connection_string::Connection,
     emulator::Emulator,
     http::Http,
-    store::{Answer, Condition, Page, Store},
+    store::{Answer, Condition, Page, Part, Store},
 };
 
 /// The file among the credentials with the authorities that the server's certificate is checked by.
@@ -28,7 +29,18 @@ const AUTHORITIES: &str = "ca.crt";
 pub(super) const SHOWN: usize = 400;
 const NO_ENDPOINT: &str = "an endpoint is the address of a server, such as https://minio.example.com:9000";
 /// Codes in answers that no repeat changes, whatever their status, and what to do about them.
-const LASTING: [(&str, &str); 9] = [
+const LASTING: [(&str, &str); 14] = [
+    ("certificate expired", "the server's certificate has expired"),
+    (
+        "certificate not valid for name",
+        "the server's certificate is for other names: use one of them in the endpoint",
+    ),
+    (
+        "invalid peer certificate",
+        "the server's certificate is not believed: put its authority's into the credentials as ca.crt",
+    ),
+    ("HTTP request to an HTTPS server", "the server speaks TLS: begin the endpoint with https://"),
+    ("InvalidContentType", "the server speaks no TLS: begin the endpoint with http://"),
     ("NoSuchBucket", "there is no such bucket: make it"),
     ("ContainerNotFound", "there is no such container: make it"),
     ("incorrectly configured region", "the bucket is in another region: name it"),
@@ -55,7 +67,8 @@ struct Cloud {
 }
 
 pub(super) fn open(location: &Location, options: &Options) -> Result<Arc<dyn Store>, String> {
-    let (variables, failed) = (read_variables(options)?, |error: String| format!("{location}: {error}"));
+    let (variables, failed) =
+        (read_variables(location, options)?, |error: String| format!("{location}: {error}"));
     if location.scheme() == Scheme::Google
         && let Some(endpoint) = find_emulator(options, &variables).map_err(failed)?
     {
@@ -99,7 +112,7 @@ impl Cloud {
 
     /// Kubernetes changes the files of a Secret while the pod runs. Answers whether it has.
     fn take_new_credentials(&self) -> bool {
-        let Ok(variables) = read_variables(&self.options) else { return false };
+        let Ok(variables) = read_variables(&self.location, &self.options) else { return false };
         if self.client.lock().1 == variables {
             return false;
         }
@@ -110,7 +123,7 @@ impl Cloud {
 }
 
 /// Those of the environment, and on top the files of the credentials.
-fn read_variables(options: &Options) -> Result<Variables, String> {
+fn read_variables(location: &Location, options: &Options) -> Result<Variables, String> {
     let environment = std::env::vars_os();
     let mut all: Variables = environment
         .filter_map(|(name, value)| Some((name.to_str()?.to_ascii_lowercase(), value.into_string().ok()?)))
@@ -126,6 +139,12 @@ fn read_variables(options: &Options) -> Result<Variables, String> {
                 all.insert(entry.file_name().to_string_lossy().to_ascii_lowercase(), value.trim().to_owned());
             }
         }
+    }
+    let bundle = all.get("aws_ca_bundle").filter(|path| !path.is_empty() && !all.contains_key(AUTHORITIES));
+    if let Some(path) = bundle.filter(|_| location.scheme() == Scheme::S3) {
+        let pem = fs::read_to_string(path)
+            .map_err(|error| format!("cannot read AWS_CA_BUNDLE, {path}: {error}"))?;
+        all.insert(AUTHORITIES.to_owned(), pem);
     }
     Ok(all)
 }
@@ -314,7 +333,13 @@ impl Store for Cloud {
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
         self.ask(key, |client, path| async move {
-            client.get_opts(&path, GetOptions::new().with_range(Some(range))).await?.bytes().await
+            let got = client.get_opts(&path, GetOptions::new().with_range(Some(range))).await?;
+            let mut bytes = crate::buffers::take(got.range.end.saturating_sub(got.range.start));
+            let mut pieces = got.into_stream();
+            while let Some(piece) = pieces.try_next().await? {
+                bytes.extend_from_slice(&piece);
+            }
+            Ok(bytes.into())
         })
     }
 
@@ -336,13 +361,7 @@ impl Store for Cloud {
         self.ask(key, |client, path| async move { client.create_multipart(&path).await })
     }
 
-    fn put_part<'a>(
-        &'a self,
-        key: &'a str,
-        id: &'a str,
-        index: usize,
-        pieces: &'a [Bytes],
-    ) -> Answer<'a, String> {
+    fn put_part<'a>(&'a self, Part { key, id, index, pieces }: Part<'a>) -> Answer<'a, String> {
         self.ask(key, move |client, path| async move {
             Ok(client.put_part(&path, &id.to_owned(), index, payload(pieces)).await?.content_id)
         })

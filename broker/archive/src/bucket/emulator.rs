@@ -19,7 +19,7 @@ use super::{
     cloud::SHOWN,
     http::Http,
     size_of_pieces,
-    store::{Answer, Condition, Page, Store},
+    store::{Answer, Condition, Page, Part, Store},
     upload::PART,
 };
 
@@ -144,13 +144,7 @@ impl Store for Emulator {
     }
 
     /// The id of a part is where it ends.
-    fn put_part<'a>(
-        &'a self,
-        _: &'a str,
-        id: &'a str,
-        index: usize,
-        pieces: &'a [Bytes],
-    ) -> Answer<'a, String> {
+    fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> Answer<'a, String> {
         let start = index as u64 * PART as u64;
         let end = start + size_of_pieces(pieces);
         Box::pin(async move {

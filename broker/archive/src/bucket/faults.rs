@@ -9,7 +9,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use super::{
     BucketError, Version,
     memory::Memory,
-    store::{Answer, Condition, Page, Store},
+    store::{Answer, Condition, Page, Part, Store},
 };
 
 /// Changes how a bucket of [`super::Bucket::faulty`] fails.
@@ -86,14 +86,8 @@ impl Store for Faulty {
         self.faults.inflict(|| self.store.begin_upload(key))
     }
 
-    fn put_part<'a>(
-        &'a self,
-        key: &'a str,
-        id: &'a str,
-        index: usize,
-        pieces: &'a [Bytes],
-    ) -> Answer<'a, String> {
-        self.faults.inflict(|| self.store.put_part(key, id, index, pieces))
+    fn put_part<'a>(&'a self, part: Part<'a>) -> Answer<'a, String> {
+        self.faults.inflict(|| self.store.put_part(part))
     }
 
     fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()> {

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{
     BucketError, Entry, Version, millis,
-    store::{Answer, Condition, Page, Store},
+    store::{Answer, Condition, Page, Part, Store},
     upload::PART,
 };
 
@@ -162,7 +162,7 @@ impl Store for Folder {
         self.aside(key, move |_, path| {
             let mut file = File::open(path)?;
             let size = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
-            let mut bytes = Vec::with_capacity(usize::try_from(size).unwrap_or_default());
+            let mut bytes = crate::buffers::take(size);
             file.seek(SeekFrom::Start(range.start))?;
             file.take(size).read_to_end(&mut bytes)?;
             Ok(bytes.into())
@@ -202,13 +202,7 @@ impl Store for Folder {
         })
     }
 
-    fn put_part<'a>(
-        &'a self,
-        key: &'a str,
-        id: &'a str,
-        index: usize,
-        pieces: &'a [Bytes],
-    ) -> Answer<'a, String> {
+    fn put_part<'a>(&'a self, Part { key, id, index, pieces }: Part<'a>) -> Answer<'a, String> {
         let (id, pieces, position) = (id.to_owned(), pieces.to_vec(), index as u64 * PART as u64);
         self.aside(key, move |_, path| {
             write_at(&unfinished(path, &id), position, &pieces).map(|()| String::new())

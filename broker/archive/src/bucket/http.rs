@@ -8,7 +8,7 @@ use hyper::header::{HeaderValue, USER_AGENT};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
     client::legacy::{Client, connect},
-    rt::{TokioExecutor, TokioTimer},
+    rt::TokioTimer,
 };
 use milena_certificates::{Servers, read_certificates};
 use object_store::{
@@ -51,8 +51,18 @@ impl Http {
         plain.set_connect_timeout(Some(CONNECT));
         let secured = HttpsConnectorBuilder::new().with_tls_config(builder.with_no_client_auth());
         let connector = secured.https_or_http().enable_http1().wrap_connector(plain);
-        let mut client = Client::builder(TokioExecutor::new());
+        let mut client = Client::builder(OwnThreads);
         Ok(Http(client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE).build(connector)))
+    }
+}
+
+/// Connections are shared by all requests, so the one that opens a connection must not decide which threads serve it.
+#[derive(Clone)]
+struct OwnThreads;
+
+impl hyper::rt::Executor<BoxFuture<'static, ()>> for OwnThreads {
+    fn execute(&self, connection: BoxFuture<'static, ()>) {
+        crate::threads::spawn(connection);
     }
 }
 

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::{
     BucketError, Entry, Version, millis,
-    store::{Answer, Condition, Page, Store},
+    store::{Answer, Condition, Page, Part, Store},
 };
 
 #[derive(Default)]
@@ -82,13 +82,7 @@ impl Store for Memory {
         })
     }
 
-    fn put_part<'a>(
-        &'a self,
-        _: &'a str,
-        id: &'a str,
-        index: usize,
-        pieces: &'a [Bytes],
-    ) -> Answer<'a, String> {
+    fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> Answer<'a, String> {
         self.with(|state| {
             state.uploads.get_mut(id).ok_or(BucketError::NotFound)?.insert(index, pieces.concat());
             Ok(index.to_string())

@@ -30,6 +30,16 @@ impl Condition<'_> {
     }
 }
 
+/// A part of an upload.
+#[derive(Clone, Copy)]
+pub(super) struct Part<'a> {
+    pub key: &'a str,
+    /// Of the upload.
+    pub id: &'a str,
+    pub index: usize,
+    pub pieces: &'a [Bytes],
+}
+
 /// A part of a list, with whole keys.
 #[derive(Default)]
 pub(super) struct Page {
@@ -51,13 +61,7 @@ pub(super) trait Store: Send + Sync {
     fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String>;
 
     /// Answers with the id of the part. All parts but the last have the same size.
-    fn put_part<'a>(
-        &'a self,
-        key: &'a str,
-        id: &'a str,
-        index: usize,
-        pieces: &'a [Bytes],
-    ) -> Answer<'a, String>;
+    fn put_part<'a>(&'a self, part: Part<'a>) -> Answer<'a, String>;
 
     fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()>;
 

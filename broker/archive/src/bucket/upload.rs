@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{Bucket, BucketError, Request, size_of_pieces, store::Condition};
+use super::{
+    Bucket, BucketError, Request, size_of_pieces,
+    store::{Condition, Part},
+};
 
 /// The size of every part but the last. S3 takes 10,000 parts of at least 5 MiB; some servers want them all alike.
 pub(super) const PART: usize = 8 << 20;
@@ -101,7 +104,7 @@ impl Upload {
         };
         self.id = Some(id.clone());
         let (index, size) = (self.parts.len(), size_of_pieces(&pieces));
-        let put = || bucket.store.put_part(&key, &id, index, &pieces);
+        let put = || bucket.store.put_part(Part { key: &key, id: &id, index, pieces: &pieces });
         let part = bucket.requests.send(Request::Put, size, &put).await.map_err(of_upload)?;
         bucket.counters().count_written(size);
         self.parts.push(part);

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use uuid::Uuid;
 
 use super::{
@@ -92,6 +92,8 @@ pub struct Archive {
     origins: Mutex<Vec<(String, Bucket)>>,
     pub(super) manifests: Semaphore,
     pub(super) copiers: Semaphore,
+    /// Its permits, taken or not.
+    copier_count: Mutex<usize>,
     pub(super) readers: Semaphore,
     /// One cleaning at a time takes the memory for keys.
     pub(super) cleaner: Semaphore,
@@ -120,6 +122,7 @@ impl Archive {
             origins: Mutex::default(),
             manifests: permits(MANIFESTS),
             copiers: permits(limits.copiers),
+            copier_count: Mutex::new(limits.copiers.clamp(1, Semaphore::MAX_PERMITS)),
             readers: permits(limits.readers),
             cleaner: permits(1),
             copy_quota: Quota::unlimited(),
@@ -137,6 +140,21 @@ impl Archive {
         self.fetch_quota.set_rate(fetch);
     }
 
+    /// From now on so many segments are copied at a time. Those under way end first.
+    pub fn set_copiers(self: &Arc<Self>, count: usize) {
+        let count = count.clamp(1, Semaphore::MAX_PERMITS);
+        let before = std::mem::replace(&mut *self.copier_count.lock(), count);
+        self.copiers.add_permits(count.saturating_sub(before));
+        let too_many = before.saturating_sub(count);
+        // Those that are taken are waited for in line with the copies: under load none is ever free.
+        for _ in self.copiers.forget_permits(too_many)..too_many {
+            let archive = self.clone();
+            crate::threads::spawn(async move {
+                archive.copiers.acquire().await.into_iter().for_each(SemaphorePermit::forget);
+            });
+        }
+    }
+
     /// From now on the cache takes so many bytes of the disk.
     pub fn set_cache_bytes(&self, bytes: u64) {
         self.chunks.set_capacity(bytes);
@@ -151,6 +169,7 @@ impl Archive {
     pub fn close_idle(&self) {
         self.indexes.close_idle();
         self.chunks.close_idle();
+        crate::buffers::release();
     }
 
     /// The topics that have objects.
@@ -252,7 +271,7 @@ impl Archive {
         aside(|| {
             object::verify(&bytes, chunk).map_err(|reason| object.damaged(reason))?;
             Ok(match object.segment.origin {
-                Some(_) => object::with_leader_epoch(&bytes, BORROWED_EPOCH).into(),
+                Some(_) => object::with_leader_epoch(bytes, BORROWED_EPOCH),
                 None => bytes,
             })
         })

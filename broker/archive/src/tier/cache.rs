@@ -1,7 +1,7 @@
 //! What was read from the bucket lately: chunks in files, from which they are sent as a log's records are, and indexes in memory.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     fs::{self, File},
     hash::Hash,
     io::{self, Write},
@@ -24,6 +24,9 @@ const FEWEST: usize = 4;
 const FORSAKEN: Duration = Duration::from_secs(30);
 /// What was not read for so long goes.
 const IDLE: Duration = Duration::from_secs(600);
+/// So many bytes stay of what was loaded for the first time and read to its end. Most old records are read once: gone within
+/// moments, they are never written to the disk, and push neither the newest records out of memory nor others out of the cache.
+const PASSED_BYTES: u64 = 64 << 20;
 /// A chunk knows where a batch begins about every so many bytes.
 const MARK_BYTES: usize = 16 << 10;
 
@@ -40,11 +43,21 @@ struct State<K, V> {
     loaded: (u64, usize),
     /// Counts uses.
     clock: u64,
+    /// Keys of the last values that went early. One that is loaded again is in demand, and stays.
+    gone_early: VecDeque<K>,
+}
+
+/// How far readers have come with a value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Unread,
+    Begun,
+    Passed,
 }
 
 enum Slot<V> {
     Loading { bytes: u64 },
-    Loaded { value: Arc<V>, bytes: u64, used: (u64, Instant), was_read: bool },
+    Loaded { value: Arc<V>, bytes: u64, used: (u64, Instant), progress: Progress, is_in_demand: bool },
     Failed(TierError),
 }
 
@@ -60,7 +73,9 @@ pub(super) enum Found<V> {
 
 impl<K: Copy + Eq + Hash, V> Slots<K, V> {
     pub(super) fn new(capacity: u64, most: usize) -> Slots<K, V> {
-        Slots { state: Mutex::new(State { slots: HashMap::new(), capacity, loaded: (0, 0), clock: 0 }), most }
+        let state =
+            State { slots: HashMap::new(), capacity, loaded: (0, 0), clock: 0, gone_early: VecDeque::new() };
+        Slots { state: Mutex::new(state), most }
     }
 
     pub(super) fn set_capacity(&self, capacity: u64) {
@@ -76,9 +91,9 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         let state = &mut *self.state.lock();
         state.clock += 1;
         match state.slots.get_mut(&key) {
-            Some(Slot::Loaded { value, used, was_read, .. }) => {
+            Some(Slot::Loaded { value, used, progress, .. }) => {
                 *used = (state.clock, Instant::now());
-                Found::Here(value.clone(), !std::mem::replace(was_read, true))
+                Found::Here(value.clone(), std::mem::replace(progress, Progress::Begun) == Progress::Unread)
             }
             Some(Slot::Loading { .. }) => Found::Loading,
             Some(Slot::Failed(error)) => Found::Failed(error.clone()),
@@ -86,6 +101,13 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
                 state.slots.insert(key, Slot::Loading { bytes });
                 Found::ToLoad
             }
+        }
+    }
+
+    /// A reader has come to the end of this value.
+    pub(super) fn note_passed(&self, key: K) {
+        if let Some(Slot::Loaded { progress, .. }) = self.state.lock().slots.get_mut(&key) {
+            *progress = Progress::Passed;
         }
     }
 
@@ -99,7 +121,7 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         let now = Instant::now();
         let waiting = state.slots.values().map(|slot| match slot {
             Slot::Loading { bytes } => *bytes,
-            Slot::Loaded { bytes, used, was_read: false, .. } if now - used.1 < FORSAKEN => *bytes,
+            Slot::Loaded { bytes, used, progress: Progress::Unread, .. } if now - used.1 < FORSAKEN => *bytes,
             _ => 0,
         });
         let has_room = waiting.sum::<u64>() + bytes <= state.capacity / 2;
@@ -115,6 +137,12 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         let mut gone = Vec::new();
         let mut state = self.state.lock();
         gone.push(state.take(&key));
+        let is_in_demand = state.gone_early.contains(&key);
+        while let Some(passed) = state.passed_too_long_ago() {
+            gone.push(state.take(&passed));
+            state.gone_early.truncate(self.most);
+            state.gone_early.push_front(passed);
+        }
         while state.loaded.1 >= FEWEST
             && (state.loaded.0 + bytes > state.capacity || state.loaded.1 >= self.most)
         {
@@ -127,7 +155,8 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         }
         state.clock += 1;
         let used = (state.clock, Instant::now());
-        state.slots.insert(key, Slot::Loaded { value: Arc::new(value), bytes, used, was_read: false });
+        let (value, progress) = (Arc::new(value), Progress::Unread);
+        state.slots.insert(key, Slot::Loaded { value, bytes, used, progress, is_in_demand });
         state.loaded = (state.loaded.0 + bytes, state.loaded.1 + 1);
     }
 
@@ -160,7 +189,19 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
     }
 }
 
-impl<K: Eq + Hash, V> State<K, V> {
+impl<K: Copy + Eq + Hash, V> State<K, V> {
+    /// Of the values that readers have passed and that are not in demand, the one used longest ago, if they are too many.
+    fn passed_too_long_ago(&self) -> Option<K> {
+        let passed = self.slots.iter().filter_map(|(key, slot)| match slot {
+            Slot::Loaded { bytes, used, progress: Progress::Passed, is_in_demand: false, .. } => {
+                Some((*key, *bytes, used.0))
+            }
+            _ => None,
+        });
+        let are_too_many = passed.clone().map(|(_, bytes, _)| bytes).sum::<u64>() > PASSED_BYTES;
+        are_too_many.then(|| passed.min_by_key(|(_, _, used)| *used))?.map(|(key, ..)| key)
+    }
+
     fn take(&mut self, key: &K) -> Option<Slot<V>> {
         let slot = self.slots.remove(key)?;
         if let Slot::Loaded { bytes, .. } = &slot {
@@ -264,4 +305,37 @@ fn write_unnamed(path: PathBuf, bytes: &[u8]) -> io::Result<File> {
     fs::remove_file(&path)?;
     file.write_all(bytes)?;
     Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BYTES: u64 = PASSED_BYTES / 4;
+
+    /// Reads these values to their ends, and answers how many had to be loaded.
+    fn read_through(slots: &Slots<u32, ()>, keys: Range<u32>) -> usize {
+        let mut loads = 0;
+        for key in keys {
+            while let Found::ToLoad = slots.find(key, BYTES) {
+                slots.put(key, (), BYTES);
+                loads += 1;
+            }
+            slots.note_passed(key);
+        }
+        loads
+    }
+
+    #[test]
+    fn what_is_read_once_goes_early_and_what_is_read_again_stays() {
+        let slots = Slots::new(30 * BYTES, 100);
+        slots.put(1000, (), BYTES);
+        assert_eq!(read_through(&slots, 0..20), 20);
+        assert_eq!(slots.bytes(), PASSED_BYTES + 2 * BYTES);
+        assert_eq!(read_through(&slots, 16..20), 0, "a reader close behind finds all");
+        assert_eq!(read_through(&slots, 0..10), 10);
+        assert_eq!(read_through(&slots, 100..200), 100);
+        assert_eq!(read_through(&slots, 0..10), 0, "a long read has pushed nothing out");
+        assert!(matches!(slots.find(1000, BYTES), Found::Here(_, true)), "it waits for its reader");
+    }
 }

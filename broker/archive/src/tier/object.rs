@@ -12,7 +12,7 @@
 
 use std::ops::Range;
 
-use bytes::{Buf, BufMut, TryGetError};
+use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use milena_records::{Batches, RecordsError, crc32c};
 use milena_storage::AbortedTransaction;
 
@@ -198,16 +198,18 @@ pub(super) fn verify(bytes: &[u8], chunk: &Chunk) -> Result<(), String> {
 }
 
 /// The batches, each as written in that leader epoch. Their checksums leave it out.
-pub(super) fn with_leader_epoch(bytes: &[u8], epoch: i32) -> Vec<u8> {
-    let mut out = Vec::with_capacity(bytes.len());
-    for batch in Batches::new(bytes).map_while(Result::ok) {
-        let at = out.len() + milena_records::LOG_OVERHEAD;
-        out.extend_from_slice(batch.bytes);
-        if let Some(field) = out.get_mut(at..at + size_of::<i32>()).filter(|_| !batch.header.is_message()) {
+pub(super) fn with_leader_epoch(bytes: Bytes, epoch: i32) -> Bytes {
+    // In place, unless others have these bytes, too.
+    let (mut bytes, mut position) = (BytesMut::from(bytes), 0);
+    while let Some(Ok(batch)) = Batches::new(bytes.get(position..).unwrap_or_default()).next() {
+        let (at, has_epoch) = (position + milena_records::LOG_OVERHEAD, !batch.header.is_message());
+        position += batch.bytes.len();
+        if let Some(field) = bytes.get_mut(at..at + size_of::<i32>()).filter(|_| has_epoch) {
             field.copy_from_slice(&epoch.to_be_bytes());
         }
     }
-    out
+    bytes.truncate(position);
+    bytes.freeze()
 }
 
 /// Where the batches lie that have records within `offsets`.

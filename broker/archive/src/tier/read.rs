@@ -21,7 +21,11 @@ use super::{
     object::{Chunk, Index},
     to_u64,
 };
-use crate::manifest::{Manifest, Segment};
+use crate::{
+    buffers,
+    manifest::{Manifest, Segment},
+    threads,
+};
 
 /// So many chunks are loaded ahead of a reader that goes on from one to the next.
 const AHEAD: usize = 8;
@@ -95,6 +99,9 @@ impl ArchivedLog {
                 None if segment.end <= wanted.up_to => continue,
                 _ => return Ok(Located::Later),
             };
+            if span.end >= chunk.end {
+                self.archive.chunks.note_passed((segment.id, chunk.position));
+            }
             let among = index
                 .aborted
                 .iter()
@@ -124,7 +131,7 @@ impl ArchivedLog {
             Found::Loading => {}
             Found::ToLoad => {
                 let (log, object) = (self.clone(), object.clone());
-                tokio::spawn(async move {
+                threads::spawn(async move {
                     let read = async {
                         let _turn = log.archive.manifests.acquire().await;
                         log.archive.read_index(&object).await.map(|index| (index.memory(), index))
@@ -171,7 +178,7 @@ impl ArchivedLog {
 
     fn load_chunk(self: &Arc<Self>, object: Object, chunk: Chunk) {
         let log = self.clone();
-        tokio::spawn(async move {
+        threads::spawn(async move {
             let loaded = log.archive.cache_chunk(&object, &chunk).await;
             let loaded = loaded.map(|cached| (u64::from(chunk.bytes), cached));
             log.keep(&log.archive.chunks, (object.segment.id, chunk.position), &object.segment, loaded).await;
@@ -227,6 +234,7 @@ impl Archive {
             self.chunks.close_unused_for(Duration::ZERO);
             aside(write)
         });
+        buffers::give_back(batches, self.limits.readers);
         written.map_err(cache_failed)
     }
 }

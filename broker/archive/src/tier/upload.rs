@@ -12,6 +12,10 @@ use super::{
 };
 use crate::{bucket::Upload, layout::ObjectId, manifest::Segment};
 
+/// A log is read in pieces of so many bytes. Their checksums are verified while the processor's cache has them, and the allocator
+/// has memory of this size at hand.
+const PIECE_BYTES: usize = 512 << 10;
+
 /// An object on its way to the bucket, which no manifest names yet.
 pub(super) struct Writer<'a> {
     log: &'a ArchivedLog,
@@ -31,23 +35,50 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Adds whole batches, and answers the offset behind them; none where there are none.
-    pub(super) async fn add(&mut self, batches: Bytes) -> Result<Option<i64>, TierError> {
-        let end = aside(|| self.index.add_batches(&batches))
-            .map_err(|error| TierError::Local(format!("damaged records are not copied: {error}")))?;
-        let archive = &self.log.archive;
-        if end.is_some() {
-            archive.counters.copy.count_wait(archive.copy_quota.take(to_u64(batches.len())).await);
-            self.upload.write(batches).await?;
+    /// Adds whole batches.
+    pub(super) async fn add(&mut self, batches: Bytes) -> Result<(), TierError> {
+        if aside(|| self.note(&batches))?.is_some() {
+            self.send(vec![batches]).await?;
         }
-        Ok(end)
+        Ok(())
+    }
+
+    /// Verifies whole batches and enters them in the index. Answers the offset behind them; none where there are none.
+    fn note(&mut self, batches: &[u8]) -> Result<Option<i64>, TierError> {
+        let end = self.index.add_batches(batches);
+        end.map_err(|error| TierError::Local(format!("damaged records are not copied: {error}")))
+    }
+
+    async fn send(&mut self, pieces: Vec<Bytes>) -> Result<(), TierError> {
+        let (archive, bytes) = (&self.log.archive, pieces.iter().map(Bytes::len).sum());
+        archive.counters.copy.count_wait(archive.copy_quota.take(to_u64(bytes)).await);
+        for piece in pieces {
+            self.upload.write(piece).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads and notes the next chunk of `offsets`, which then begin behind it. No pieces: there are no more batches.
+    fn read_chunk(&mut self, reader: &LogReader, offsets: &mut Range<i64>) -> Result<Vec<Bytes>, TierError> {
+        let (mut pieces, mut room) = (Vec::new(), CHUNK_BYTES);
+        // Located first: a read fetches all that it may, and drops the batch that it has cut.
+        while !offsets.is_empty()
+            && let Some(found) = reader.locate(offsets.start, PIECE_BYTES.min(room), offsets.end, true)?
+            && (pieces.is_empty() || found.len <= room)
+        {
+            let piece = reader.read(offsets.start, found.len, offsets.end, true)?.bytes;
+            let Some(end) = self.note(&piece)? else { break };
+            (offsets.start, room) = (end, room.saturating_sub(piece.len()));
+            pieces.push(piece);
+        }
+        Ok(pieces)
     }
 
     /// Adds what the log on disk has within `offsets`.
     pub(super) async fn add_from(
         &mut self,
         reader: &Arc<LogReader>,
-        offsets: Range<i64>,
+        mut offsets: Range<i64>,
     ) -> Result<(), TierError> {
         // Before the batches are read: a cleaning may take both meanwhile.
         self.index.aborted = aside(|| reader.aborted(offsets.start, offsets.end))?;
@@ -56,12 +87,13 @@ impl<'a> Writer<'a> {
         let within =
             epochs.iter().skip(begun.saturating_sub(1)).take_while(|one| one.start_offset < offsets.end);
         self.index.epochs = within.map(|one| (one.epoch, one.start_offset.max(offsets.start))).collect();
-        let mut next = Some(offsets.start);
-        while let Some(offset) = next.filter(|next| *next < offsets.end) {
-            let read = aside(|| reader.read(offset, CHUNK_BYTES, offsets.end, true))?;
-            next = self.add(read.bytes).await?;
+        loop {
+            let pieces = aside(|| self.read_chunk(reader, &mut offsets))?;
+            if pieces.is_empty() {
+                return Ok(());
+            }
+            self.send(pieces).await?;
         }
-        Ok(())
     }
 
     /// Ends the object, which serves the offsets up to `end`.

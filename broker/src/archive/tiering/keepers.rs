@@ -19,7 +19,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{Storage, find_origin};
+use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
 use crate::{disks, node::Node};
 
 /// How often replicas are looked at.
@@ -62,7 +62,7 @@ struct Watched {
 }
 
 /// Follows this broker's replicas for ever.
-pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Archive) {
+pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archive>) {
     let mut all: HashMap<PartitionKey, Watched> = HashMap::new();
     let (mut views, mut ticks) = (node.view_changes(), interval(TICK));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -78,6 +78,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Archive) 
         let config = node.config();
         let bytes = |setting: i64| u64::try_from(setting).unwrap_or(u64::MAX);
         archive.set_rates(bytes(config.remote_copy_rate), bytes(config.remote_fetch_rate));
+        archive.set_copiers(fit_to_memory(config.remote_copiers, COPY_BYTES));
         archive.set_cache_bytes(bytes(config.remote_cache_bytes).min(volume / CACHE_PART));
         let checks_retention = is_tick && checked_at.elapsed() >= round_interval(&config);
         block_in_place(|| {
@@ -143,7 +144,7 @@ impl Watched {
         match epoch {
             Some(epoch) => {
                 let kept = keep(node.clone(), self.replica.clone(), self.archived.clone(), epoch);
-                self.keeper = Some((epoch, Task(tokio::spawn(kept))));
+                self.keeper = Some((epoch, Task(milena_archive::threads::spawn(kept))));
             }
             None => self.archived.forget(),
         }

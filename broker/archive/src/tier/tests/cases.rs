@@ -220,6 +220,32 @@ async fn chunks_are_read_ahead_once_and_the_cache_stays_within_its_bounds() {
     assert!(archive.cached_bytes() <= 8 * CHUNK_BYTES as u64);
 }
 
+#[tokio::test]
+async fn batches_of_any_size_fill_their_chunks() {
+    let (node, mut keeper) = filled(&Bucket::in_memory(), 0, 0);
+    let sizes = [[10_000; 100].as_slice(), &[700_000; 6], &[CHUNK_BYTES + 1, 10]].concat();
+    sizes.iter().for_each(|size| _ = node.append(&batch(0, b"k", Some(&vec![7; *size]), None)));
+    node.roll();
+    node.commit();
+    settle(&mut keeper, &policy()).await;
+    let manifest = node.manifest().unwrap();
+    let (_, index) = node.archived.open(&manifest, &manifest.segments[0]).await.unwrap();
+    assert_eq!(index.chunks.iter().map(|chunk| chunk.end).collect::<Vec<_>>(), [104, 106, 107, 108]);
+    assert_eq!(offsets(&node).await, (0..108).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn the_number_of_copies_changes_while_some_are_under_way() {
+    let archive = filled(&Bucket::in_memory(), 0, 0).0.archived.archive.clone();
+    archive.set_copiers(5);
+    let under_way = archive.copiers.try_acquire_many(4).unwrap();
+    archive.set_copiers(2);
+    tokio::task::yield_now().await;
+    drop(under_way);
+    tokio::task::yield_now().await;
+    assert_eq!(archive.copiers.available_permits(), 2);
+}
+
 #[tokio::test(start_paused = true)]
 async fn quotas_slow_copies_down() {
     let (node, mut keeper) = filled(&Bucket::in_memory(), 0, 11);

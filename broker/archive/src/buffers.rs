@@ -1,0 +1,58 @@
+//! Memory for chunks from the bucket, used again and again. Under a memory limit the allocator maps each block of this size
+//! anew, and the faults of its pages cost more than all else that is done with a chunk.
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::tier::CHUNK_BYTES;
+
+static SPARE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+
+/// An empty buffer with room for so many bytes.
+pub(crate) fn take(bytes: u64) -> Vec<u8> {
+    match usize::try_from(bytes).unwrap_or_default() {
+        bytes if bytes <= CHUNK_BYTES / 4 || bytes > CHUNK_BYTES => Vec::with_capacity(bytes),
+        _ => SPARE.lock().pop().unwrap_or_else(|| Vec::with_capacity(CHUNK_BYTES)),
+    }
+}
+
+/// Keeps the memory of these bytes for the next chunk, if it fits one, nothing else refers to it, and fewer than `most` are spare.
+pub(crate) fn give_back(bytes: Bytes, most: usize) {
+    let (buffer, mut spare) = (reclaim(bytes), SPARE.lock());
+    if spare.len() < most {
+        spare.extend(buffer);
+    }
+}
+
+fn reclaim(bytes: Bytes) -> Option<Vec<u8>> {
+    let mut buffer = bytes.try_into_mut().ok()?;
+    buffer.clear();
+    Some(Vec::from(buffer)).filter(|buffer| buffer.capacity() == CHUNK_BYTES)
+}
+
+/// Gives all that is spare to the allocator.
+pub(crate) fn release() {
+    let spare = std::mem::take(&mut *SPARE.lock());
+    drop(spare);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_comes_back_empty_unless_it_is_shared() {
+        let filled = |bytes| {
+            let mut buffer = take(bytes as u64);
+            buffer.resize(bytes, 7);
+            Bytes::from(buffer)
+        };
+        for size in [CHUNK_BYTES - 1, CHUNK_BYTES] {
+            let bytes = filled(size);
+            let place = bytes.as_ptr();
+            assert_eq!(reclaim(bytes).map(|buffer| (buffer.as_ptr(), buffer.len())), Some((place, 0)));
+        }
+        let shared = filled(CHUNK_BYTES);
+        assert!(reclaim(shared.clone()).is_none() && reclaim(filled(100)).is_none());
+    }
+}

@@ -10,10 +10,12 @@ import sys
 import time
 import types
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from . import client, servers
+from . import client, machine, servers
+from .tiering_probes import ThreadTime, read_bare, serves
 
 # The servers of the real-client tests, whose package has the name of this one.
 os.environ.setdefault("MILENA_TEST_PATIENCE", "600")
@@ -22,6 +24,9 @@ sys.modules["clients"].__path__ = [str(servers.REPOSITORY / "tests/clients/harne
 buckets, backups, wait = (importlib.import_module(f"clients.{name}") for name in ("buckets", "backups", "wait"))
 
 GB, SIZE = 10**9, 1000
+BUCKET_THREADS = "milena-bucket"
+# Four of the producer's batches: a chunk.
+RANGE = 4_000_000
 # Dollars for a thousand requests to S3 Standard in us-east-1.
 PRICES = {"put": 0.005, "list": 0.005, "get": 0.0004, "delete": 0}
 SETTINGS = {
@@ -70,51 +75,107 @@ def show_requests(what, counts, total):
     print(f"requests for each GB {what}: {each}; ${cost:.5f}")
 
 
-def produce(minio, prefix, total, tiered):
-    """The broker's processor time for each GB until the bucket has all of it, the producer's MB/s, and the requests."""
+def produce(minio, prefix, total, tiered, then=None):
+    """The broker's processor time for each GB until the bucket has all of it, the producer's MB/s, and the requests.
+    `then` gets the broker and the topic."""
     with broker(minio, prefix) as server:
         server.start()
         topic = server.create(remote_storage_enable=str(tiered).lower(), segment_bytes=256 << 20)
-        before = server.cpu()
-        rate = client.produce(server.bootstrap, topic, SIZE, total, linger=50)
-        if tiered:
-            wait.until(lambda: server.metric("milena_bucket_written_bytes_total") > total, "the copies", every=1)
-        spent = server.cpu() - before
+        # For the log, and for MinIO's files.
+        machine.touch_memory(server.home, total * 5 // 2)
+        with ThreadTime(server.process.pid, BUCKET_THREADS) as copying:
+            before = server.cpu()
+            rate = client.produce(server.bootstrap, topic, SIZE, total, linger=50)
+            if tiered:
+                wait.until(lambda: server.metric("milena_remote_copy_bytes_total") > total, "the copies", every=1)
+            spent = server.cpu() - before
         if tiered:
             backups.next_moment(url(prefix))
-        return {"cpu": spent * GB / total, "rate": rate, "requests": requests(server), "topic": topic}
+        seconds = {"together": spent, "copying": copying.seconds, "serving": spent - copying.seconds}
+        found = {"rate": rate, "requests": requests(server), "topic": topic}
+        if then:
+            then(server, topic)
+        return found | {name: one * GB / total for name, one in seconds.items()}
 
 
-def read_directly(minio, prefix):
-    """MB/s of curl, four objects at a time."""
+def curl(minio, *transfers):
+    """Makes these requests over one connection, each a path with curl's options; the bytes of all answers."""
     login = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", ":".join(minio.credentials.values())]
-    command = [
-        "curl",
-        "-sSf",
-        "--noproxy",
-        "*",
-        *login,
-        "-H",
-        "x-amz-content-sha256: UNSIGNED-PAYLOAD",
-        "-o",
-        os.devnull,
+    common = ["-sSf", "--noproxy", "*", *login, "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-o", os.devnull]
+    command = ["curl", "--fail-early"]
+    for path, *options in transfers:
+        command += [*common, *options, "-w", "%{size_download} ", f"http://{minio.address}/{path}", "--next"]
+    return sum(map(int, subprocess.check_output(command[:-1]).split()))
+
+
+def send_directly(minio, server, topic, total):
+    """The floor of a copy: curl reads the log's files and sends them, and verifies nothing."""
+    before = os.times()
+    for path in server.home.rglob(f"{topic}-0*/*.log"):
+        curl(minio, (f"{buckets.BUCKET}/floor/{path.name}", "-T", path))
+    after = os.times()
+    spent = after.children_user + after.children_system - before.children_user - before.children_system
+    print(f"curl sends the same files to the bucket: {spent * GB / total:.2f} s of its CPU for each GB")
+
+
+def read_directly(minio, transfers, at_a_time):
+    """MB/s of curl, which drops what it gets."""
+    shares, began = [transfers[first::at_a_time] for first in range(at_a_time)], time.monotonic()
+    with ThreadPoolExecutor(at_a_time) as pool:
+        sizes = pool.map(lambda share: curl(minio, *share), filter(None, shares))
+        return sum(sizes) / (time.monotonic() - began) / 1e6
+
+
+def own_reads(minio, prefix, total):
+    """What the bucket gives with no broker between: whole objects, and ranges such as brokers ask for."""
+    whole = [(path,) for path in objects(minio, prefix)]
+    ranges = [
+        (path, "-r", f"{start}-{start + RANGE - 1}")
+        for (path,) in whole
+        for start in range(0, curl(minio, (path,)), RANGE)
     ]
-
-    def get(path):
-        return int(subprocess.check_output([*command, "-w", "%{size_download}", f"http://{minio.address}/{path}"]))
-
-    paths, began = objects(minio, prefix), time.monotonic()
-    with ThreadPoolExecutor(4) as pool:
-        return sum(pool.map(get, paths)) / (time.monotonic() - began) / 1e6
+    for what, transfers, at_a_time in (("objects", whole, 1), ("objects", whole, 4), ("ranges", ranges, 4)):
+        read = partial(read_directly, minio, transfers, at_a_time)
+        show_read(f"the bucket's own, {what}, {at_a_time} at a time", read, total, MinIO=minio.process)
 
 
-def cold_read(minio, prefix, topic, total):
-    """By a copy, which has nothing on its disk."""
-    with broker(minio, f"{prefix}-reader", MILENA_COPY_OF=url(prefix)) as server:
-        server.start()
-        rate = client.consume(server.bootstrap, topic, SIZE, total)
-        print(f"cold read: {rate:.0f} MB/s; the bucket's own: {read_directly(minio, prefix):.0f} MB/s")
-        show_requests("read", requests(server), total)
+def readers(topic, total):
+    """By name, what reads the topic from a broker's address and gives its MB/s."""
+    # By default librdkafka pauses for a second whenever its queue is full.
+    eager = {"fetch.queue.backoff.ms": 1}
+    return {
+        "librdkafka": lambda address: client.consume(address, topic, SIZE, total),
+        "librdkafka without pauses": lambda address: client.consume(address, topic, SIZE, total, eager),
+        "one bare reader": lambda address: read_bare(address, topic, total // SIZE, 1),
+        "four bare readers": lambda address: read_bare(address, topic, total // SIZE, 4),
+    }
+
+
+def show_read(what, read, total, **processes):
+    """Its MB/s, and the processor time that these processes spend on it."""
+    before = {name: machine.cpu_seconds([one.pid]) for name, one in processes.items()}
+    rate = read()
+    spent = {name: machine.cpu_seconds([one.pid]) - before[name] for name, one in processes.items()}
+    each = ", ".join(f"{name} {seconds * GB / total:.2f}" for name, seconds in spent.items())
+    print(f"{what}: {rate:.0f} MB/s; s of CPU for each GB: {each}")
+
+
+def local_reads(server, topic, total):
+    for name, read in readers(topic, total).items():
+        show_read(f"local log, {name}", partial(read, server.bootstrap), total, broker=server.process)
+
+
+def cold_reads(minio, prefix, topic, total):
+    """Each from a new copy, which has nothing on its disk."""
+    for number, (name, read) in enumerate(readers(topic, total).items()):
+        with broker(minio, f"{prefix}-reader-{number}", MILENA_COPY_OF=url(prefix)) as server:
+            server.start()
+            wait.until(partial(serves, server.bootstrap, topic, total // SIZE), "the copy")
+            machine.touch_memory(server.home, total // 2)
+            processes = {"broker": server.process, "MinIO": minio.process}
+            show_read(f"cold read, {name}", partial(read, server.bootstrap), total, **processes)
+            if number == 0:
+                show_requests("read", requests(server), total)
 
 
 def first_record(minio, partitions):
@@ -154,15 +215,25 @@ def main():
     client.build()
     minio = buckets.Minio()
     try:
+
+        def use_local_log(server, topic):
+            local_reads(server, topic, total)
+            send_directly(minio, server, topic, total)
+
         rounds = {False: [], True: []}
         for number in range(asked.rounds):
             for tiered, found in rounds.items():
-                found.append(produce(minio, f"{number}-{tiered}", total, tiered))
+                then = use_local_log if number == asked.rounds - 1 and not tiered else None
+                found.append(produce(minio, f"{number}-{tiered}", total, tiered, then))
         for tiered, found in rounds.items():
-            cpu, rate = (statistics.median(one[name] for one in found) for name in ("cpu", "rate"))
-            print(f"tiering {'on' if tiered else 'off'}: {cpu:.3f} s of the broker's CPU for each GB, {rate:.0f} MB/s")
+            names = ("serving", "copying", "together")
+            each = ", ".join(f"{name} {statistics.median(one[name] for one in found):.2f}" for name in names)
+            rate = statistics.median(one["rate"] for one in found)
+            print(f"tiering {'on' if tiered else 'off'}: {rate:.0f} MB/s; s of the broker's CPU for each GB: {each}")
+            print("   serving, by round:", ", ".join(f"{one['serving']:.2f}" for one in found))
         show_requests("written", rounds[True][0]["requests"], total)
-        cold_read(minio, "0-True", rounds[True][0]["topic"], total)
+        cold_reads(minio, "0-True", rounds[True][0]["topic"], total)
+        own_reads(minio, "0-True", total)
         first_record(minio, asked.partitions)
     finally:
         minio.close()

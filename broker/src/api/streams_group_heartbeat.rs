@@ -49,6 +49,10 @@ pub async fn handle(
         Some(response) => response,
         None => match beat(call, coordinators, member).await {
             Ok(mut heartbeat) => {
+                if let Some(epoch) = heartbeat.wants_description {
+                    let group = request.group_id.as_str();
+                    tracing::info!(group, "Requested topology description push at topology epoch {epoch}");
+                }
                 internal_topics::create(call, mirrors, &mut heartbeat).await;
                 translate::response(*heartbeat)
             }

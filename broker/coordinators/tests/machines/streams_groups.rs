@@ -462,3 +462,19 @@ fn records_that_are_nearly_right_are_read_or_refused() {
         }
     });
 }
+
+#[test]
+fn an_application_that_sends_no_description_is_asked_less_and_less_often() {
+    let mut config = Config::default();
+    config.streams.keeps_descriptions = true;
+    let mut app = App { world: World::new(config), ..App::new(1, |_| ()) };
+    let mut asked_at = Vec::new();
+    for second in (0..=240).step_by(30) {
+        app.world.advance_to(second * 1_000);
+        asked_at.extend(app.hear("a-1").unwrap().wants_description.map(|_| second));
+    }
+    assert_eq!(asked_at, [0, 30, 90, 210]);
+    // Its session ends, and it begins anew.
+    app.world.advance_to(300_000);
+    assert_eq!(app.hear("b-1").unwrap().wants_description, Some(0));
+}

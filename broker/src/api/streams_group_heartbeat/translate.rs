@@ -133,7 +133,7 @@ pub fn response(heartbeat: Heartbeat) -> StreamsGroupHeartbeatResponse {
         active_tasks,
         standby_tasks,
         warmup_tasks,
-        topology_description_required: heartbeat.wants_description,
+        topology_description_required: heartbeat.wants_description.is_some(),
         endpoint_information_epoch: heartbeat.endpoints_epoch,
         partitions_by_user_endpoint: heartbeat.endpoints.map(|all| all.into_iter().map(endpoint).collect()),
         ..Default::default()

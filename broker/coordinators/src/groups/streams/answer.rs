@@ -18,8 +18,9 @@ use crate::groups::log::streams::{MemberMetadata, Role, StreamsRecord, Tasks, by
 
 /// How long a heartbeat waits for the assignor at most. Other requests of its client wait behind it.
 const MAX_WAIT_MS: i64 = 1_000;
-/// How long a member has to send the topology's description before another one is asked.
-const DESCRIPTION_WAIT_MS: i64 = 30_000;
+/// How long a member has to send the topology's description before another one is asked. It doubles up to the second
+/// value, for an application may be set to send none.
+const DESCRIPTION_WAIT_MS: (i64, i64) = (30_000, 3_600_000);
 
 /// A heartbeat that was taken, and what it needs for its answer.
 #[derive(Debug)]
@@ -134,8 +135,10 @@ impl<R> Group<R> {
         }
         let lacks_description = cx.config.streams.keeps_descriptions && self.description.is_none();
         if lacks_description && asked.version >= 1 && is_current && self.description_due_ms <= cx.now_ms {
-            heartbeat.wants_description = true;
-            self.description_due_ms = cx.now_ms.saturating_add(DESCRIPTION_WAIT_MS);
+            let (first_ms, most_ms) = DESCRIPTION_WAIT_MS;
+            heartbeat.wants_description = Some(layout.topology.epoch);
+            self.description_wait_ms = (2 * self.description_wait_ms).clamp(first_ms, most_ms);
+            self.description_due_ms = cx.now_ms.saturating_add(self.description_wait_ms);
         }
         Ok(heartbeat)
     }

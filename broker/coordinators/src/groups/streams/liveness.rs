@@ -131,6 +131,8 @@ impl<R> Group<R> {
             let epoch = TargetEpoch { epoch: self.state.epoch(), timestamp_ms: 0 };
             self.put(StreamsRecord::TargetEpoch(Some(epoch)), &mut records);
             (self.assigning, self.shutdown_by) = (None, None);
+            // The application may come back with other settings.
+            (self.description_due_ms, self.description_wait_ms) = (i64::MIN, 0);
         }
         self.write(records, cx);
         self.answer_waiting(cx);

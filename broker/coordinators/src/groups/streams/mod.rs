@@ -71,6 +71,8 @@ pub struct Group<R> {
     description: Option<Bytes>,
     /// When a member is next asked for them.
     description_due_ms: i64,
+    /// How long the last one was given.
+    description_wait_ms: i64,
     /// No deadline of the group is earlier than this.
     wake_at_ms: i64,
     is_dead: bool,
@@ -92,6 +94,7 @@ impl<R> Group<R> {
             creation_due_ms: i64::MIN,
             description: None,
             description_due_ms: i64::MIN,
+            description_wait_ms: 0,
             wake_at_ms: NEVER,
             is_dead: false,
         }

@@ -190,8 +190,8 @@ pub struct Heartbeat {
     pub status: Vec<Status>,
     /// What it is to have; nothing if it knows that already.
     pub tasks: Option<Tasks>,
-    /// Whether it is to send the description of its topology.
-    pub wants_description: bool,
+    /// The epoch of the topology whose description it is to send.
+    pub wants_description: Option<i32>,
     /// The epoch of the endpoints.
     pub endpoints_epoch: i32,
     /// Which endpoint has which partitions; nothing if the member knows that already.

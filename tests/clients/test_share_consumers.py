@@ -12,6 +12,7 @@ import pytest
 from harness import shares, tools, wait, wire
 from harness.broker import BINARY, Broker
 from harness.kafka import Kafka
+from harness.share_groups import ShareGroup
 from harness.shares import ACCEPT, GAP, REJECT, RELEASE, RENEW, Member, Queue
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("share consumers")]
@@ -57,6 +58,13 @@ def start_worker():
     yield lambda *arguments: started.append(shares.Worker(*arguments)) or started[-1]
     for worker in started:
         worker.kill()
+
+
+def share_partitions(queue):
+    """What Milena tells of the group's records in flight."""
+    group = {"ResourceType": shares.GROUP, "ResourceName": queue.name, "ConfigurationKeys": ["milena.share.partitions"]}
+    answer = shares.call(queue.bootstrap, "DescribeConfigs", 4, Resources=[group])
+    return json.loads(answer["Results"][0]["Configs"][0]["Value"])
 
 
 def test_records_are_accepted_released_and_rejected(server, name):
@@ -144,7 +152,8 @@ def test_records_of_a_consumer_that_has_gone_come_again(server, name, leave):
     one, other = Member(queue), Member(queue)
     assert (one.fetch(), other.poll()) == ([(0, 2, 1)], [])
     with ThreadPoolExecutor() as threads:
-        waiting = threads.submit(other.fetch, MaxWaitMs=290_000)
+        # Kafka does not wake a fetch that waits.
+        waiting = threads.submit(other.fetch, MaxWaitMs=290_000 if isinstance(server, Broker) else 100)
         leave(one)
         assert waiting.result() == [(0, 2, 2)]
 
@@ -157,6 +166,24 @@ def test_each_consumer_that_waits_gets_its_part_of_an_append(milena, name):
         waiting = [threads.submit(member.poll, count=1, MaxWaitMs=290_000, **RECORD_LIMIT) for member in members]
         queue.produce(8)
         assert sorted(one.result() for one in waiting) == [[(offset, offset, 1)] for offset in range(8)]
+
+
+def test_the_first_records_of_a_partition_are_not_missed_between_two_members(milena, name):
+    queue = Queue(milena.bootstrap, name, share_auto_offset_reset="latest").begin()
+    one = Member(queue)
+    wait.until(lambda: one.poll() == [] and any(row["live"] for row in share_partitions(queue)), "the group to begin")
+    assert one.acknowledge(epoch=-1) == 0
+    queue.produce(2)
+    assert Member(queue).fetch() == [(0, 1, 1)]
+
+
+def test_an_added_partition_is_read_from_its_beginning(server, name):
+    queue = Queue(server.bootstrap, name, share_auto_offset_reset="latest").begin()
+    topics = [{"Name": name, "Count": 2, "Assignments": None}]
+    shares.call(server.bootstrap, "CreatePartitions", 3, Topics=topics, TimeoutMs=60_000)
+    queue.produce(2, partition=1)
+    ShareGroup(queue).join("second", [name], 2)
+    assert Member(queue, partition=1).fetch() == [(0, 1, 1)]
 
 
 def test_partitions_with_a_backlog_take_turns(milena, name):
@@ -297,6 +324,26 @@ def test_dead_letters_fit_their_topic_and_need_its_consent(milena, name):
     wait.until(lambda: queue.start_offset() == 4, "the queue to go on")
 
 
+def test_records_that_the_bucket_alone_has_are_delivered_and_copied_to_dead_letters(start_broker, tmp_path, name):
+    tiering = {"remote.log.manager.task.interval.ms": 200, "milena.remote.segment.ms": 300}
+    broker = start_broker(config=shares.SETTINGS | tiering, arguments=["--object-storage", f"file://{tmp_path}"])
+    settings = {"errors_deadletterqueue_topic_name": f"dlq.{name}", "errors_deadletterqueue_copy_record_enable": "true"}
+    topic = {"remote_storage_enable": "true", "local_retention_bytes": 0}
+    queue = Queue(broker.bootstrap, name, topic=topic, **settings).begin()
+    queue.produce([b"one", b"two"])
+    earliest_local = [{"Name": name, "Partitions": [{"PartitionIndex": 0, "Timestamp": -4}]}]
+
+    def has_left_the_disk():
+        answer = shares.call(broker.bootstrap, "ListOffsets", 8, ReplicaId=-1, Topics=earliest_local)
+        return answer["Topics"][0]["Partitions"][0]["Offset"] == 2
+
+    wait.until(has_left_the_disk, "the records to leave the disk")
+    member = Member(queue)
+    assert member.fetch(MaxWaitMs=290_000) == [(0, 1, 1)]
+    assert member.acknowledge((0, 1, REJECT)) == 0
+    assert [value for value, _ in queue.dead_letters(2)] == [b"one", b"two"]
+
+
 def test_the_share_coordinator(server, name):
     queue = Queue(server.bootstrap, name)
     address = queue.share_coordinator()
@@ -335,7 +382,8 @@ def test_the_share_coordinator(server, name):
         (5, 6, 0, 1), (7, 8, 2, 1), (9, 12, 0, 2)
     )
     assert summary() == [2, 3, 5, 2]
-    assert ask("ReadShareGroupState", Partition=1)["ErrorCode"] == UNKNOWN_PARTITION
+    assert ask("ReadShareGroupState", Partition=1)["ErrorCode"] == INVALID_REQUEST
+    assert ask("InitializeShareGroupState", Partition=1)["ErrorCode"] == UNKNOWN_PARTITION
     assert (ask("DeleteShareGroupState")["ErrorCode"], summary()) == (0, [0, 0, -1, -1])
 
 
@@ -356,10 +404,7 @@ def test_what_is_in_flight_is_shown(milena, name):
     member = Member(queue)
     member.fetch()
     assert member.acknowledge((1, 2, RELEASE, ACCEPT)) == 0
-    asked = [{"ResourceType": shares.GROUP, "ResourceName": name, "ConfigurationKeys": ["milena.share.partitions"]}]
-    rows = json.loads(
-        shares.call(milena.bootstrap, "DescribeConfigs", 4, Resources=asked)["Results"][0]["Configs"][0]["Value"]
-    )
+    rows = share_partitions(queue)
     assert {
         row["live"]: [(one["state"], one["deliveries"], one["member"]) for one in row["inFlight"]] for row in rows
     } == {

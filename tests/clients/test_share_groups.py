@@ -204,7 +204,7 @@ def test_a_group_goes_on_after_a_kill_and_takes_settings_of_its_own(start_broker
     broker = start_broker(config=SETTINGS, arguments=["--brokers", "3"])
     queue = Queue(broker.addresses[0], "jobs", brokers=[[0, 1], [1, 2], [2, 0]] * 2)
     group = ShareGroup(queue)
-    assert group.reset(jobs=dict.fromkeys(range(5), 0))["ErrorCode"] == 0
+    assert group.reset(jobs=dict.fromkeys(range(5), 0) | {5: -1})["ErrorCode"] == 0
     epoch = group.join(A, ["jobs"], 6)["MemberEpoch"]
     standing = {("jobs", partition): (0, 0) for partition in range(5)} | {("jobs", 5): (-1, -1)}
     wait.until(lambda: group.standing() == standing, "offsets and lag from all brokers")

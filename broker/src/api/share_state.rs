@@ -146,7 +146,9 @@ async fn ask(
     request: &Request,
 ) -> Result<State, Refusal> {
     // Another broker may know of a topic before this one does, or delete the state of one that is gone.
+    // Reads and writes are refused for the lack of a state, as in Kafka.
     let is_known = call.peer().member.get().is_some()
+        || matches!(request, Request::Read { .. } | Request::Write(_))
         || call
             .node
             .view()

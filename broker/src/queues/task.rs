@@ -10,7 +10,7 @@ use milena_coordinators::{
     share_state::{NO_START_OFFSET, Request, State},
 };
 use milena_replicas::{Mailbox, PartitionError, Reach, clock};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use super::{
@@ -20,6 +20,9 @@ use super::{
 
 /// A new leader knows where its log ends for consumers within about that time.
 const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// For so long a queue without sessions waits for the first record of an empty log. Else a group that begins at the end would
+/// miss records that come while the partition passes from one member to the next.
+const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 
 /// Serves a queue until no session is left, another broker leads, or the group is reset.
 pub(super) async fn run(queues: Arc<Queues>, queue: Arc<Queue>) {
@@ -51,24 +54,30 @@ async fn keep_state(queues: &Queues, queue: &Queue) -> Refusal {
     if let Err(why) = load(queues, queue).await {
         return why;
     }
+    let mut has_lingered = false;
     loop {
-        let change = {
+        let (change, lingers) = {
             let inner = &mut *queue.inner.lock();
             let change = inner.records.as_mut().and_then(SharePartition::take_change);
             let has_dead_letters =
                 || inner.records.iter().flat_map(SharePartition::dead_letters).next().is_some();
-            if change.is_none() && inner.sessions == 0 && !has_dead_letters() {
+            let is_unused = change.is_none() && inner.sessions == 0 && !has_dead_letters();
+            if is_unused && (has_lingered || !inner.is_start_unwritten) {
                 // Under the lock, so that no session joins in between.
                 queue.end(inner, not_leader());
                 return not_leader();
             }
-            change
+            (change, is_unused)
         };
+        has_lingered = false;
         match change {
             Some((version, state)) => match ask(queues, queue, &Request::Write(state)).await {
                 Ok(_) => queue.mark_written(version),
                 Err(why) => return why,
             },
+            None if lingers => {
+                has_lingered = timeout(EMPTY_LOG_LINGER, queue.changed.notified()).await.is_err()
+            }
             None => queue.changed.notified().await,
         }
     }

@@ -15,6 +15,8 @@ use crate::{DeletedTopic, LogRecord, Machine, Unavailable, Write, WriteId, group
 
 /// The format counts the bytes of a group id in 16 bits.
 const MAX_GROUP_ID_BYTES: usize = 32_767;
+/// A snapshot is cold in the second round after it was written.
+const COLD_ROUNDS: u8 = 2;
 
 /// What the coordinator asks of the one that runs it.
 pub type Effects<T> = crate::Effects<T, Response, Event>;
@@ -67,8 +69,8 @@ pub struct Coordinator<T> {
     committed_end: i64,
     /// Where the log ended when cold snapshots were last looked for.
     cold_before: i64,
-    /// Whether anything but cold snapshots was written since: an idle log is left alone.
-    has_grown: bool,
+    /// How many more times they are looked for unless something else is written: an idle log is left alone.
+    cold_rounds_left: u8,
     uncommitted: VecDeque<Written>,
     waiting: VecDeque<Waiting<T>>,
     next_write: u64,
@@ -174,7 +176,7 @@ impl<T> Coordinator<T> {
         match before.map(|stored| stored.state.summary.state_epoch) {
             Some(epoch) if epoch > state_epoch => return Err(Error::FencedStateEpoch),
             // A request that comes twice must not undo what consumers have done since the first.
-            Some(epoch) if epoch == state_epoch && start_offset == NO_START_OFFSET => return Ok(()),
+            Some(epoch) if epoch == state_epoch => return Ok(()),
             _ => {}
         }
         let delivery_complete_count = if start_offset == NO_START_OFFSET { -1 } else { 0 };
@@ -186,14 +188,14 @@ impl<T> Coordinator<T> {
             updates: 0,
         };
         self.partitions.insert(key.clone(), stored);
-        self.has_grown = true;
+        self.cold_rounds_left = COLD_ROUNDS;
         self.snapshot(key, now_ms, effects);
         Ok(())
     }
 
     fn update(&mut self, key: &SharePartitionKey, update: &State, now_ms: i64, effects: &mut Effects<T>) {
         let Some(stored) = self.partitions.get_mut(key) else { return };
-        self.has_grown = true;
+        self.cold_rounds_left = COLD_ROUNDS;
         stored.apply(update);
         if stored.updates > self.config.updates_per_snapshot {
             stored.created_ms = now_ms.saturating_add(self.ahead_ms);
@@ -214,7 +216,7 @@ impl<T> Coordinator<T> {
 
     fn delete(&mut self, key: &SharePartitionKey, now_ms: i64, effects: &mut Effects<T>) {
         if self.partitions.remove(key).is_some() {
-            self.has_grown = true;
+            self.cold_rounds_left = COLD_ROUNDS;
             self.append(tombstone(key), Written::Tombstone(key.clone()), now_ms, effects);
         }
     }
@@ -241,9 +243,10 @@ impl<T> Coordinator<T> {
     /// Writes the snapshots anew that are older than the last round of this.
     fn snapshot_cold_partitions(&mut self, now_ms: i64, effects: &mut Effects<T>) {
         // While nothing can be committed, more records would only pile up.
-        if self.uncommitted.len() > self.partitions.len() || !std::mem::take(&mut self.has_grown) {
+        if self.uncommitted.len() > self.partitions.len() || self.cold_rounds_left == 0 {
             return;
         }
+        self.cold_rounds_left -= 1;
         let before = std::mem::replace(&mut self.cold_before, self.committed_end);
         let cold = self.snapshot_offsets.iter().filter(|(_, offset)| **offset < before);
         for key in cold.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
@@ -309,7 +312,7 @@ impl<T> Machine for Coordinator<T> {
             snapshot_offsets: replay.snapshot_offsets,
             committed_end: replay.end_offset,
             cold_before: replay.end_offset,
-            has_grown: true,
+            cold_rounds_left: COLD_ROUNDS,
             uncommitted: VecDeque::new(),
             waiting: VecDeque::new(),
             next_write: 0,

@@ -140,6 +140,7 @@ fn earlier_leaders_and_those_of_before_a_reset_are_fenced() {
     hosted.ask(&key, &write(2, 4, 9, &[])).unwrap();
     hosted.ask(&key, &write(2, 4, 5, &[])).unwrap();
     hosted.ask(&key, &initialize(2, -1)).unwrap();
+    hosted.ask(&key, &initialize(2, 0)).unwrap();
     let start = |hosted: &mut Hosted| hosted.ask(&key, &Request::Summarize).unwrap().summary.start_offset;
     assert_eq!(start(&mut hosted), 9, "what comes late or twice takes nothing back");
     hosted.ask(&key, &initialize(3, 1)).unwrap();
@@ -173,8 +174,10 @@ fn an_idle_partition_does_not_keep_the_log_from_being_pruned() {
         hosted.pass(10);
     }
     assert!(hosted.log.len() - hosted.log_start < 40, "{} of {}", hosted.log_start, hosted.log.len());
-    hosted.pass(100);
-    hosted.commit();
+    for _ in 0..2 {
+        hosted.pass(100);
+        hosted.commit();
+    }
     let length = hosted.log.len();
     for _ in 0..5 {
         hosted.pass(100);

@@ -111,7 +111,9 @@ impl<R> Group<R> {
             let initialized = self.state.initialized(&topic);
             let missing =
                 (0..topic.partitions).filter(|index| initialized.is_none_or(|all| !all.contains(index)));
-            offsets.extend(missing.map(|index| ((topic.id, index), NOT_BEGUN)));
+            // A partition that is added to a topic of the group may get records before any member has it.
+            let start_offset = if initialized.is_some() { 0 } else { NOT_BEGUN };
+            offsets.extend(missing.map(|index| ((topic.id, index), start_offset)));
         }
         if !offsets.is_empty() {
             let tried = self.state.partitions.as_ref().map(|partitions| &partitions.initializing);

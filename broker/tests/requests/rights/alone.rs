@@ -1,4 +1,4 @@
-//! What each right opens that is given alone, with Apache Kafka 4.3.
+//! What each right opens that is given alone, with Apache Kafka 4.4.
 
 use std::{
     collections::BTreeSet,

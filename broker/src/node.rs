@@ -11,7 +11,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use milena_config::BrokerConfig;
-use milena_control::ControlPlane;
+use milena_control::{
+    ControlPlane,
+    cluster::{SHARE_VERSION, STREAMS_VERSION},
+};
 use milena_crds::partition::PartitionState;
 use milena_net::{ConnectedClients, Limits};
 use milena_replicas::{Partition, View};
@@ -108,6 +111,20 @@ impl Node {
     /// The settings in force.
     pub fn config(&self) -> Arc<BrokerConfig> {
         self.config.load_full()
+    }
+
+    /// The level of a feature that clients may use: what every broker has, unless a setting holds it lower.
+    pub fn feature_level(&self, name: &str) -> i16 {
+        self.view().image.features().level(name).min(self.feature_limit(name).unwrap_or(i16::MAX))
+    }
+
+    /// The highest level that the settings allow, for the features that have such a setting.
+    pub fn feature_limit(&self, name: &str) -> Option<i16> {
+        match name {
+            SHARE_VERSION => Some(self.config().max_share_version),
+            STREAMS_VERSION => Some(self.config().max_streams_version),
+            _ => None,
+        }
     }
 
     /// Puts other settings in force.

@@ -36,7 +36,8 @@ QUICK = SETTINGS | {
     "group.streams.session.timeout.ms": 15000,
 }
 A, B, C = "member-a", "member-b", "member-c"
-GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID = 69, 25
+GROUP_ID_NOT_FOUND, INVALID_UPDATE_VERSION, UNKNOWN_MEMBER_ID, UNSUPPORTED_VERSION = 69, 95, 25, 35
+UPGRADE, DOWNGRADE = 1, 2
 AWAY = -2
 
 
@@ -325,6 +326,35 @@ def test_an_application_hears_why_its_topics_are_not_made_and_no_description_is_
     wait.until(lambda: any(why in status["StatusDetail"] for status in group.beat(A)["Status"]), why)
     assert group.describe(IncludeTopologyDescription=True)["TopologyDescriptionStatus"] == 1
     assert group.ask("StreamsGroupTopologyDescriptionUpdate", 0, GroupId="app", MemberId=A)["ErrorCode"] == 35
+
+
+def test_a_downgrade_switches_groups_off_until_the_next_upgrade(start_broker):
+    broker = start_broker(config=SETTINGS)
+    group = StreamsGroup(broker.bootstrap, "app", subtopology(sources=["two"]))
+
+    def update(kind, dry=False, **levels):
+        updates = [
+            {"Feature": f"{name}.version", "MaxVersionLevel": level, "UpgradeType": kind}
+            for name, level in levels.items()
+        ]
+        return group.call("UpdateFeatures", 2, FeatureUpdates=updates, ValidateOnly=dry)["ErrorCode"]
+
+    def levels():
+        answer = group.call("ApiVersions", 4, ClientSoftwareName="tests", ClientSoftwareVersion="1")
+        found = {feature["Name"]: feature["MaxVersionLevel"] for feature in answer["FinalizedFeatures"]}
+        return found.get("share.version"), found.get("streams.version")
+
+    def errors():
+        shared = group.ask("ShareGroupDescribe", 1, "Groups", GroupIds=["none"])
+        return [answer["ErrorCode"] for answer in (group.join(A), group.describe(), shared)]
+
+    refused = [update(UPGRADE, streams=0), update(UPGRADE, streams=2), update(DOWNGRADE, streams=0, transaction=1)]
+    assert (refused, update(DOWNGRADE, dry=True, streams=0), levels()) == ([INVALID_UPDATE_VERSION] * 3, 0, (2, 1))
+    assert update(DOWNGRADE, streams=0, share=0) == 0
+    broker.restart(kill=True)
+    assert (levels(), errors()) == ((None, None), [UNSUPPORTED_VERSION] * 3)
+    assert update(UPGRADE, streams=1, share=1) == 0
+    assert (levels(), errors()) == ((1, 1), [0, 0, GROUP_ID_NOT_FOUND])
 
 
 def test_a_mirror_passes_members_on_and_they_join_anew_after_the_cut_and_the_way_back(start_broker):

@@ -162,6 +162,10 @@ broker_config! {
     replica_fetch_bytes: usize = "replica.fetch.max.bytes";
     /// Most bytes that a follower is sent at a time.
     replica_response_bytes: usize = "replica.fetch.response.max.bytes";
+    /// The highest level of `share.version` that clients may use.
+    max_share_version: i16 = "milena.max.share.version";
+    /// The same of `streams.version`.
+    max_streams_version: i16 = "milena.max.streams.version";
     /// Whether people may change something on the page.
     page_changes: bool = "milena.page.changes";
     /// Names under which they reach it.

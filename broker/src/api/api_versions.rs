@@ -63,14 +63,15 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .iter()
             .map(|(name, level)| (name, if name == "transaction.version" { level.min(limit) } else { level }))
     };
-    let finalized = levels().map(|(name, level)| {
+    let allowed = levels().map(|(name, level)| (name, level.min(call.node.feature_level(name))));
+    let finalized = allowed.filter(|(_, level)| *level > 0).map(|(name, level)| {
         let name = name_of(name);
         FinalizedFeatureKey::default()
             .with_name(name)
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
-    // Clients go by the answer with the highest epoch: it rises with the levels.
+    // Clients go by the answer with the highest epoch: it rises with the levels, and no setting lowers it.
     let epoch = levels().map(|(_, level)| i64::from(level)).sum();
     ApiVersionsResponse::default()
         .with_api_keys(served(call).to_vec())

@@ -111,7 +111,7 @@ async fn apply_to_topic(
 }
 
 /// `name`: this broker's id; all brokers where it is empty.
-async fn apply_to_brokers(
+pub async fn apply_to_brokers(
     call: &Call,
     name: &str,
     validate_only: bool,

@@ -108,7 +108,7 @@ pub async fn check_consumer<'a>(
     epoch: i32,
 ) -> Result<(&'a str, &'a str), ResponseError> {
     // A later request has a session, or is refused for the lack of one.
-    if epoch == INITIAL_EPOCH && call.node.view().image.features().level(SHARE_VERSION) == 0 {
+    if epoch == INITIAL_EPOCH && call.node.feature_level(SHARE_VERSION) == 0 {
         return Err(ResponseError::UnsupportedVersion);
     }
     let group_id = group_id.as_deref().ok_or(ResponseError::InvalidRequest)?;

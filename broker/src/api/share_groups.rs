@@ -12,8 +12,8 @@ use super::{Call, group_text::text};
 /// # Errors
 /// UNSUPPORTED_VERSION or GROUP_AUTHORIZATION_FAILED.
 pub async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Result<(), Refusal> {
-    if call.node.view().image.features().level(SHARE_VERSION) == 0 {
-        let message = "not every broker of this cluster has share groups yet: finish its upgrade first";
+    if call.node.feature_level(SHARE_VERSION) == 0 {
+        let message = "share.version is 0: finish this cluster's upgrade, or raise it with kafka-features.sh";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
     match call.may(operation, AclResourceType::Group, group_id).await {

@@ -82,7 +82,7 @@ async fn describe(
     group_id: &StrBytes,
     with_description: bool,
 ) -> DescribedGroup {
-    if call.node.view().image.features().level(STREAMS_VERSION) == 0 {
+    if call.node.feature_level(STREAMS_VERSION) == 0 {
         return refused(Error::UnsupportedVersion.into());
     }
     if !call.may(AclOperation::Describe, AclResourceType::Group, group_id).await {

@@ -69,10 +69,11 @@ pub async fn handle(
     response
 }
 
-/// Whether all brokers have Streams groups, and the client may be a member of this one.
+/// Whether the cluster has Streams groups, and the client may be a member of this one.
 pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
-    if call.node.view().image.features().level(STREAMS_VERSION) == 0 {
-        let message = "not every broker of this cluster has Streams groups yet: set group.protocol=classic";
+    if call.node.feature_level(STREAMS_VERSION) == 0 {
+        let message =
+            "streams.version is 0: finish this cluster's upgrade, or raise it with kafka-features.sh";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
     match call.may(AclOperation::Read, AclResourceType::Group, group_id).await {

@@ -56,6 +56,9 @@ pub struct Settings {
     reach: Reach,
 }
 
+/// The level of `share.version` that brings dead-letter topics.
+const DEAD_LETTERS_LEVEL: i16 = 2;
+
 /// The settings of groups, as far as they were asked for since the broker's have changed.
 struct AllSettings {
     broker: Arc<BrokerConfig>,
@@ -72,7 +75,8 @@ impl Settings {
             max_deliveries: group.delivery_count_limit,
             max_in_flight: group.partition_max_record_locks.into(),
             may_renew: group.renew_acknowledge_enable,
-            has_dead_letters: !group.dead_letter_topic.is_empty(),
+            has_dead_letters: !group.dead_letter_topic.is_empty()
+                && broker.max_share_version >= DEAD_LETTERS_LEVEL,
         };
         let reach = match group.isolation_level {
             IsolationLevel::ReadCommitted => Reach::LastStableOffset,

@@ -773,6 +773,19 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "A connection is closed whose client has not logged in within this time.",
     ),
     setting(
+        "milena.max.share.version",
+        between(0, 2),
+        "2",
+        "The highest level of share.version that is used: 0 switches share groups off, 1 their dead-letter topics. \
+         kafka-features.sh sets it.",
+    ),
+    setting(
+        "milena.max.streams.version",
+        between(0, 1),
+        "1",
+        "The highest level of streams.version that is used: 0 switches Streams groups off. kafka-features.sh sets it.",
+    ),
+    setting(
         "milena.page.changes",
         SettingType::Bool,
         "false",
@@ -1260,4 +1273,13 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     )
     .high()
     .restart(),
+    setting(
+        "unstable.feature.versions.enable",
+        SettingType::Bool,
+        "false",
+        "Offer levels of features that Apache Kafka may still change.",
+    )
+    .internal()
+    .restart()
+    .without_effect("no feature has such a level here"),
 ];

@@ -12,7 +12,12 @@ pub enum Scope {
 }
 
 /// What is decided for the whole cluster: a single broker has no say in it.
-const DECIDED_FOR_ALL: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+const DECIDED_FOR_ALL: [&str; 4] = [
+    "milena.max.share.version",
+    "milena.max.streams.version",
+    "min.insync.replicas",
+    "unclean.leader.election.enable",
+];
 
 impl Setting {
     /// Whether a broker can have a value of its own.

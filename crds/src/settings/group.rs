@@ -15,6 +15,7 @@ const MAX_GROUP_ID: usize = 32_767;
 const MAX_GROUPS_BYTES: usize = 512 * 1024;
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const STREAMS_ASSIGNOR: &str = "streams.assignor.name";
 
 /// The group setting of this name.
 #[must_use]
@@ -38,9 +39,16 @@ pub fn check_group_id(group: &str) -> Result<(), SettingError> {
 /// Whether a group takes this setting with this value, as far as brokers do not say more.
 ///
 /// # Errors
-/// [`SettingError::Unknown`] or [`SettingError::Value`].
+/// There is no such setting, or it cannot have the value.
 pub fn check_group(name: &str, value: &str) -> Result<(), SettingError> {
-    group_setting(name).ok_or_else(|| unknown("group", GROUP_SETTINGS, name))?.check(value)
+    let checked = group_setting(name).ok_or_else(|| unknown("group", GROUP_SETTINGS, name))?.check(value);
+    if name == STREAMS_ASSIGNOR && checked.is_err() {
+        // In Kafka's words.
+        return Err(SettingError::Conflict(format!(
+            "{name} '{value:.100}' is not a registered task assignor. Registered assignors are: [sticky]."
+        )));
+    }
+    checked
 }
 
 /// Whether a group takes these settings, each and together, where brokers have those.

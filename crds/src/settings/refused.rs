@@ -102,10 +102,6 @@ pub const REFUSED: &[Refusal] = &[
     refused("transaction.remove.expired.transaction.cleanup.interval.ms", OWN_TIMES),
     refused("transaction.state.log.load.buffer.size", OWN_TIMES),
     refused("unclean.leader.election.interval.ms", OWN_TIMES),
-    refused(
-        "unstable.feature.versions.enable",
-        "features move on by themselves once every broker has them; leave it out",
-    ),
     refused("zookeeper.", "there is no ZooKeeper here; leave it out"),
 ];
 

@@ -97,7 +97,9 @@ def features(theirs, finalized, unused):
         rows.append([f"`{name}`", level, levels.get(name, "no"), "" if name in levels else unused.pop(name)])
     return (
         "\n## Features\n\nA cluster takes a feature's next level by itself once every broker has it, so there is no "
-        "`metadata.version`.\n\n" + table(["feature", "Kafka", "Milena", "why"], rows)
+        "`metadata.version`. `kafka-features.sh` can lower `share.version` and `streams.version`, and raise them again; "
+        "the levels are kept as `milena.max.share.version` and `milena.max.streams.version`.\n\n"
+        + table(["feature", "Kafka", "Milena", "why"], rows)
     )
 
 

@@ -5,6 +5,8 @@
 
 pub mod balance;
 pub mod cluster;
+pub mod connect;
+pub mod connector;
 pub mod credentials;
 pub mod deleted;
 pub mod elections;
@@ -18,14 +20,18 @@ pub mod partition;
 pub mod partitions;
 pub mod restore;
 pub mod rules;
+pub mod schema;
 pub mod settings;
 pub mod topic;
 pub mod user;
 pub mod value;
 
 pub use cluster::{KafkaCluster, KafkaClusterSpec, KafkaClusterStatus};
+pub use connect::{KafkaConnect, KafkaConnectSpec, KafkaConnectStatus};
+pub use connector::{KafkaConnector, KafkaConnectorSpec, KafkaConnectorStatus};
 pub use mirror::{KafkaMirror, KafkaMirrorSpec, KafkaMirrorStatus};
 pub use partitions::{KafkaPartitions, KafkaPartitionsSpec};
+pub use schema::{KafkaSchema, KafkaSchemaSpec, KafkaSchemaStatus};
 pub use topic::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus};
 pub use user::{KafkaUser, KafkaUserSpec, KafkaUserStatus};
 pub use value::ConfigValue;

@@ -5,7 +5,10 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::CustomResourceExt as _;
 
-use crate::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser};
+use crate::{
+    KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaPartitions, KafkaSchema, KafkaTopic,
+    KafkaUser,
+};
 
 /// A rule on the field at `path`; the object itself where the path is empty.
 struct Rule {
@@ -106,6 +109,36 @@ const ZOOKEEPER: &[Rule] = &[
     },
 ];
 
+/// Rules of spec.schemaRegistry.
+const REGISTRY: &[Rule] = &[
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.schemaRegistry) || !(self.schemaRegistry.port in [2181, 9091, 9092, 9404]) && \
+               (!has(self.listeners) || self.listeners.all(one, one.port != self.schemaRegistry.port))",
+        message: "'spec.schemaRegistry needs a port of its own: not that of a listener, nor 2181, 9091, 9092 or 9404'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.schemaRegistry) || !has(self.schemaRegistry.listener) || \
+               has(self.listeners) && self.listeners.exists(one, one.name == self.schemaRegistry.listener)",
+        message: "'spec.schemaRegistry.listener must be the name of one of spec.listeners'",
+    },
+];
+
+/// Rules of KafkaSchema.
+const SCHEMA: &[Rule] = &[
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.subject) || !has(self.topic)",
+        message: "'spec.subject and spec.topic exclude each other: a topic gives the subject TOPIC-value or TOPIC-key'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.part) || has(self.topic)",
+        message: "'spec.part needs spec.topic'",
+    },
+];
+
 /// Rules of spec.restoreFrom and spec.copyOf.
 const ORIGINS: &[Rule] = &[
     Rule {
@@ -199,13 +232,50 @@ const USER: &[Rule] = &[
     },
 ];
 
+/// Rules of KafkaConnect.
+const CONNECT: &[Rule] = &[
+    Rule {
+        path: &[],
+        // Its StatefulSet is called <name>-connect.
+        rule: "size(self.metadata.name) <= 44 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
+        message: "'the name of a KafkaConnect has at most 44 characters: lower-case letters, digits and \"-\", \
+                  beginning with a letter'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "has(self.cluster) != has(self.bootstrapServers)",
+        message: "'give either spec.cluster, the name of a KafkaCluster, or spec.bootstrapServers for another Kafka'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "has(self.cluster) || !has(self.listener) && !has(self.user) && !has(self.acls)",
+        message: "'spec.listener, spec.user and spec.acls need spec.cluster: for another Kafka the login stands in \
+                  spec.config'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.user) || !has(self.acls)",
+        message: "'spec.user and spec.acls exclude each other: that KafkaUser has its own rights'",
+    },
+    Rule {
+        path: &["spec", "plugins"],
+        rule: "self.all(plugin, plugin.artifacts.all(one, one.type != 'copy' || has(one.path)))",
+        message: "'an artifact of type copy needs a path: the folder of the image that has the jars'",
+    },
+];
+
 /// Every custom resource, as it is applied to a cluster.
 #[must_use]
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     vec![
-        [CLUSTER, LISTENERS, POOLS, ZOOKEEPER, ORIGINS].into_iter().fold(KafkaCluster::crd(), with_rules),
+        [CLUSTER, LISTENERS, POOLS, ZOOKEEPER, REGISTRY, ORIGINS]
+            .into_iter()
+            .fold(KafkaCluster::crd(), with_rules),
+        with_rules(KafkaConnect::crd(), CONNECT),
+        with_rules(KafkaConnector::crd(), &[]),
         with_rules(KafkaMirror::crd(), &[]),
         with_rules(KafkaPartitions::crd(), &[]),
+        with_rules(KafkaSchema::crd(), SCHEMA),
         with_rules(KafkaTopic::crd(), TOPIC),
         with_rules(KafkaUser::crd(), USER),
     ]
@@ -214,7 +284,16 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
 /// How many rules there are besides those of the settings; for tests.
 #[must_use]
 pub fn count() -> usize {
-    TOPIC.len() + CLUSTER.len() + LISTENERS.len() + POOLS.len() + ZOOKEEPER.len() + ORIGINS.len() + USER.len()
+    TOPIC.len()
+        + CLUSTER.len()
+        + LISTENERS.len()
+        + POOLS.len()
+        + ZOOKEEPER.len()
+        + REGISTRY.len()
+        + SCHEMA.len()
+        + ORIGINS.len()
+        + USER.len()
+        + CONNECT.len()
 }
 
 fn with_rules(mut definition: CustomResourceDefinition, rules: &[Rule]) -> CustomResourceDefinition {

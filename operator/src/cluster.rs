@@ -3,7 +3,7 @@
 mod apply;
 mod balanced;
 mod build;
-mod diff;
+pub mod diff;
 mod editions;
 mod emptying;
 mod listeners;
@@ -68,7 +68,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// Pods that are missing or not ready for so long are asked why.
 const POD_START_TIMEOUT: Duration = Duration::from_secs(5);
 /// The API group by which OpenShift is known, which gives each namespace its own range of user ids.
-const OPENSHIFT: &str = "security.openshift.io";
+pub const OPENSHIFT: &str = "security.openshift.io";
 
 /// What a round sees: step one.
 struct Observed {

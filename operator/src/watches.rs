@@ -48,8 +48,9 @@ pub fn start(
     let (namespaces, new_namespaces) = mpsc::unbounded_channel();
     let listed = Sender::new(BTreeSet::new());
     let known = listed.subscribe();
+    let for_clusters = claimed.clone();
     let world = Arc::new(World::new(clock, move |handle| {
-        let begin = claimed.context_for(&handle);
+        let begin = for_clusters.context_for(&handle);
         // The receiver lives as long as the operator.
         let _ = namespaces.send(handle.name.0.clone());
         tokio::spawn(cluster::run(Arc::clone(&handle), begin.clone()));
@@ -64,6 +65,8 @@ pub fn start(
     tokio::spawn(cluster::sweep(context.clone()));
     start_late_ones(context, &world, users_synced, ended);
     start_mirrors(context, &world, mirrors_synced, ended);
+    crate::connect::start(context, &world, &claimed);
+    crate::schemas::start(context, &world, &claimed, clock);
     let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: false, ended };
     let (scope, client) = (&context.scope, &context.client);
 

@@ -45,7 +45,7 @@ PARTS = {
     "listeners": (CLUSTER + "spec:\n", "  ", STORAGE),
     "configuration": (CLUSTER + "spec:\n  listeners:\n" + LISTENER, "    ", STORAGE),
 }
-IN_KUBERNETES = "secure.yaml"
+IN_KUBERNETES = ("connect.yaml", "secure.yaml")
 # A part of a pod, which tests/cluster/test_g_identity.py runs.
 POD = "spec:\n  serviceAccountName:"
 # An object that only Strimzi takes.
@@ -107,8 +107,8 @@ def test_one_command_runs_the_tests():
 
 
 def test_examples_are_taken():
-    """By a laptop, but for the one that only Kubernetes takes: see test_operations."""
-    files = sorted(str(path) for path in (REPOSITORY / "examples").glob("*.yaml") if path.name != IN_KUBERNETES)
+    """By a laptop, but for those that only Kubernetes takes: see test_operations."""
+    files = sorted(str(path) for path in (REPOSITORY / "examples").glob("*.yaml") if path.name not in IN_KUBERNETES)
     arguments = [part for file in files for part in ("--apply", file)]
     ports = wait.free_ports(3)
     broker = Broker(port=ports, arguments=arguments)
@@ -209,7 +209,7 @@ def test_operations(walk):
     walk.go([*making, *steps("operations")])
     objects = [one for one in page.blocks() if one.language == "yaml" and not one.text.startswith((POD, STRIMZI))]
     shown = {block.where: whole_object(block.text) for block in objects}
-    shown[IN_KUBERNETES] = (REPOSITORY / "examples" / IN_KUBERNETES).read_text()
+    shown.update({name: (REPOSITORY / "examples" / name).read_text() for name in IN_KUBERNETES})
     refused = [f"{where}: {said}" for where, text in shown.items() if (said := refusal(text))]
     assert not refused, "\n".join(refused)
 

@@ -1,6 +1,7 @@
 //! Strimzi's objects, of all its versions.
 
 mod brokers;
+mod connect;
 mod kafka;
 mod listeners;
 mod mirror_maker;
@@ -19,13 +20,18 @@ use crate::{
     tree::Field,
 };
 
-const KINDS: &[&str] = &["Kafka", "KafkaNodePool", "KafkaTopic", "KafkaUser", "KafkaMirrorMaker2"];
+const KINDS: &[&str] = &[
+    "Kafka",
+    "KafkaNodePool",
+    "KafkaTopic",
+    "KafkaUser",
+    "KafkaMirrorMaker2",
+    "KafkaConnect",
+    "KafkaConnector",
+];
 /// Strimzi's other kinds, and why they are left out.
 const OTHER_KINDS: &[(&str, &str)] = &[
-    (
-        "KafkaConnect KafkaConnectS2I KafkaConnector KafkaBridge",
-        "it is a client: it stays, and gets Milena's address",
-    ),
+    ("KafkaConnectS2I KafkaBridge", "it is a client: it stays, and gets Milena's address"),
     ("KafkaRebalance", "Milena's operator balances brokers by load itself: see spec.balance"),
     (
         "KafkaMirrorMaker",
@@ -58,6 +64,7 @@ const MARKS_OF_TOOLS: &[&str] = &[
     "strimzi.io/cluster",
     "strimzi.io/kraft",
     "strimzi.io/node-pools",
+    "strimzi.io/use-connector-resources",
 ];
 
 /// One of Strimzi's objects.
@@ -180,6 +187,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
             converted.filter(is_new).or_else(|| member.field.refuse("an earlier object has its name here")),
         );
     }
+    connect::convert(conversion, &of_kind("KafkaConnect"), &of_kind("KafkaConnector"));
     for mirror_maker in of_kind("KafkaMirrorMaker2") {
         mirror_maker::convert(conversion, mirror_maker);
     }

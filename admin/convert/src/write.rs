@@ -10,6 +10,8 @@ const FIRST_FIELDS: &[&str] = &[
     "name",
     "namespace",
     "cluster",
+    "connect",
+    "class",
     "topicName",
     "userName",
     "firstId",

@@ -147,6 +147,12 @@ own
 - apiGroups: [milena.dev]
   resources: [kafkaclusters/status, kafkatopics/status, kafkausers/status, kafkamirrors/status]
   verbs: [patch]
+- apiGroups: [milena.dev]
+  resources: [kafkaschemas]
+  verbs: [get, list, watch]
+- apiGroups: [milena.dev]
+  resources: [kafkaschemas/status]
+  verbs: [patch]
 # Annotations that declare a restored backup of etcd, or ask for new disks, go once that is dealt with. Brokers, whose role
 # the operator writes, keep there what Kafka's clients set for them.
 - apiGroups: [milena.dev]
@@ -155,6 +161,17 @@ own
 - apiGroups: [milena.dev]
   resources: [kafkapartitions]
   verbs: [get, list, watch, create, update, patch, delete]
+# The operator takes requests out of a connector's annotations once they are carried out.
+- apiGroups: [milena.dev]
+  resources: [kafkaconnects, kafkaconnectors]
+  verbs: [get, list, watch]
+- apiGroups: [milena.dev]
+  resources: [kafkaconnects/status, kafkaconnectors/status, kafkaconnectors]
+  verbs: [patch]
+# The REST interface of Kafka Connect asks for no login: a policy keeps others from it.
+- apiGroups: [networking.k8s.io]
+  resources: [networkpolicies]
+  verbs: [get, create, patch]
 # What a KafkaCluster is made of.
 - apiGroups: [apps]
   resources: [statefulsets]

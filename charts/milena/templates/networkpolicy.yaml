@@ -41,6 +41,13 @@ spec:
       podSelector:
         matchLabels:
           {{- include "milena.selector" $ | nindent 10 }}
+  # The workers of KafkaConnects in this namespace are clients.
+  - from:
+    - podSelector: {matchExpressions: [{key: milena.dev/connect, operator: Exists}]}
+    ports:
+    - {port: 1024, endPort: 9090}
+    - {port: 9092, endPort: 9403}
+    - {port: 9405, endPort: 65535}
   {{- with $.Values.networkPolicy.clients }}
   # At whatever ports spec.listeners has: they are never those two.
   - from:

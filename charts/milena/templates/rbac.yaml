@@ -82,7 +82,8 @@ rules:
 - apiGroups: [apiextensions.k8s.io]
   resources: [customresourcedefinitions]
   resourceNames:
-    [kafkaclusters.milena.dev, kafkamirrors.milena.dev, kafkapartitions.milena.dev, kafkatopics.milena.dev, kafkausers.milena.dev]
+    [kafkaclusters.milena.dev, kafkamirrors.milena.dev, kafkapartitions.milena.dev, kafkaschemas.milena.dev,
+     kafkatopics.milena.dev, kafkausers.milena.dev, kafkaconnects.milena.dev, kafkaconnectors.milena.dev]
   {{- if $adopts }}
   # Until the next upgrade: it takes over those that another release left behind.
   verbs: [get, patch]

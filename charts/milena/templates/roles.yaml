@@ -14,7 +14,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [milena.dev]
-  resources: [kafkaclusters, kafkaclusters/scale, kafkatopics, kafkausers, kafkamirrors, kafkapartitions]
+  resources: [kafkaclusters, kafkaclusters/scale, kafkaschemas, kafkatopics, kafkausers, kafkamirrors, kafkapartitions]
+  verbs: [get, list, watch]
+- apiGroups: [milena.dev]
+  resources: [kafkaconnects, kafkaconnects/scale, kafkaconnectors]
   verbs: [get, list, watch]
 # That there is a topic, and its settings; records are not for everybody who may look.
 - apiGroups: [kafka.milena.dev]
@@ -34,7 +37,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [milena.dev]
-  resources: [kafkaclusters, kafkaclusters/scale, kafkatopics, kafkausers, kafkamirrors]
+  resources: [kafkaclusters, kafkaclusters/scale, kafkaschemas, kafkatopics, kafkausers, kafkamirrors]
+  verbs: [create, update, patch, delete, deletecollection]
+- apiGroups: [milena.dev]
+  resources: [kafkaconnects, kafkaconnects/scale, kafkaconnectors]
   verbs: [create, update, patch, delete, deletecollection]
 - apiGroups: [kafka.milena.dev]
   resources: [topics]

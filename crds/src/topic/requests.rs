@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::NamespaceResourceScope;
 use kube::{Resource, ResourceExt as _};
 
-use crate::{KafkaCluster, KafkaTopic, names};
+use crate::{KafkaCluster, KafkaTopic, connector, names};
 
 /// Requests that were carried out, by annotation.
 pub type CarriedOut = BTreeMap<String, Vec<String>>;
@@ -23,13 +23,19 @@ enum Form {
     List,
     /// It is one, whatever it says of brokers that are given up.
     Restore,
+    /// It is one.
+    Whole,
 }
 
 /// Annotations whose requests would do harm a second time.
-const ANNOTATIONS: [(&str, Form); 3] = [
+const ANNOTATIONS: [(&str, Form); 7] = [
     (names::ELECT_LEADERS, Form::List),
     (names::REPLACE_BROKERS, Form::List),
     (names::RESTORED, Form::Restore),
+    (connector::RESTART, Form::Whole),
+    (connector::RESTART_TASK, Form::Whole),
+    (connector::RESET_OFFSETS, Form::Whole),
+    (connector::ALTER_OFFSETS, Form::Whole),
 ];
 
 /// An object whose status remembers requests.
@@ -88,7 +94,7 @@ pub fn remember(carried_out: &mut CarriedOut, annotation: &str, text: &str) {
     let Some((_, form)) = ANNOTATIONS.iter().find(|(name, _)| *name == annotation) else { return };
     let known = carried_out.entry(annotation.to_owned()).or_default();
     for one in requests(text, *form) {
-        let may_repeat = one.contains('@') || one.starts_with("preferred:");
+        let may_repeat = matches!(form, Form::List) && (one.contains('@') || one.starts_with("preferred:"));
         if !may_repeat && one.len() <= MAX_TEXT && !known.iter().any(|known| known == one) {
             known.push(one.to_owned());
         }
@@ -103,6 +109,7 @@ pub fn remember(carried_out: &mut CarriedOut, annotation: &str, text: &str) {
 fn requests(text: &str, form: Form) -> Vec<&str> {
     match form {
         Form::List => text.split(',').map(str::trim).collect(),
+        Form::Whole => vec![text.trim()],
         Form::Restore => vec![text.split("without=").next().unwrap_or_default().trim()],
     }
 }

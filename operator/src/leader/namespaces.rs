@@ -49,6 +49,8 @@ struct Wanted {
     /// Whether this replica works there.
     works: watch::Receiver<bool>,
     clusters: Vec<Weak<Handle>>,
+    /// Tasks that belong to no cluster each hold a clone.
+    claim: Arc<()>,
     wake: Arc<Notify>,
 }
 
@@ -74,6 +76,13 @@ impl Namespaces {
         Context { leader: wanted.works.clone(), ..self.context.clone() }
     }
 
+    /// The same for a task that belongs to no cluster. The namespace stays claimed while the second part is kept.
+    pub fn context_in(&self, name: &str) -> (Context, Arc<()>) {
+        let mut all = self.wanted();
+        let wanted = all.entry(name.to_owned()).or_insert_with(|| self.begin(name));
+        (Context { leader: wanted.works.clone(), ..self.context.clone() }, Arc::clone(&wanted.claim))
+    }
+
     fn begin(&self, name: &str) -> Wanted {
         let ((gate, works), wake) = (watch::channel(false), Arc::new(Notify::new()));
         let (namespace, lease) = &self.context.lease;
@@ -88,7 +97,7 @@ impl Namespaces {
             told: HashMap::new(),
         };
         tokio::spawn(claimant.run(gate, Arc::clone(&wake)));
-        Wanted { works, clusters: Vec::new(), wake }
+        Wanted { works, clusters: Vec::new(), claim: Arc::new(()), wake }
     }
 
     /// The clusters of a namespace whose tasks run.
@@ -105,6 +114,7 @@ impl Namespaces {
         // The tasks of a cluster that is gone clear up after it, where they may.
         let has_work =
             wanted.clusters.iter().filter_map(Weak::upgrade).any(|one| is_ours || !one.is_closed());
+        let has_work = has_work || Arc::strong_count(&wanted.claim) > 1;
         !has_work && self.context.scope == Scope::All && all.remove(name).is_some()
     }
 

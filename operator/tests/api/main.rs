@@ -2,6 +2,7 @@
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod backup;
+mod connect;
 #[path = "../../../crds/tests/api/control_plane.rs"]
 mod control_plane;
 mod definitions;

@@ -63,6 +63,8 @@ async fn a_mirror_is_planned_followed_and_cut() {
     until("users are looked after", async || world.api::<KafkaUser>().get("alice").await.unwrap().status)
         .await;
     assert_eq!(world.records().await["old"].plan.phase, Phase::Here);
+    // An API server takes longer to start than this takes.
+    crate::connect::workers_get_a_login_and_connectors_their_secrets(&world.client).await;
 }
 
 impl World {

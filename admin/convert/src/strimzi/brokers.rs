@@ -132,7 +132,7 @@ fn machines(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
         // The oldest versions have some of them beside the template.
         let field = template.get(name).or(kafka.get(name));
         let mut value = field.json();
-        if select_our_pods(&mut value, cluster) {
+        if select_our_pods(&mut value, (names::CLUSTER, cluster)) {
             field.remark("where it selects pods by Strimzi's labels, it selects Milena's brokers now");
         }
         set(Some(&mut pod), name, value);
@@ -149,17 +149,17 @@ fn machines(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
 }
 
 /// Puts our label in the place of Strimzi's in selectors; whether there was one.
-fn select_our_pods(value: &mut Value, cluster: &str) -> bool {
+pub fn select_our_pods(value: &mut Value, label: (&str, &str)) -> bool {
     let mut found = false;
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| found |= select_our_pods(item, cluster)),
+        Value::Array(items) => items.iter_mut().for_each(|item| found |= select_our_pods(item, label)),
         Value::Object(fields) => {
             for (name, field) in fields {
                 if name == "labelSelector" && field.to_string().contains("strimzi") {
-                    *field = json!({ "matchLabels": { names::CLUSTER: cluster } });
+                    *field = json!({ "matchLabels": { (label.0): label.1 } });
                     found = true;
                 }
-                found |= select_our_pods(field, cluster);
+                found |= select_our_pods(field, label);
             }
         }
         _ => {}

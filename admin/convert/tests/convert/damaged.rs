@@ -1,6 +1,6 @@
 //! Whatever is done to a file, nothing panics, and what is printed is read back as our objects.
 
-use milena_crds::{KafkaCluster, KafkaMirror, KafkaTopic, KafkaUser, settings};
+use milena_crds::{KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaTopic, KafkaUser, settings};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::*;
@@ -89,6 +89,8 @@ fn check(object: Value) -> Result<(), String> {
         "KafkaCluster" => settings::check_broker_config(&read::<KafkaCluster>(object)?.spec.config),
         "KafkaTopic" => settings::check_topic_config(&read::<KafkaTopic>(object)?.spec.config),
         "KafkaUser" => return read::<KafkaUser>(object).map(drop),
+        "KafkaConnect" => return read::<KafkaConnect>(object).map(drop),
+        "KafkaConnector" => return read::<KafkaConnector>(object).map(drop),
         "KafkaMirror" => return read::<KafkaMirror>(object).map(drop),
         _ => Ok(()),
     };

@@ -12,7 +12,8 @@ use milena_certificates::Authority;
 use milena_convert::{Converted, Input, Options, Unreadable, convert, yaml};
 use serde_json::{Value, json};
 
-const SAMPLES: [&str; 6] = [
+const SAMPLES: [&str; 7] = [
+    "connect.yaml",
     "listed.yaml",
     "zookeeper.yaml",
     "zones.yaml",

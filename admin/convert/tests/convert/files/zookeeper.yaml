@@ -76,5 +76,5 @@ type: Opaque
 stringData: {reports: reports-secret}
 ---
 apiVersion: kafka.strimzi.io/v1beta1
-kind: KafkaConnect
-metadata: {name: connect}
+kind: KafkaBridge
+metadata: {name: bridge}

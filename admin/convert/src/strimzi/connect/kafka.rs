@@ -1,0 +1,123 @@
+//! Where the workers of one of Strimzi's KafkaConnects find their Kafka, and how they log in.
+
+use serde_json::{Map, Value, json};
+
+use crate::{
+    Conversion,
+    objects::{SUFFIX, cluster_name, compact, object_name},
+    strimzi::{Object, listeners::trusted_certificates},
+    tree::Field,
+};
+
+/// The fields of the spec that say so. A Kafka of Strimzi's becomes a KafkaCluster; any other stays, with its login in `config`.
+pub fn convert<'a>(
+    conversion: &Conversion<'a>,
+    connect: &Object<'a>,
+    address: &str,
+    config: &mut Map<String, Value>,
+) -> Value {
+    let spec = connect.field.get("spec");
+    let first = address.split(',').next().unwrap_or_default().trim();
+    let (host, port) = first.rsplit_once(':').unwrap_or((first, ""));
+    let of_strimzi = host.split_once("-kafka-bootstrap");
+    let Some(cluster) = conversion.options.cluster.clone().or(of_strimzi.map(|(name, _)| cluster_name(name)))
+    else {
+        let settings = client_settings(conversion, connect).into_iter();
+        config.extend(settings.map(|(name, value)| (name, value.into())));
+        return json!({ "bootstrapServers": address });
+    };
+    let is_cluster = |one: &&Value| {
+        one.get("kind").is_some_and(|kind| kind == "KafkaCluster")
+            && one.pointer("/metadata/name").is_some_and(|name| *name == cluster)
+    };
+    let listeners =
+        conversion.objects.iter().find(is_cluster).and_then(|one| one.pointer("/spec/listeners")?.as_array());
+    let at_port = listeners
+        .into_iter()
+        .flatten()
+        .find(|one| one.get("port").and_then(Value::as_u64) == port.parse().ok());
+    let namespace = of_strimzi.and_then(|(_, rest)| rest.split('.').nth(1));
+    let namespace = namespace.filter(|other| {
+        conversion.options.namespace.is_none() && connect.namespace.is_some_and(|own| own != *other)
+    });
+    if namespace.is_some() {
+        spec.get("bootstrapServers")
+            .remark("the KafkaCluster is in another namespace: its spec.namespaces has to allow this one");
+    }
+    // The operator gives workers the certificates of their listener.
+    spec.get("tls").take();
+    compact(json!({
+        "cluster": namespace.map_or_else(|| cluster.clone(), |namespace| format!("{namespace}/{cluster}")),
+        "listener": at_port.and_then(|one| one.get("name")),
+        "user": user(conversion, spec.get("authentication")),
+    }))
+}
+
+/// The KafkaUser that Strimzi's of that login becomes: workers get no rights that they did not have.
+fn user(conversion: &Conversion<'_>, login: Field<'_>) -> Option<String> {
+    let name = match login.get("type").text()? {
+        "tls" => login.at("certificateAndKey.secretName").text_up_to(230),
+        "plain" | "scram-sha-256" | "scram-sha-512" => login.get("username").text_up_to(230),
+        _ => None,
+    };
+    let Some(name) = name else {
+        return login.refuse("the operator makes workers a user of their own, with rights to all topics unless spec.acls says less");
+    };
+    login.take();
+    let name = object_name(&format!("{name}{SUFFIX}"));
+    let is_user = |one: &Value| {
+        one.get("kind").is_some_and(|kind| kind == "KafkaUser")
+            && one.pointer("/metadata/name").is_some_and(|own| *own == name)
+    };
+    if !conversion.objects.iter().any(is_user) {
+        login.remark(format!("workers log in as the KafkaUser {name}: convert theirs, too, or take spec.user out to have one made"));
+    }
+    Some(name)
+}
+
+fn client_settings<'a>(conversion: &Conversion<'a>, connect: &Object<'a>) -> Vec<(String, String)> {
+    const SECURITY: &str = "org.apache.kafka.common.security";
+    let spec = connect.field.get("spec");
+    let (login, is_encrypted) = (spec.get("authentication"), spec.get("tls").is_given());
+    let key = |field: Field<'_>, key: &str| {
+        Some(format!("${{secrets:{}:{}}}", field.get("secretName").text()?, field.get(key).text()?))
+    };
+    let password = |module: &str, mechanism: &str| {
+        let (name, password) = (login.get("username").text()?, key(login.get("passwordSecret"), "password")?);
+        let jaas = format!("{SECURITY}.{module} required username=\"{name}\" password=\"{password}\";");
+        Some(vec![("sasl.mechanism", mechanism.to_ascii_uppercase()), ("sasl.jaas.config", jaas)])
+    };
+    let certificate = || {
+        let pair = login.get("certificateAndKey");
+        let (chain, private) = (key(pair, "certificate")?, key(pair, "key")?);
+        Some(vec![
+            ("ssl.keystore.type", "PEM".to_owned()),
+            ("ssl.keystore.certificate.chain", chain),
+            ("ssl.keystore.key", private),
+        ])
+    };
+    let known = match login.get("type").text() {
+        Some("plain") => password("plain.PlainLoginModule", "plain"),
+        Some(mechanism @ ("scram-sha-256" | "scram-sha-512")) => {
+            password("scram.ScramLoginModule", mechanism)
+        }
+        Some("tls") => certificate(),
+        _ => None,
+    };
+    let mut all = known
+        .or_else(|| login.refuse("put this login into spec.config, by the settings of Kafka's clients"))
+        .unwrap_or_default();
+    let sasl = if all.iter().any(|(name, _)| *name == "sasl.mechanism") { "SASL_" } else { "" };
+    all.push(("security.protocol", format!("{sasl}{}", if is_encrypted { "SSL" } else { "PLAINTEXT" })));
+    let trusted =
+        trusted_certificates(spec.at("tls.trustedCertificates"), connect.namespace, &conversion.secrets);
+    let trusted: Vec<String> =
+        trusted.into_iter().map(|(name, key)| format!("${{secrets:{name}:{key}}}")).collect();
+    if !trusted.is_empty() {
+        all.extend([
+            ("ssl.truststore.type", "PEM".to_owned()),
+            ("ssl.truststore.certificates", trusted.join("\n")),
+        ]);
+    }
+    all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+}

@@ -1,0 +1,195 @@
+//! How workers reach their KafkaCluster: at which listener, as which user, with which rights. Pure.
+
+use kube::ResourceExt as _;
+use milena_crds::listeners::{AuthenticationType, Listener, ListenerType};
+use milena_crds::user::UserAuthenticationType;
+use milena_crds::{KafkaCluster, KafkaConnect, KafkaUser};
+use serde_json::{Value, json};
+
+use super::Trouble;
+use super::objects::{account_name, base_name};
+use super::properties::{CONFIG_FOLDER, Storage};
+use super::references::Settings;
+use crate::watch::ObjectName;
+
+/// The file with the certificates that workers trust brokers by.
+pub const AUTHORITIES_FILE: &str = "ca.crt";
+/// Where workers have the token of their ServiceAccount, and its URL.
+pub const TOKEN_FOLDER: &str = "/mnt/milena/token";
+pub const TOKEN_URL: &str = "file:///mnt/milena/token/token";
+
+/// What workers need to reach brokers.
+#[derive(Clone, Debug, Default)]
+pub struct Access {
+    /// Settings of Kafka's clients, `bootstrap.servers` among them.
+    pub settings: Settings,
+    /// The content of [`AUTHORITIES_FILE`].
+    pub authorities: Option<String>,
+    /// The audience of the token that workers log in with.
+    pub audience: Option<String>,
+    /// The spec of the KafkaUser that the operator makes.
+    pub own_user: Option<Value>,
+}
+
+/// Namespace and name of the KafkaCluster, where the spec names one.
+pub fn cluster_name(connect: &KafkaConnect) -> Option<ObjectName> {
+    let name = connect.spec.cluster.as_deref()?;
+    Some(match name.split_once('/') {
+        Some((namespace, name)) => (namespace.to_owned(), name.to_owned()),
+        None => (connect.namespace().unwrap_or_default(), name.to_owned()),
+    })
+}
+
+/// The way to a cluster; `user` is the KafkaUser that `spec.user` names.
+///
+/// # Errors
+/// No listener fits, or it has no address yet.
+pub fn choose(
+    connect: &KafkaConnect,
+    cluster: &KafkaCluster,
+    user: Option<&KafkaUser>,
+) -> Result<Access, Trouble> {
+    let listener = choose_listener(connect, cluster, user)?;
+    let mut told = cluster.status.iter().flat_map(|status| &status.listeners);
+    let Some(told) = told.find(|told| listener.is_none_or(|listener| listener.name == told.name)) else {
+        let message = "the KafkaCluster does not say yet where clients connect: its conditions tell why";
+        return Err(Trouble::new("AddressUnknown", message));
+    };
+    let login = listener.and_then(|listener| listener.authentication.as_ref());
+    let way = login.map(|login| login.kind);
+    let mut settings = login_settings(way, &connect.spec.user.clone().unwrap_or_else(|| base_name(connect)));
+    let sasl = if settings.iter().any(|(name, _)| *name == "sasl.mechanism") { "SASL_" } else { "" };
+    let transport = if listener.is_some_and(|listener| listener.tls) { "SSL" } else { "PLAINTEXT" };
+    settings.push(("security.protocol", format!("{sasl}{transport}")));
+    settings.push(("bootstrap.servers", told.bootstrap_servers.clone()));
+    let authorities = (!told.certificates.is_empty()).then(|| told.certificates.concat());
+    if authorities.is_some() {
+        settings.push(("ssl.truststore.type", "PEM".to_owned()));
+        settings.push(("ssl.truststore.location", format!("{CONFIG_FOLDER}/{AUTHORITIES_FILE}")));
+    }
+    let by_account = login.filter(|login| login.kind == AuthenticationType::ServiceAccount);
+    Ok(Access {
+        settings: settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
+        authorities,
+        audience: by_account.map(|login| login.audience.clone().unwrap_or_else(|| "milena".to_owned())),
+        own_user: way.filter(|_| user.is_none()).and_then(|way| own_user(connect, way)),
+    })
+}
+
+/// None: the cluster has just its port in plain text.
+fn choose_listener<'a>(
+    connect: &KafkaConnect,
+    cluster: &'a KafkaCluster,
+    user: Option<&KafkaUser>,
+) -> Result<Option<&'a Listener>, Trouble> {
+    use AuthenticationType::{Plain, ScramSha256, ScramSha512, ServiceAccount, Tls};
+    let Some(listeners) = &cluster.spec.listeners else { return Ok(None) };
+    let ways: &[AuthenticationType] =
+        match user.map(|user| user.spec.authentication.as_ref().map(|how| how.kind)) {
+            None => &[ScramSha512, ScramSha256, Tls, ServiceAccount, Plain],
+            Some(Some(UserAuthenticationType::ScramSha512 | UserAuthenticationType::ScramSha256)) => {
+                &[ScramSha512, ScramSha256, Plain]
+            }
+            Some(Some(UserAuthenticationType::Tls)) => &[Tls],
+            Some(Some(UserAuthenticationType::TlsExternal)) => &[],
+            Some(None) => &[ServiceAccount],
+        };
+    let names = || listeners.iter().map(|one| one.name.as_str()).collect::<Vec<_>>().join(", ");
+    if let Some(name) = &connect.spec.listener {
+        let missing = || {
+            let message = format!("spec.listener is {name}, and the KafkaCluster has these: {}", names());
+            Trouble::new("ListenerNotFound", message)
+        };
+        return listeners.iter().find(|listener| listener.name == *name).map(Some).ok_or_else(missing);
+    }
+    let ranked = listeners.iter().filter_map(|listener| {
+        let way = match &listener.authentication {
+            Some(login) => Some(ways.iter().position(|way| *way == login.kind)?),
+            None => None,
+        };
+        // Where rights count, one without a login is the last resort.
+        let is_nobody = way.is_none() && cluster.spec.authorization.is_some();
+        let is_outside = listener.kind != ListenerType::Internal;
+        Some(((is_nobody, is_outside, way.is_none(), !listener.tls, way), listener))
+    });
+    let none_fits = || {
+        let message = format!(
+            "no listener takes a login that the operator can set up: name one of {} in spec.listener, and put the \
+             login into spec.config",
+            names()
+        );
+        Trouble::new("ListenerNotFound", message)
+    };
+    ranked.min_by_key(|(rank, _)| *rank).map(|(_, listener)| Some(listener)).ok_or_else(none_fits)
+}
+
+/// `secret` is that of the KafkaUser.
+fn login_settings(way: Option<AuthenticationType>, secret: &str) -> Vec<(&'static str, String)> {
+    const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer";
+    let key = |key: &str| format!("${{secrets:{secret}:{key}}}");
+    let password = |mechanism: &str| {
+        vec![("sasl.mechanism", mechanism.to_owned()), ("sasl.jaas.config", key("sasl.jaas.config"))]
+    };
+    let token = || {
+        vec![
+            ("sasl.mechanism", "OAUTHBEARER".to_owned()),
+            ("sasl.jaas.config", format!("{OAUTH}.OAuthBearerLoginModule required;")),
+            ("sasl.login.callback.handler.class", format!("{OAUTH}.OAuthBearerLoginCallbackHandler")),
+        ]
+    };
+    match way {
+        None => Vec::new(),
+        Some(AuthenticationType::ScramSha512) => password("SCRAM-SHA-512"),
+        Some(AuthenticationType::ScramSha256) => password("SCRAM-SHA-256"),
+        Some(AuthenticationType::Plain) => password("PLAIN"),
+        Some(AuthenticationType::OAuth) => token(),
+        Some(AuthenticationType::ServiceAccount) => {
+            [token(), vec![("sasl.oauthbearer.token.endpoint.url", TOKEN_URL.to_owned())]].concat()
+        }
+        Some(AuthenticationType::Tls) => vec![
+            ("ssl.keystore.type", "PEM".to_owned()),
+            ("ssl.keystore.certificate.chain", key("user.crt")),
+            ("ssl.keystore.key", key("user.key")),
+        ],
+    }
+}
+
+/// None for tokens of another issuer, whose user is not known here.
+fn own_user(connect: &KafkaConnect, way: AuthenticationType) -> Option<Value> {
+    let (field, login) = match way {
+        AuthenticationType::OAuth => return None,
+        AuthenticationType::ServiceAccount => {
+            let name = format!("system:serviceaccount:{}:{}", connect.namespace()?, account_name(connect));
+            ("userName", json!(name))
+        }
+        AuthenticationType::Tls => ("authentication", json!({ "type": "tls" })),
+        _ => ("authentication", json!({ "type": "scram-sha-512" })),
+    };
+    Some(
+        json!({ "cluster": connect.spec.cluster, field: login, "authorization": { "acls": rights(connect) } }),
+    )
+}
+
+fn rights(connect: &KafkaConnect) -> Vec<Value> {
+    const USE_TOPIC: &[&str] = &["Read", "Write", "Create", "Describe", "DescribeConfigs"];
+    const USE_GROUP: &[&str] = &["Read", "Describe", "Delete"];
+    let rule = |kind: &str, name: &str, pattern: &str, operations: &[&str]| json!({ "resource": { "type": kind, "name": name, "patternType": pattern }, "operations": operations });
+    let Storage { group, topics } = Storage::of(connect);
+    let mut all: Vec<Value> =
+        topics.iter().map(|(_, topic)| rule("topic", topic, "literal", USE_TOPIC)).collect();
+    all.extend([
+        rule("group", &group, "literal", &["Read"]),
+        // The groups of sinks, which a reset of offsets deletes.
+        rule("group", "connect-", "prefix", USE_GROUP),
+        // The leader's, and those of source tasks.
+        rule("transactionalId", &format!("connect-cluster-{group}"), "literal", &["Write", "Describe"]),
+        rule("transactionalId", &format!("{group}-"), "prefix", &["Write", "Describe"]),
+    ]);
+    match &connect.spec.acls {
+        Some(given) => all.extend(given.iter().map(|rule| json!(rule))),
+        None => {
+            all.extend([rule("topic", "*", "literal", USE_TOPIC), rule("group", "*", "literal", USE_GROUP)])
+        }
+    }
+    all
+}

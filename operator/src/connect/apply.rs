@@ -1,0 +1,77 @@
+//! Server-side apply of a KafkaConnect's objects where they are missing or different.
+
+use std::collections::HashMap;
+
+use kube::ResourceExt as _;
+use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
+use kube::core::DynamicObject;
+use milena_crds::connect::CONNECT;
+use milena_crds::names;
+
+use super::objects::Desired;
+use crate::api::{MANAGER, within};
+use crate::cluster::diff::{self, Applied};
+use crate::context::Context;
+use crate::error::Error;
+
+/// What this process has applied, by kind.
+#[derive(Default)]
+pub struct Applier(HashMap<String, Applied>);
+
+impl Applier {
+    /// Brings an object to where it should be, and answers with it.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] also where another program's object has the name.
+    pub async fn apply(&mut self, context: &Context, desired: &Desired) -> Result<DynamicObject, Error> {
+        let (api, name, kind) = (api_of(context, desired), desired.object.name_any(), &desired.resource.kind);
+        let live = within(api.get_opt(&name)).await?;
+        if live.as_ref().is_some_and(|live| !is_ours(live, desired)) {
+            return Err(Error::Refused(format!(
+                "the {kind} {name} exists and does not belong to this KafkaConnect; delete it, or create the KafkaConnect \
+                 under another name"
+            )));
+        }
+        let sent = diff::hash(&desired.object);
+        let is_due = diff::decide(&desired.object, sent, live.as_ref(), self.0.get(kind).copied()).is_some();
+        let got = match live {
+            Some(live) if live.metadata.deletion_timestamp.is_some() => return Err(Error::Conflict),
+            Some(live) if !is_due => live,
+            _ => {
+                context.may_write()?;
+                let mut object = desired.object.clone();
+                object.annotations_mut().insert(names::APPLIED.to_owned(), diff::text(sent));
+                tracing::info!(namespace = object.namespace(), kind, name, "applying an object");
+                within(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&object))).await?
+            }
+        };
+        self.0.insert(kind.clone(), Applied { sent, got: diff::fingerprint(&got) });
+        Ok(got)
+    }
+}
+
+/// Deletes the object of that kind and name if it was made for this KafkaConnect.
+pub async fn delete(context: &Context, unwanted: &Desired) -> Result<(), Error> {
+    let (api, name) = (api_of(context, unwanted), unwanted.object.name_any());
+    if let Some(live) = within(api.get_opt(&name)).await?.filter(|live| is_ours(live, unwanted)) {
+        context.may_write()?;
+        let same = Preconditions { uid: live.uid(), resource_version: None };
+        within(api.delete(&name, &DeleteParams::default().preconditions(same))).await?;
+    }
+    Ok(())
+}
+
+fn api_of(context: &Context, desired: &Desired) -> Api<DynamicObject> {
+    let namespace = desired.object.namespace().unwrap_or_default();
+    Api::namespaced_with(context.client.clone(), &namespace, &desired.resource)
+}
+
+/// By the labels too, for no backup keeps the uid of an owner.
+fn is_ours(live: &DynamicObject, desired: &Desired) -> bool {
+    let wanted = &desired.object;
+    let is_owner = |uid: &str| wanted.owner_references().iter().any(|owner| owner.uid == uid);
+    live.owner_references().iter().any(|owner| is_owner(&owner.uid))
+        || [CONNECT, names::MANAGED_BY]
+            .iter()
+            .all(|label| live.labels().get(*label) == wanted.labels().get(*label))
+}

@@ -1,0 +1,417 @@
+//! The task of one KafkaConnector: asks a worker how it fares, takes the next step, and writes its status.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hyper::Method;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::runtime::events::EventType;
+use kube::{Resource as _, ResourceExt as _};
+use milena_crds::connector::ConnectorState;
+use milena_crds::{KafkaConnector, KafkaConnectorStatus};
+use serde_json::{Value, json};
+use tokio::sync::watch::Receiver;
+
+use super::decide::{self, Action, Request, Restarts, Scene, Seen, Step, state_name};
+use super::references::{Found, PROVIDER, Settings, hide, placeholder};
+use super::rest::{self, Failure};
+use super::status::{self, MAX_LISTED, READY, Verdict};
+use super::words::explain_refusal;
+use super::{BUSY_INTERVAL, CALM_INTERVAL, Followed, Shared, Trouble, Workers, connect_of};
+use crate::error::Error;
+use crate::requests::{self, Done};
+
+/// Wait before a worker is asked again for what it has refused, or for a state that it has not shown yet.
+const ASK_AGAIN: Duration = Duration::from_secs(20);
+/// The same for offsets, which are refused for a moment while a sink's consumers leave their group.
+const ASK_AGAIN_FOR_REQUEST: Duration = Duration::from_secs(5);
+/// The condition that tells of annotations that are passed over; there only while some are.
+const REQUESTS: &str = "Requests";
+
+/// What a worker has refused, when, and why.
+struct Refusal<T> {
+    what: T,
+    at: Instant,
+    trouble: Trouble,
+}
+
+impl<T: PartialEq> Refusal<T> {
+    /// Why that is not asked for again yet.
+    fn recent(last: Option<&Self>, what: &T, time: Duration) -> Option<Trouble> {
+        last.filter(|last| last.what == *what && last.at.elapsed() < time).map(|last| last.trouble.clone())
+    }
+}
+
+struct Task {
+    followed: Followed<KafkaConnector>,
+    restarts: Restarts,
+    /// The generation of the spec that `restarts` count for.
+    generation: Option<i64>,
+    asked: Option<(ConnectorState, Instant)>,
+    refused_settings: Option<Refusal<Settings>>,
+    refused_request: Option<Refusal<Request>>,
+    /// How many looks have found no worker that answers: the next one asks another.
+    misses: usize,
+}
+
+/// Looks after one connector until its object is gone. The task of its KafkaConnect then deletes it.
+pub async fn run(shared: Arc<Shared>, watched: Receiver<Arc<KafkaConnector>>) {
+    let mut task = Task {
+        followed: Followed::new(&shared, watched),
+        restarts: Restarts::default(),
+        generation: None,
+        asked: None,
+        refused_settings: None,
+        refused_request: None,
+        misses: 0,
+    };
+    let (mut wait, mut unsettled) = (Duration::ZERO, Duration::ZERO);
+    while task.followed.wait(wait).await {
+        if task.followed.is_left_alone() {
+            wait = CALM_INTERVAL;
+            continue;
+        }
+        let begun = Instant::now();
+        let looked = task.look(&shared).await;
+        task.followed.context.metrics.reconciled("connectors", looked.is_ok(), begun.elapsed());
+        if let Some(error) = looked.as_ref().err().filter(|error| !error.is_harmless()) {
+            let (namespace, name) = (task.followed.object.namespace(), task.followed.object.name_any());
+            tracing::warn!(namespace, name, %error, "a connector could not be looked after; trying again");
+        }
+        // What stays unsettled is looked at less and less often.
+        (wait, unsettled) = match looked {
+            Ok(Progress::Settled) => (CALM_INTERVAL, Duration::ZERO),
+            Ok(Progress::Stepped) => (BUSY_INTERVAL, Duration::ZERO),
+            _ => ((unsettled / 10).clamp(BUSY_INTERVAL, CALM_INTERVAL / 2), unsettled + BUSY_INTERVAL),
+        };
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Settled,
+    Stepped,
+    Waiting,
+}
+
+impl Task {
+    async fn look(&mut self, shared: &Shared) -> Result<Progress, Error> {
+        let connector = Arc::clone(&self.followed.object);
+        let before = connector.status.clone().unwrap_or_default();
+        let generation = connector.metadata.generation;
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            // The status has them from another operator, unless the spec has changed since.
+            let known =
+                Restarts { count: before.restarts, last: before.last_restart.as_ref().map(|time| time.0) };
+            self.restarts =
+                if before.observed_generation == generation { known } else { Restarts::default() };
+        }
+        let mut status = KafkaConnectorStatus {
+            observed_generation: generation,
+            kind: before.kind.clone(),
+            topics: before.topics.clone(),
+            offsets: before.offsets.clone(),
+            ..KafkaConnectorStatus::default()
+        };
+        let (request, passed_over) = decide::request(&connector);
+        let mut progress = Progress::Waiting;
+        let verdict = match find_worker(shared, &connector, self.misses) {
+            Ok((workers, address)) => {
+                let worker = Worker { workers: &workers, address, name: connector.name_any() };
+                self.step(&worker, request.as_ref(), &mut status, &mut progress).await?
+            }
+            Err(trouble) => Err(trouble),
+        };
+        if verdict.is_ok() {
+            progress = Progress::Settled;
+        }
+        status.conditions.push(status::condition(READY, verdict, &before.conditions, generation));
+        if !passed_over.is_empty() {
+            let verdict = Err(Trouble::new("PassedOver", passed_over.join("; ")));
+            status.conditions.push(status::condition(REQUESTS, verdict, &before.conditions, generation));
+        }
+        (status.restarts, status.last_restart) = (self.restarts.count, self.restarts.last.map(Time));
+        let newest = self.followed.object.status.as_ref();
+        status.carried_out = newest.map(|status| status.carried_out.clone()).unwrap_or_default();
+        status::write(&mut self.followed, status).await?;
+        Ok(progress)
+    }
+
+    /// Takes the next step, if there is one, and fills in what the worker tells.
+    async fn step(
+        &mut self,
+        worker: &Worker<'_>,
+        request: Option<&Request>,
+        status: &mut KafkaConnectorStatus,
+        progress: &mut Progress,
+    ) -> Result<Verdict, Error> {
+        let connector = Arc::clone(&self.followed.object);
+        let (running, seen) = match worker.observe().await {
+            Ok(observed) => observed,
+            Err(failure) => {
+                self.misses = self.misses.wrapping_add(1);
+                return Ok(Err(Trouble::new("WorkersNotReady", worker.explain(&failure))));
+            }
+        };
+        let wanted = self.wanted_settings(worker, running.as_ref()).await;
+        let next_restart = self.restarts.next(connector.spec.auto_restart.as_ref());
+        let step = decide::next_step(&Scene {
+            state: connector.spec.state,
+            request,
+            running: running.as_ref(),
+            wanted: wanted.as_ref().ok(),
+            seen: seen.as_ref(),
+            asked: self.asked.filter(|(_, at)| at.elapsed() < ASK_AGAIN).map(|(state, _)| state),
+            is_restart_due: next_restart.is_some_and(|at| at <= status::now()),
+        });
+        if let Some(seen) = &seen {
+            worker.describe(seen, running.as_ref(), step.is_none(), status).await;
+        }
+        let judged = seen.as_ref().map(|seen| status::judge(seen, connector.spec.state, worker.workers));
+        let judged =
+            judged.unwrap_or_else(|| Err(Trouble::new("Starting", "no worker has begun with it yet")));
+        let mut changing =
+            request.map(|open| Trouble::new("Changing", format!("{} is being carried out", open.annotation)));
+        if let Some(step) = &step {
+            self.followed.context.may_write()?;
+            match self.take(worker, step, wanted.as_ref().ok(), &judged).await? {
+                Ok(()) => *progress = Progress::Stepped,
+                Err(trouble) => return Ok(Err(trouble)),
+            }
+            if *step != Step::RestartFailed {
+                changing.get_or_insert_with(|| Trouble::new("Changing", "the workers take up the spec"));
+            }
+        }
+        if seen.as_ref().is_some_and(Seen::has_failed) && connector.spec.state == ConnectorState::Running {
+            let next = self.restarts.next(connector.spec.auto_restart.as_ref());
+            status.next_restart = next.filter(|_| self.restarts.last.is_some()).map(Time);
+        } else if judged.is_ok() && self.restarts.are_over(status::now()) {
+            self.restarts = Restarts::default();
+        }
+        Ok(wanted.and_then(|_| changing.map_or(judged, Err)))
+    }
+
+    /// The settings of the spec, unless workers cannot be given them now.
+    async fn wanted_settings(
+        &self,
+        worker: &Worker<'_>,
+        running: Option<&Settings>,
+    ) -> Result<Settings, Trouble> {
+        let (wanted, found) = decide::settings(&self.followed.object, worker.workers.secrets.as_ref())?;
+        if running == Some(&wanted) {
+            return Ok(wanted);
+        }
+        if let Some(trouble) = Refusal::recent(self.refused_settings.as_ref(), &wanted, ASK_AGAIN) {
+            return Err(trouble);
+        }
+        for (pod, address) in worker.workers.ready.iter().filter(|_| !found.is_empty()) {
+            if !has_secrets(*address, &found).await {
+                return Err(Trouble::new(
+                    "Starting",
+                    format!("its Secrets have not reached the pod {pod} yet"),
+                ));
+            }
+        }
+        Ok(wanted)
+    }
+
+    async fn take(
+        &mut self,
+        worker: &Worker<'_>,
+        step: &Step,
+        wanted: Option<&Settings>,
+        judged: &Verdict,
+    ) -> Result<Result<(), Trouble>, Error> {
+        if let Step::CarryOut(request) = step
+            && let Some(trouble) =
+                Refusal::recent(self.refused_request.as_ref(), request, ASK_AGAIN_FOR_REQUEST)
+        {
+            return Ok(Err(trouble));
+        }
+        let at = Instant::now;
+        match (worker.take(step, wanted).await, step) {
+            (Ok(()), Step::Create(state) | Step::SetState(state)) => self.asked = Some((*state, at())),
+            (Ok(()), Step::Configure) => self.restarts = Restarts::default(),
+            (Ok(()), Step::CarryOut(request)) => self.finish(request).await?,
+            (Ok(()), Step::RestartFailed) => {
+                self.restarts =
+                    Restarts { count: self.restarts.count.saturating_add(1), last: Some(status::now()) };
+                let why = judged.as_ref().err().map(|trouble| trouble.message.as_str()).unwrap_or_default();
+                self.tell(EventType::Warning, "Restarted", format!("Restart {}: {why}", self.restarts.count))
+                    .await;
+            }
+            (Err(failure @ Failure::Refused(_)), Step::Create(_) | Step::Configure) => {
+                let stays =
+                    if *step == Step::Configure { "; the connector keeps its former settings" } else { "" };
+                let trouble = Trouble::new("ConfigRefused", format!("{}{stays}", worker.explain(&failure)));
+                let what = wanted.cloned().unwrap_or_default();
+                self.refused_settings = Some(Refusal { what, at: at(), trouble: trouble.clone() });
+                return Ok(Err(trouble));
+            }
+            (Err(failure @ (Failure::Refused(_) | Failure::Missing(_))), Step::CarryOut(request)) => {
+                let (annotation, why) = (request.annotation, worker.explain(&failure));
+                let message =
+                    format!("{annotation}: {why}; it is tried again until the annotation is taken away");
+                let trouble = Trouble::new("RequestRefused", message);
+                self.refused_request =
+                    Some(Refusal { what: request.clone(), at: at(), trouble: trouble.clone() });
+                return Ok(Err(trouble));
+            }
+            (Err(failure), _) => return Ok(Err(Trouble::new("WorkersNotReady", worker.explain(&failure)))),
+        }
+        Ok(Ok(()))
+    }
+
+    /// The connector stays stopped until this is written, so a request that is carried out twice loses nothing.
+    async fn finish(&mut self, request: &Request) -> Result<(), Error> {
+        let (connector, Request { annotation, text, .. }) = (Arc::clone(&self.followed.object), request);
+        let done = Done {
+            namespace: &connector.namespace().unwrap_or_default(),
+            name: &connector.name_any(),
+            uid: connector.metadata.uid.as_deref(),
+            annotation,
+            text,
+            carried_out: text,
+            left: None,
+        };
+        self.followed.object = Arc::new(requests::finish(&self.followed.context, &done).await?);
+        self.tell(EventType::Normal, "CarriedOut", format!("{annotation} is carried out")).await;
+        Ok(())
+    }
+
+    async fn tell(&self, type_: EventType, reason: &str, note: String) {
+        self.followed
+            .context
+            .tell(&self.followed.object.object_ref(&()), type_, reason, "Connect", note)
+            .await;
+    }
+}
+
+/// Any worker will do: it passes changes on to its leader.
+fn find_worker(
+    shared: &Shared,
+    connector: &KafkaConnector,
+    turn: usize,
+) -> Result<(Arc<Workers>, SocketAddr), Trouble> {
+    let (state, connect) = (shared.state(), connect_of(connector));
+    let name = &connect.1;
+    if !state.connects.contains_key(&connect) {
+        let message =
+            format!("there is no KafkaConnect {name} in this namespace: make it, or change spec.connect");
+        return Err(Trouble::new("ConnectNotFound", message));
+    }
+    let found = state.workers.get(&connect).and_then(|workers| {
+        let address = workers.ready.values().nth(turn.checked_rem(workers.ready.len())?)?;
+        Some((Arc::clone(workers), *address))
+    });
+    let message = || format!("no worker of the KafkaConnect {name} serves: its conditions tell why");
+    found.ok_or_else(|| Trouble::new("WorkersNotReady", message()))
+}
+
+/// Whether a worker has these values: it would hand a connector the placeholder of one that it lacks. Asked to check a class
+/// whose name has their markers in it, it names the class that it does not know, with all that it could fill in.
+async fn has_secrets(worker: SocketAddr, found: &[&Found]) -> bool {
+    const CLASS: &str = "SecretsProbe";
+    let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
+    let body = json!({ "connector.class": format!("{markers}{CLASS}") });
+    let path = format!("/connector-plugins/{CLASS}/config/validate");
+    let answer = match rest::send(worker, Method::PUT, &path, Some(&body)).await {
+        Ok(answer) => String::from_utf8_lossy(&answer).into_owned(),
+        Err(Failure::Refused(message)) => message,
+        Err(Failure::Busy(_) | Failure::Missing(_)) => return false,
+    };
+    !answer.contains(&format!("${{{PROVIDER}:"))
+}
+
+/// The worker that is asked about one connector.
+struct Worker<'a> {
+    workers: &'a Workers,
+    address: SocketAddr,
+    /// The connector's. That of an object needs no escaping in a path.
+    name: String,
+}
+
+impl Worker<'_> {
+    /// None where the worker does not know the connector.
+    async fn read<T: serde::de::DeserializeOwned>(&self, part: &str) -> Result<Option<T>, Failure> {
+        match rest::get(self.address, &format!("/connectors/{}/{part}", self.name)).await {
+            Err(Failure::Missing(_)) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    async fn observe(&self) -> Result<(Option<Settings>, Option<Seen>), Failure> {
+        // A connector that was made through the REST interface may have settings that are null.
+        let running: Option<std::collections::BTreeMap<String, Option<String>>> = self.read("config").await?;
+        let Some(running) = running else { return Ok((None, None)) };
+        let running = running.into_iter().map(|(name, value)| (name, value.unwrap_or_default())).collect();
+        Ok((Some(running), self.read("status").await?))
+    }
+
+    /// Topics and offsets are asked for only `at_leisure`, and stay as they were where the worker does not tell.
+    async fn describe(
+        &self,
+        seen: &Seen,
+        running: Option<&Settings>,
+        at_leisure: bool,
+        status: &mut KafkaConnectorStatus,
+    ) {
+        let running_tasks = seen.tasks.iter().filter(|task| task.state == "RUNNING").count();
+        status.running_tasks = i32::try_from(running_tasks).unwrap_or(i32::MAX);
+        status.tasks =
+            seen.tasks.iter().take(MAX_LISTED).map(|task| status::task(task, self.workers)).collect();
+        (status.kind, status.state) = (seen.kind.clone(), Some(seen.connector.state.clone()));
+        if seen.kind.as_deref() == Some("sink") {
+            let group = running.and_then(|settings| settings.get("consumer.override.group.id")).cloned();
+            status.lag =
+                self.workers.lags.get(&group.unwrap_or_else(|| format!("connect-{}", self.name))).copied();
+        }
+        if !at_leisure {
+            return;
+        }
+        let (topics, offsets) = tokio::join!(self.read::<Value>("topics"), self.read::<Value>("offsets"));
+        if let Ok(Some(answer)) = topics {
+            let names = answer.get(&self.name).and_then(|one| one.get("topics")?.as_array());
+            status.topics =
+                names.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+            status.topics.sort();
+            status.topics.truncate(MAX_LISTED);
+        }
+        if let Ok(Some(answer)) = offsets {
+            status.offsets = status::offsets(&answer, self.workers);
+        }
+    }
+
+    async fn take(&self, step: &Step, wanted: Option<&Settings>) -> Result<(), Failure> {
+        let of_connector = |part: &str| format!("/connectors/{}/{part}", self.name);
+        let (method, path, body) = match step {
+            Step::Create(ConnectorState::Running) | Step::Configure => {
+                (Method::PUT, of_connector("config"), Some(json!(wanted)))
+            }
+            Step::Create(state) => {
+                let body =
+                    json!({ "name": self.name, "config": wanted, "initial_state": state_name(*state) });
+                (Method::POST, "/connectors".to_owned(), Some(body))
+            }
+            Step::SetState(ConnectorState::Running) => (Method::PUT, of_connector("resume"), None),
+            Step::SetState(ConnectorState::Paused) => (Method::PUT, of_connector("pause"), None),
+            Step::SetState(ConnectorState::Stopped) => (Method::PUT, of_connector("stop"), None),
+            Step::RestartFailed => {
+                (Method::POST, of_connector("restart?includeTasks=true&onlyFailed=true"), None)
+            }
+            Step::CarryOut(request) => match &request.action {
+                Action::ResetOffsets => (Method::DELETE, of_connector("offsets"), None),
+                Action::AlterOffsets(body) => (Method::PATCH, of_connector("offsets"), Some(body.clone())),
+                Action::Restart => (Method::POST, of_connector("restart?includeTasks=true"), None),
+                Action::RestartTask(id) => (Method::POST, of_connector(&format!("tasks/{id}/restart")), None),
+            },
+        };
+        tracing::info!(connector = self.name, worker = %self.address, %method, path, "asking a worker");
+        rest::send(self.address, method, &path, body.as_ref()).await.map(drop)
+    }
+
+    fn explain(&self, failure: &Failure) -> String {
+        explain_refusal(&hide(failure.message(), self.workers.secrets.as_ref()))
+    }
+}

@@ -1,0 +1,43 @@
+//! How far sinks are behind. Workers do not tell; the broker that coordinates a sink's group has it among its metrics.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use hyper::Method;
+use milena_crds::names;
+use tokio::time::timeout;
+
+use super::rest;
+use crate::world::Handle;
+
+const METRIC: &str = "milena_consumer_group_lag{";
+/// Workers are not kept waiting for a broker that hangs.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// By group, of all brokers that answer.
+pub async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
+    let processes = cluster.state().brokers.processes();
+    let addresses = processes.values().filter_map(|process| process.address());
+    let asked = addresses.map(|address| {
+        let to = SocketAddr::new(address.ip(), names::HTTP_PORT);
+        timeout(METRICS_TIMEOUT, rest::send(to, Method::GET, "/metrics", None))
+    });
+    let answers = futures::future::join_all(asked).await;
+    answers.iter().flatten().flatten().flat_map(|text| by_group(&String::from_utf8_lossy(text))).collect()
+}
+
+/// The sum over its topics for each group in one broker's metrics.
+pub fn by_group(metrics: &str) -> BTreeMap<String, i64> {
+    let parse = |line: &str| {
+        let (labels, value) = line.strip_prefix(METRIC)?.rsplit_once("} ")?;
+        let group = labels.split_once("group=\"")?.1.rsplit_once("\",topic=\"")?.0;
+        Some((group.replace("\\\"", "\"").replace("\\\\", "\\"), value.trim().parse::<i64>().ok()?))
+    };
+    let mut all = BTreeMap::new();
+    for (group, lag) in metrics.lines().filter_map(parse) {
+        let sum: &mut i64 = all.entry(group).or_default();
+        *sum = sum.saturating_add(lag);
+    }
+    all
+}

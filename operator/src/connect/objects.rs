@@ -1,0 +1,138 @@
+//! The objects that a KafkaConnect is made of. Pure.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
+use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::{Resource as _, ResourceExt as _};
+use milena_crds::connect::CONNECT;
+use milena_crds::{GROUP, KafkaConnect, VERSION, names};
+use serde_json::{Value, json};
+
+use super::pod::PORT;
+use super::properties::REST_PORT;
+use crate::api::MANAGER;
+
+/// An object as it should be.
+pub struct Desired {
+    pub resource: ApiResource,
+    pub object: DynamicObject,
+}
+
+/// The name of most of these objects.
+pub fn base_name(connect: &KafkaConnect) -> String {
+    format!("{}-connect", connect.name_any())
+}
+
+/// The Secret with all keys of Secrets that workers and connectors name.
+pub fn secret_name(connect: &KafkaConnect) -> String {
+    format!("{}-secrets", base_name(connect))
+}
+
+pub fn service_name(connect: &KafkaConnect) -> String {
+    format!("{}-api", base_name(connect))
+}
+
+pub fn account_name(connect: &KafkaConnect) -> String {
+    let given = connect.spec.pod.as_ref().and_then(|pod| pod.service_account_name.clone());
+    given.unwrap_or_else(|| base_name(connect))
+}
+
+/// Without the label of a cluster, by which the operator knows brokers.
+pub fn labels(connect: &KafkaConnect) -> BTreeMap<String, String> {
+    let name = connect.name_any();
+    let all = [
+        (CONNECT, name.as_str()),
+        (names::APP_NAME, "kafka-connect"),
+        (names::COMPONENT, "connect"),
+        (names::MANAGED_BY, MANAGER),
+    ];
+    all.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+}
+
+/// Selects the workers' pods.
+pub fn selector(connect: &KafkaConnect) -> String {
+    format!("{CONNECT}={}", connect.name_any())
+}
+
+pub fn user(connect: &KafkaConnect, spec: &Value) -> Desired {
+    object(connect, (GROUP, VERSION, "KafkaUser"), &base_name(connect), json!({ "spec": spec }))
+}
+
+pub fn secret(connect: &KafkaConnect, data: &BTreeMap<String, ByteString>) -> Desired {
+    let data = Some(data).filter(|data| !data.is_empty());
+    object(connect, ("", "v1", "Secret"), &secret_name(connect), json!({ "data": data }))
+}
+
+/// What has to be there before the workers' pods. `operator` is the operator's namespace.
+pub fn surroundings(connect: &KafkaConnect, files: &BTreeMap<&str, String>, operator: &str) -> Vec<Desired> {
+    let (name, pods) = (base_name(connect), json!({ CONNECT: connect.name_any() }));
+    let port = json!({ "name": "http-rest", "port": REST_PORT, "targetPort": PORT, "protocol": "TCP" });
+    let service = json!({ "spec": { "selector": pods, "ports": [port] } });
+    let budget = json!({ "spec": {
+        "selector": { "matchLabels": pods }, "maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow",
+    } });
+    // The REST interface asks for no login, and a connector has all that the workers have.
+    let mut peers = vec![
+        json!({ "podSelector": { "matchLabels": pods } }),
+        json!({
+            "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": operator } },
+            "podSelector": { "matchLabels": { names::APP_NAME: MANAGER } },
+        }),
+    ];
+    peers.extend(connect.spec.network_policy_peers.iter().map(|peer| peer.0.clone()));
+    let others = [(1, REST_PORT - 1), (REST_PORT + 1, u16::MAX)];
+    let others = others.map(|(first, last)| json!({ "port": first, "endPort": last }));
+    let policy = json!({ "spec": {
+        "podSelector": { "matchLabels": pods }, "policyTypes": ["Ingress"],
+        "ingress": [{ "from": peers, "ports": [{ "port": REST_PORT }] }, { "ports": others }],
+    } });
+    let mut all = vec![
+        object(connect, ("networking.k8s.io", "v1", "NetworkPolicy"), &name, policy),
+        object(connect, ("", "v1", "ConfigMap"), &name, json!({ "data": files })),
+        object(connect, ("", "v1", "Service"), &service_name(connect), service),
+        object(connect, ("policy", "v1", "PodDisruptionBudget"), &name, budget),
+    ];
+    if connect.spec.pod.as_ref().is_none_or(|pod| pod.service_account_name.is_none()) {
+        all.push(object(connect, ("", "v1", "ServiceAccount"), &name, json!({})));
+    }
+    all
+}
+
+/// Not a Deployment: that would run old and new workers together, and each that comes or goes moves tasks.
+pub fn stateful_set(connect: &KafkaConnect, template: &Value) -> Desired {
+    let spec = json!({
+        "replicas": connect.spec.replicas,
+        "serviceName": base_name(connect),
+        "podManagementPolicy": "Parallel",
+        "selector": { "matchLabels": { CONNECT: connect.name_any() } },
+        "template": template,
+    });
+    object(connect, ("apps", "v1", "StatefulSet"), &base_name(connect), json!({ "spec": spec }))
+}
+
+fn object(
+    connect: &KafkaConnect,
+    (group, version, kind): (&str, &str, &str),
+    name: &str,
+    mut data: Value,
+) -> Desired {
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+    drop_nulls(&mut data);
+    let mut object = DynamicObject::new(name, &resource).data(data);
+    object.metadata.namespace = connect.namespace();
+    object.metadata.labels = Some(labels(connect));
+    object.metadata.owner_references = Some(connect.controller_owner_ref(&()).into_iter().collect());
+    Desired { resource, object }
+}
+
+fn drop_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(drop_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
+        _ => {}
+    }
+}

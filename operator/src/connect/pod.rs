@@ -1,0 +1,176 @@
+//! The pod of a worker. Pure.
+
+use milena_crds::KafkaConnect;
+use milena_crds::cluster::PodPart;
+use milena_crds::connect::{Artifact, ArtifactType, Setting, WorkerPod};
+use serde_json::{Value, json};
+
+use super::access::{Access, TOKEN_FOLDER, TOKEN_URL};
+use super::objects::{account_name, base_name, labels, secret_name};
+use super::properties::{CONFIG_FOLDER, REST_PORT};
+use super::references::FOLDER;
+
+/// Name of the container with the worker, and of its port.
+pub const CONTAINER: &str = "connect";
+pub const PORT: &str = "rest";
+/// Annotation of the pod template: changes with everything that workers read at their start.
+const SETTINGS_VERSION: &str = "milena.dev/restart-settings";
+/// That of Apache Kafka's image and of Confluent's. The first names it by a word, which `runAsNonRoot` cannot check.
+const USER: i64 = 1000;
+/// Time for tasks to commit their offsets, in seconds.
+const GRACE: i64 = 60;
+const PLUGINS_FOLDER: &str = "/mnt/milena/plugins";
+
+/// What a template is made of beside the spec.
+pub struct Basis<'a> {
+    pub access: &'a Access,
+    /// Changes with the workers' files, and with the Secrets that these name.
+    pub settings_version: &'a str,
+    /// Whether the platform gives each pod its user.
+    pub assigns_users: bool,
+}
+
+/// The lists of a pod, while they are put together.
+#[derive(Default)]
+struct Parts {
+    volumes: Vec<Value>,
+    mounts: Vec<Value>,
+    init_containers: Vec<Value>,
+}
+
+impl Parts {
+    fn mount(&mut self, name: &str, path: &str, kind: &str, source: Value) {
+        self.volumes.push(json!({ "name": name, kind: source }));
+        self.mounts.push(json!({ "name": name, "mountPath": path }));
+    }
+
+    fn add_plugin(&mut self, name: &str, path: &str, artifact: &Artifact) {
+        let Artifact { kind, reference, pull_policy, path: inner } = artifact;
+        match kind {
+            ArtifactType::Image => {
+                let source = json!({ "reference": reference, "pullPolicy": pull_policy });
+                let inner =
+                    inner.as_deref().map(|path| path.trim_matches('/')).filter(|path| !path.is_empty());
+                self.volumes.push(json!({ "name": name, "image": source }));
+                self.mounts.push(json!({ "name": name, "mountPath": path, "subPath": inner }));
+            }
+            ArtifactType::Copy => {
+                const TARGET: &str = "/mnt/milena/plugin";
+                self.mount(name, path, "emptyDir", json!({}));
+                self.init_containers.push(json!({
+                    "name": name, "image": reference, "imagePullPolicy": pull_policy,
+                    "command": ["cp", "-RLf", inner, TARGET],
+                    "volumeMounts": [{ "name": name, "mountPath": TARGET }],
+                    "resources": { "requests": { "cpu": "10m", "memory": "32Mi" }, "limits": { "memory": "128Mi" } },
+                    "securityContext": container_security(),
+                    "terminationMessagePolicy": "FallbackToLogsOnError",
+                }));
+            }
+        }
+    }
+}
+
+/// The pod template, with nulls for what is left out.
+pub fn template(connect: &KafkaConnect, basis: &Basis<'_>) -> Value {
+    let options = connect.spec.pod.clone().unwrap_or_default();
+    let mut parts = Parts::default();
+    parts.mount("milena-config", CONFIG_FOLDER, "configMap", json!({ "name": base_name(connect) }));
+    parts.mount("milena-secrets", FOLDER, "secret", json!({ "secretName": secret_name(connect) }));
+    if options.volume_mounts.iter().all(|given| given.0.get("mountPath") != Some(&json!("/tmp"))) {
+        parts.mount("milena-tmp", "/tmp", "emptyDir", json!({}));
+    }
+    if let Some(audience) = &basis.access.audience {
+        let token = json!({ "serviceAccountToken": { "audience": audience, "path": "token" } });
+        parts.mount("milena-token", TOKEN_FOLDER, "projected", json!({ "sources": [token] }));
+    }
+    for (number, plugin) in connect.spec.plugins.iter().enumerate() {
+        for (place, artifact) in plugin.artifacts.iter().enumerate() {
+            let path = format!("{PLUGINS_FOLDER}/{}/{place}", plugin.name);
+            parts.add_plugin(&format!("milena-plugin-{number}-{place}"), &path, artifact);
+        }
+    }
+    let (mut pod_labels, mut annotations) = (options.labels.clone(), options.annotations.clone());
+    pod_labels.extend(labels(connect));
+    annotations.insert(SETTINGS_VERSION.to_owned(), basis.settings_version.to_owned());
+    let is_user_open =
+        basis.assigns_users || options.security_context.as_ref().is_some_and(|given| given.0 == json!({}));
+    let user = (!is_user_open).then_some(USER);
+    let security = json!({
+        "runAsNonRoot": true, "runAsUser": user, "runAsGroup": user, "fsGroup": user,
+        "seccompProfile": { "type": "RuntimeDefault" },
+    });
+    let worker = container(connect, &options, basis.access, parts.mounts);
+    json!({
+        "metadata": { "labels": pod_labels, "annotations": annotations },
+        "spec": {
+            "serviceAccountName": account_name(connect),
+            // A Service called kafka would set variables that images take for settings.
+            "enableServiceLinks": false,
+            "terminationGracePeriodSeconds": GRACE,
+            "securityContext": overlaid(security, options.security_context.as_ref()),
+            "initContainers": joined(parts.init_containers, &options.init_containers),
+            "containers": joined(vec![worker], &options.sidecars),
+            "volumes": joined(parts.volumes, &options.volumes),
+            "affinity": options.affinity,
+            "nodeSelector": Some(&options.node_selector).filter(|all| !all.is_empty()),
+            "tolerations": joined(Vec::new(), &options.tolerations),
+            "topologySpreadConstraints": joined(Vec::new(), &options.topology_spread_constraints),
+            "imagePullSecrets": joined(Vec::new(), &options.image_pull_secrets),
+            "priorityClassName": options.priority_class_name,
+        },
+    })
+}
+
+fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mounts: Vec<Value>) -> Value {
+    let spec = &connect.spec;
+    let resources = spec.resources.as_ref().map(|given| given.0.clone());
+    let resources = resources.unwrap_or_else(|| json!({ "requests": { "cpu": "100m", "memory": "512Mi" } }));
+    let heap =
+        if resources.pointer("/limits/memory").is_some() { "-XX:MaxRAMPercentage=70" } else { "-Xmx1g" };
+    let mut env = vec![
+        json!({ "name": "MILENA_POD_IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } }),
+        json!({ "name": "MILENA_HEAP", "value": heap }),
+    ];
+    let plugin_path = spec.config.get("plugin.path").map(Setting::text).filter(|path| !path.is_empty());
+    env.extend(plugin_path.map(|path| json!({ "name": "MILENA_PLUGIN_PATH", "value": path })));
+    let allowed = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={TOKEN_URL}");
+    let mut command = vec!["sh".to_owned(), format!("{CONFIG_FOLDER}/start.sh")];
+    command.extend(access.audience.as_ref().map(|_| allowed));
+    command.extend(spec.jvm_options.iter().cloned());
+    let probe = |kind: &str, action: Value, period: i32, failures: i32| json!({ kind: action, "periodSeconds": period, "failureThreshold": failures, "timeoutSeconds": 10 });
+    let listens = || json!({ "port": PORT });
+    json!({
+        "name": CONTAINER,
+        "image": spec.image,
+        "imagePullPolicy": options.image_pull_policy,
+        "command": command,
+        "env": joined(env, &options.env),
+        "ports": [{ "name": PORT, "containerPort": REST_PORT, "protocol": "TCP" }],
+        // A worker looks through all its plugins before it listens. One that only lacks its brokers is not to be killed.
+        "startupProbe": probe("tcpSocket", listens(), 2, 450),
+        "livenessProbe": probe("tcpSocket", listens(), 10, 6),
+        "readinessProbe": probe("httpGet", json!({ "path": "/connectors", "port": PORT }), 3, 5),
+        "resources": resources,
+        "securityContext": overlaid(container_security(), options.container_security_context.as_ref()),
+        "volumeMounts": joined(mounts, &options.volume_mounts),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+    })
+}
+
+/// What the `restricted` Pod Security level asks of a container.
+fn container_security() -> Value {
+    json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } })
+}
+
+fn overlaid(mut own: Value, given: Option<&PodPart>) -> Value {
+    if let (Some(own), Some(PodPart(Value::Object(given)))) = (own.as_object_mut(), given) {
+        own.extend(given.clone());
+    }
+    own
+}
+
+/// The operator's entries, then the user's; none where there are neither.
+fn joined(mut own: Vec<Value>, given: &[PodPart]) -> Option<Vec<Value>> {
+    own.extend(given.iter().map(|part| part.0.clone()));
+    Some(own).filter(|all| !all.is_empty())
+}

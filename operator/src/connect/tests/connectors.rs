@@ -1,0 +1,180 @@
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use milena_crds::KafkaConnector;
+use milena_crds::connector::ConnectorState::{Paused, Running, Stopped};
+use milena_crds::connector::{ALTER_OFFSETS, AutoRestart, RESET_OFFSETS, RESTART, RESTART_TASK};
+use serde_json::json;
+
+use super::object;
+use crate::connect::decide::{self, Action, Part, Request, Restarts, Scene, Seen, Step};
+use crate::connect::references::{Found, Reference, Settings, Values, hide};
+use crate::connect::{Workers, gathered, lag, status, words};
+
+fn connector(config: &str) -> KafkaConnector {
+    object("orders", &format!("spec: {{connect: work, class: Sink, tasksMax: 2, config: {config}}}"))
+}
+
+fn values(password: &str) -> Values {
+    let reference = Reference { secret: "db".to_owned(), key: "password".to_owned() };
+    [(reference, Ok(Found::new("uid", password.as_bytes())))].into()
+}
+
+/// The connector's state, then those of its tasks.
+fn seen(states: &str) -> Seen {
+    let mut parts = states.split(' ').map(|state| Part { state: state.to_owned(), ..Part::default() });
+    Seen { connector: parts.next().unwrap(), tasks: parts.collect(), kind: None }
+}
+
+#[test]
+fn settings_name_secrets_and_change_with_them() {
+    let connector = connector(
+        "{topics: [a, b], port: 5432, url: 'x://u:${secrets:shop/db:password}@h', other: '${env:A}'}",
+    );
+    let of = |password: &str| decide::settings(&connector, Some(&values(password))).unwrap().0;
+    let settings = of("sesame");
+    assert_eq!(settings["url"], "x://u:${milena:/mnt/milena/secrets:db_password}@h");
+    let plain = ["topics", "port", "other", "name", "tasks.max"].map(|name| settings[name].as_str());
+    assert_eq!(plain, ["a,b", "5432", "${env:A}", "orders", "2"]);
+    assert_eq!(settings, of("sesame\n"), "the end of the line is no part of it");
+    assert_ne!(settings, of("another"));
+    assert!(
+        decide::settings(&connector, None).unwrap().0["url"].contains("${secrets:"),
+        "left to the workers' own provider"
+    );
+}
+
+#[test]
+fn a_reference_that_cannot_be_followed_says_why() {
+    for (text, said) in [
+        ("${secrets:db}", "${secrets:NAME:KEY}"),
+        ("${secrets:db:password", "${secrets:NAME:KEY}"),
+        ("${secrets:db:../token}", "${secrets:NAME:KEY}"),
+        ("${secrets:bank/db:password}", "in another namespace"),
+        ("${secrets:db:user}", "being read"),
+    ] {
+        let trouble =
+            decide::settings(&connector(&format!("{{a: '{text}'}}")), Some(&values("p"))).err().unwrap();
+        assert!(trouble.message.contains(said), "{text}: {trouble:?}");
+    }
+}
+
+#[test]
+fn a_key_stays_while_something_runs_with_it() {
+    let before = object("s", "data: {old_key: YQ==, unused_key: YQ==, _marker: YQ==}");
+    let content = gathered::content(&values("p"), Some(&before), |file| file != "unused_key");
+    let marker = Found::new("uid", b"p").marker();
+    assert_eq!(content.keys().collect::<Vec<_>>(), [&marker, "db_password", "old_key"]);
+}
+
+#[test]
+fn a_connector_is_halted_before_it_changes_and_goes_on_after() {
+    let (old, new) = (Settings::new(), Settings::from([("a".to_owned(), "b".to_owned())]));
+    let asking = |action| Request { annotation: RESTART, text: String::new(), action };
+    let (reset, restart) = (asking(Action::ResetOffsets), asking(Action::Restart));
+    let (old, new, reset_step) = (Some(&old), Some(&new), Some(Step::CarryOut(reset.clone())));
+    for (state, request, running, wanted, states, step) in [
+        (Running, None, None, new, None, Some(Step::Create(Running))),
+        (Paused, None, None, new, None, Some(Step::Create(Paused))),
+        (Running, Some(&reset), None, new, None, Some(Step::Create(Stopped))),
+        (Running, None, None, None, None, None),
+        (Running, None, new, new, None, None),
+        (Running, None, new, new, Some("RUNNING RUNNING"), None),
+        (Running, None, new, new, Some("UNASSIGNED"), None),
+        (Running, None, old, new, Some("RUNNING FAILED"), Some(Step::Configure)),
+        (Running, None, old, new, Some("STOPPED"), Some(Step::Configure)),
+        (Running, None, old, None, Some("STOPPED"), None),
+        (Running, None, new, new, Some("STOPPED"), Some(Step::SetState(Running))),
+        (Stopped, None, old, new, Some("RUNNING RUNNING"), Some(Step::SetState(Stopped))),
+        (Paused, None, old, None, Some("RUNNING RUNNING"), Some(Step::SetState(Paused))),
+        (Paused, None, new, new, Some("PAUSED FAILED"), None),
+        (Running, None, old, None, Some("RUNNING FAILED"), Some(Step::RestartFailed)),
+        (Running, None, new, new, Some("FAILED"), Some(Step::RestartFailed)),
+        (Running, Some(&reset), new, new, Some("RUNNING RUNNING"), Some(Step::SetState(Stopped))),
+        (Running, Some(&reset), new, new, Some("STOPPED RUNNING"), None),
+        (Running, Some(&reset), old, None, Some("STOPPED"), None),
+        (Running, Some(&reset), new, new, Some("STOPPED"), reset_step),
+        (Running, Some(&restart), new, new, Some("RUNNING"), Some(Step::CarryOut(restart.clone()))),
+    ] {
+        let seen = states.map(seen);
+        let mut scene =
+            Scene { state, request, running, wanted, seen: seen.as_ref(), asked: None, is_restart_due: true };
+        assert_eq!(decide::next_step(&scene), step, "{state:?} {states:?} {request:?}");
+        if let Some(Step::SetState(asked)) = step {
+            scene.asked = Some(asked);
+        }
+        scene.is_restart_due = false;
+        assert!(
+            !matches!(decide::next_step(&scene), Some(Step::SetState(_) | Step::RestartFailed)),
+            "{states:?}"
+        );
+    }
+}
+
+#[test]
+fn pauses_between_restarts_grow_and_are_forgotten() {
+    let last = Timestamp::from_second(1_800_000_000).unwrap();
+    let after = |count| Restarts { count, last: Some(last) };
+    let pause = |count| after(count).next(None).unwrap().duration_since(last).as_secs();
+    assert_eq!([1, 2, 3, 6, 7, i32::MAX].map(pause), [10, 20, 40, 320, 600, 600]);
+    assert!(Restarts::default().next(None).unwrap() < last, "the first comes at once");
+    let policy =
+        |enabled, max_restarts| after(3).next(Some(&AutoRestart { enabled, max_restarts })).is_some();
+    assert_eq!([policy(false, None), policy(true, Some(3)), policy(true, Some(4))], [false, false, true]);
+    assert_eq!(
+        [159, 160].map(|seconds| after(3).are_over(last + SignedDuration::from_secs(seconds))),
+        [false, true]
+    );
+}
+
+#[test]
+fn a_request_counts_once_and_one_that_cannot_be_read_stops_nothing() {
+    let entry = json!({ "partition": { "file": "a#1" }, "offset": null });
+    let altered = Some(Action::AlterOffsets(json!({ "offsets": [entry] })));
+    for (annotation, text, action, said) in [
+        (RESET_OFFSETS, "done".to_owned(), None, "carried out before"),
+        (RESET_OFFSETS, "done#2".to_owned(), Some(Action::ResetOffsets), ""),
+        (RESET_OFFSETS, "false".to_owned(), None, ""),
+        (RESTART_TASK, "1#2".to_owned(), Some(Action::RestartTask(1)), ""),
+        (RESTART_TASK, "all".to_owned(), None, "number of a task"),
+        (ALTER_OFFSETS, format!("[{entry}]#2"), altered.clone(), ""),
+        (ALTER_OFFSETS, format!("{{\"offsets\": [{entry}]}}"), altered.clone(), ""),
+        (ALTER_OFFSETS, entry.to_string(), altered, ""),
+        (ALTER_OFFSETS, "[{\"partition\": {}}]".to_owned(), None, "takes JSON"),
+    ] {
+        let mut connector: KafkaConnector = object(
+            "a",
+            "spec: {connect: a, class: A}, status: {carriedOut: {milena.dev/reset-offsets: [done]}}",
+        );
+        connector.annotations_mut().insert(annotation.to_owned(), text.clone());
+        let (request, passed_over) = decide::request(&connector);
+        assert_eq!(request.map(|request| request.action), action, "{text}");
+        assert!(passed_over.concat().contains(said) && passed_over.is_empty() == said.is_empty(), "{text}");
+    }
+}
+
+#[test]
+fn a_failure_is_told_in_a_sentence_without_secrets() {
+    let mut failed = seen("RUNNING RUNNING FAILED");
+    failed.tasks[1].id = 1;
+    failed.tasks[1].trace = Some(
+        "org.apache.kafka.connect.errors.ConnectException: Cannot log in\nto a.b\n\tat a.B.c(B.java:1)\n\
+         Caused by: a.Middle: no\n\t... 3 more\nCaused by: java.sql.SQLException: wrong password sesame\n\tat a.B.d(B.java:2)\n"
+            .to_owned(),
+    );
+    let workers = Workers { secrets: Some(values("sesame")), ..Workers::default() };
+    assert_eq!(
+        status::judge(&failed, Running, &workers).unwrap_err().message,
+        "task 1 has failed: ConnectException: Cannot log in to a.b; caused by SQLException: wrong password [hidden]"
+    );
+    assert_eq!(hide("port 1", Some(&values("1"))), "port 1");
+    assert_eq!(status::judge(&seen("RUNNING"), Running, &workers).unwrap_err().reason, "NoTasks");
+    assert_eq!(status::judge(&seen("PAUSED RUNNING"), Paused, &workers).unwrap_err().reason, "Starting");
+    assert!(words::explain_trace(&"é".repeat(5000)).chars().count() < 700);
+}
+
+#[test]
+fn lag_is_summed_over_topics() {
+    let metrics = "# HELP milena_consumer_group_lag Records\nmilena_consumer_group_lag{group=\"connect-a\",topic=\"x\"} 5\n\
+                   milena_consumer_group_lag{group=\"connect-a\",topic=\"y\"} 7\nmilena_other{group=\"b\",topic=\"x\"} 1\n";
+    assert_eq!(lag::by_group(metrics), [("connect-a".to_owned(), 12)].into());
+}

@@ -1,0 +1,93 @@
+//! Stack traces, refusals and the states of pods, as a sentence. Pure.
+
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use kube::ResourceExt as _;
+
+/// Most characters of one message.
+const LONGEST: usize = 600;
+const CAUSE: &str = "Caused by: ";
+
+/// What was thrown, and its first cause, without frames and packages.
+pub fn explain_trace(trace: &str) -> String {
+    let is_frame = |line: &&str| line.starts_with('\t') || line.trim().is_empty();
+    let mut lines = trace.lines().skip_while(is_frame).peekable();
+    // A message may have several lines.
+    let mut told = Vec::new();
+    while let Some(line) = lines.next_if(|line| !line.starts_with('\t') && !line.starts_with(CAUSE)) {
+        told.push(line.trim());
+    }
+    let first = without_package(&told.join(" "));
+    let cause = lines.filter_map(|line| line.strip_prefix(CAUSE)).last().map(without_package);
+    match cause {
+        Some(cause) if !first.contains(&cause) => {
+            format!("{}; caused by {}", shorten(&first), shorten(&cause))
+        }
+        _ => shorten(&first),
+    }
+}
+
+fn without_package(line: &str) -> String {
+    let class = line.split_once(": ").map_or(line, |(class, _)| class);
+    let package = class.rsplit_once('.').filter(|_| !class.contains(' ')).map(|(package, _)| package);
+    let rest = package.and_then(|package| line.strip_prefix(package)?.strip_prefix('.'));
+    rest.unwrap_or(line).trim().to_owned()
+}
+
+/// Why a worker refuses a connector's settings.
+pub fn explain_refusal(message: &str) -> String {
+    if let Some((missing, _)) = message.split_once(", available connectors are") {
+        let class = missing.rsplit(' ').next().unwrap_or_default();
+        return format!(
+            "the workers have no class {class}: status.connectorPlugins of the KafkaConnect lists theirs, and \
+             spec.plugins adds others"
+        );
+    }
+    let told = message.split("You can also find the above list").next().unwrap_or_default();
+    shorten(&told.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+fn shorten(text: &str) -> String {
+    let mut short: String = text.chars().take(LONGEST).collect();
+    if short.len() < text.len() {
+        short.push('…');
+    }
+    short
+}
+
+/// What keeps a worker from running, where it is more than the time that a start takes.
+pub fn explain_pod(pod: &Pod) -> Option<String> {
+    let (name, status) = (pod.name_any(), pod.status.as_ref()?);
+    let mut conditions = status.conditions.iter().flatten();
+    if let Some(unplaced) = conditions.find(|one| one.type_ == "PodScheduled" && one.status == "False") {
+        return Some(format!(
+            "the pod {name} has no node: {}",
+            unplaced.message.as_deref().unwrap_or_default()
+        ));
+    }
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    containers.filter(|container| !container.ready).find_map(|container| {
+        Some(format!("the container {} of the pod {name} {}", container.name, explain_container(container)?))
+    })
+}
+
+fn explain_container(container: &ContainerStatus) -> Option<String> {
+    let waiting = container.state.as_ref().and_then(|state| state.waiting.as_ref());
+    let reason = waiting.and_then(|waiting| waiting.reason.as_deref());
+    if let Some(reason) = reason.filter(|one| one.contains("Image") || one.ends_with("Error")) {
+        let message = waiting.and_then(|waiting| waiting.message.as_deref()).unwrap_or_default();
+        return Some(format!("cannot start, {reason}: {}", shorten(message)));
+    }
+    let states = container.state.iter().chain(&container.last_state);
+    let ended = states.filter_map(|state| state.terminated.as_ref()).find(|ended| ended.exit_code != 0)?;
+    if ended.reason.as_deref() == Some("OOMKilled") {
+        return Some("ran out of memory: raise the limit in spec.resources".to_owned());
+    }
+    // The end of its log.
+    let log = ended.message.as_deref().unwrap_or_default();
+    let is_told = |line: &&str| !line.starts_with('\t') && !line.trim().is_empty();
+    let mut lines = log.lines().filter(is_told);
+    let last = lines.clone().rfind(|line| line.contains("Exception")).or_else(|| lines.next_back());
+    let last = last.map(|line| shorten(&without_package(line.trim_start_matches(CAUSE))));
+    let last = last.unwrap_or_else(|| "`kubectl logs --previous` tells why".to_owned());
+    Some(format!("ended with code {}: {last}", ended.exit_code))
+}

@@ -1,0 +1,377 @@
+//! The task of one KafkaConnect: keeps its objects, finds its workers, and deletes connectors whose objects are gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hyper::Method;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use kube::api::{Api, ListParams};
+use kube::core::DynamicObject;
+use milena_crds::connect::{ArtifactType, ConnectorPlugin};
+use milena_crds::{KafkaConnect, KafkaConnectStatus, KafkaConnector, KafkaUser};
+use serde_json::{Value, json};
+use tokio::sync::watch::Receiver;
+
+use super::access::{self, Access};
+use super::apply::{self, Applier};
+use super::decide::{MADE_FOR, given_settings, made_for};
+use super::pod::{self, Basis};
+use super::properties::{self, REST_PORT};
+use super::references::{self, Reference, Settings, Values};
+use super::status::{self, READY, Verdict};
+use super::{
+    BUSY_INTERVAL, CALM_INTERVAL, Followed, Shared, Trouble, Workers, gathered, lag, objects, rest, words,
+};
+use crate::api::within;
+use crate::cluster::OPENSHIFT;
+use crate::error::Error;
+use crate::hash::fnv1a;
+use crate::watch::name_of;
+
+/// The answer to `GET /connectors?expand=info`: by connector, its settings and its type.
+type Listing = BTreeMap<String, Value>;
+
+/// What workers are started with.
+struct Plan {
+    access: Access,
+    settings: Settings,
+    named: BTreeSet<Reference>,
+}
+
+struct Task {
+    shared: Arc<Shared>,
+    followed: Followed<KafkaConnect>,
+    applier: Applier,
+    /// What the gathered Secret has.
+    secrets: Values,
+    /// Whether the platform gives each pod its user.
+    assigns_users: Option<bool>,
+    /// The last look found every worker with the newest settings.
+    is_settled: bool,
+    /// The gathered Secret has changed in this look.
+    has_new_secrets: bool,
+    /// Counts looks, each of which asks another worker: one may hang.
+    turn: usize,
+}
+
+/// Looks after one KafkaConnect until it is gone. Kubernetes then deletes its objects.
+pub async fn run(shared: Arc<Shared>, watched: Receiver<Arc<KafkaConnect>>) {
+    let mut task = Task {
+        followed: Followed::new(&shared, watched),
+        shared,
+        applier: Applier::default(),
+        secrets: Values::new(),
+        assigns_users: None,
+        is_settled: false,
+        has_new_secrets: false,
+        turn: 0,
+    };
+    let (mut wait, mut unsettled) = (Duration::ZERO, Duration::ZERO);
+    while task.followed.wait(wait).await {
+        let begun = Instant::now();
+        let looked = task.look().await;
+        task.followed.context.metrics.reconciled("connect", looked.is_ok(), begun.elapsed());
+        if let Some(error) = looked.as_ref().err().filter(|error| !error.is_harmless()) {
+            let (namespace, name) = name_of(task.followed.object.as_ref());
+            tracing::warn!(namespace, name, %error, "workers could not be looked after; trying again");
+        }
+        (wait, unsettled) = match looked {
+            _ if std::mem::take(&mut task.has_new_secrets) => (BUSY_INTERVAL, Duration::ZERO),
+            Ok(()) if task.is_settled => (CALM_INTERVAL, Duration::ZERO),
+            // What stays unsettled is looked at less and less often.
+            _ => ((unsettled / 10).clamp(BUSY_INTERVAL, CALM_INTERVAL / 2), unsettled + BUSY_INTERVAL),
+        };
+    }
+}
+
+impl Task {
+    async fn look(&mut self) -> Result<(), Error> {
+        let (connect, context) = (Arc::clone(&self.followed.object), self.followed.context.clone());
+        let name = name_of(connect.as_ref());
+        let api: Api<Pod> = Api::namespaced(context.client.clone(), &name.0);
+        let pods = within(api.list(&ListParams::default().labels(&objects::selector(&connect)))).await?.items;
+        let ready: BTreeMap<String, SocketAddr> =
+            pods.iter().filter_map(|pod| Some((pod.name_any(), rest_address(pod)?))).collect();
+        self.turn = self.turn.wrapping_add(1);
+        let worker = self.turn.checked_rem(ready.len()).and_then(|turn| ready.values().nth(turn)).copied();
+        let listing: Option<Listing> = match worker {
+            Some(worker) => rest::get(worker, "/connectors?expand=info").await.ok(),
+            None => None,
+        };
+        let connectors = self.shared.state().connectors_of(&name);
+        let applied = match self.apply(&connectors, &pods, listing.as_ref()).await {
+            Err(Error::Refused(why)) => Ok(Err(Trouble::new("Refused", why))),
+            other => other,
+        };
+        self.show_workers(ready.clone(), listing.as_ref()).await;
+        let applied = applied?;
+        let before = connect.status.clone().unwrap_or_default();
+        let mut connector_plugins = before.connector_plugins;
+        if let Some((worker, listing)) = worker.zip(listing.as_ref()) {
+            self.delete_connectors_without_objects(worker, listing).await?;
+            if let Ok(mut found) = rest::get::<Vec<ConnectorPlugin>>(worker, "/connector-plugins").await {
+                found.sort_by(|one, other| (&one.class, &one.version).cmp(&(&other.class, &other.version)));
+                connector_plugins = found;
+            }
+        }
+        let verdict = applied.and_then(|set| judge(&connect, &set, &pods, listing.is_some()));
+        self.is_settled = verdict.is_ok();
+        let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+        let status = KafkaConnectStatus {
+            conditions: vec![status::condition(
+                READY,
+                verdict,
+                &before.conditions,
+                connect.metadata.generation,
+            )],
+            observed_generation: connect.metadata.generation,
+            replicas: count(pods.len()),
+            ready_replicas: count(ready.len()),
+            selector: objects::selector(&connect),
+            url: format!("http://{}.{}.svc:{REST_PORT}", objects::service_name(&connect), name.0),
+            connector_plugins,
+        };
+        status::write(&mut self.followed, status).await
+    }
+
+    /// Applies all objects, and answers with the StatefulSet. Connectors get their Secrets whatever is wrong with the workers' spec.
+    async fn apply(
+        &mut self,
+        connectors: &[Arc<KafkaConnector>],
+        pods: &[Pod],
+        listing: Option<&Listing>,
+    ) -> Result<Result<DynamicObject, Trouble>, Error> {
+        let (connect, context) = (Arc::clone(&self.followed.object), self.followed.context.clone());
+        if self.followed.is_left_alone() {
+            return Ok(Err(Trouble::new("Paused", "the operator leaves the workers' objects alone")));
+        }
+        let plan = self.find_access().await?.and_then(|access| {
+            let (settings, named) = properties::settings(&connect, &access)?;
+            Ok(Plan { access, settings, named })
+        });
+        self.gather_secrets(plan.as_ref().ok(), connectors, pods, listing).await?;
+        let started = plan.and_then(|plan| {
+            let secrets = references::version(&references::look_up(&plan.named, &self.secrets)?);
+            let files = properties::files(&connect, &plan.access, &plan.settings)?;
+            let version = format!("{:016x}", fnv1a(json!([files, secrets]).to_string().as_bytes()));
+            Ok((plan.access, files, version))
+        });
+        let (access, files, version) = match started {
+            Ok(started) => started,
+            Err(trouble) => return Ok(Err(trouble)),
+        };
+        if self.assigns_users.is_none() {
+            let groups = within(context.client.list_api_groups()).await?.groups;
+            self.assigns_users = Some(groups.iter().any(|group| group.name == OPENSHIFT));
+        }
+        for desired in objects::surroundings(&connect, &files, &context.lease.0) {
+            self.applier.apply(&context, &desired).await?;
+        }
+        let basis = Basis {
+            access: &access,
+            settings_version: &version,
+            assigns_users: self.assigns_users == Some(true),
+        };
+        let set = objects::stateful_set(&connect, &pod::template(&connect, &basis));
+        let set = self.applier.apply(&context, &set).await?;
+        // Workers of before log in as that user until they are gone.
+        let is_needless =
+            access.own_user.is_none() && connect.spec.user != Some(objects::base_name(&connect));
+        if is_needless && !self.is_settled && judge(&connect, &set, pods, true).is_ok() {
+            apply::delete(&context, &objects::user(&connect, &Value::Null)).await?;
+        }
+        Ok(Ok(set))
+    }
+
+    /// How workers reach brokers. Makes their KafkaUser, and waits for it.
+    async fn find_access(&mut self) -> Result<Result<Access, Trouble>, Error> {
+        let (connect, context) = (Arc::clone(&self.followed.object), self.followed.context.clone());
+        let Some(name) = access::cluster_name(&connect) else {
+            let servers = connect.spec.bootstrap_servers.clone().unwrap_or_default();
+            return Ok(Ok(Access {
+                settings: [("bootstrap.servers".to_owned(), servers)].into(),
+                ..Access::default()
+            }));
+        };
+        let Some(cluster) = self.shared.world.find(&name).and_then(|handle| handle.state().cluster.clone())
+        else {
+            let message = format!(
+                "there is no KafkaCluster {} in the namespace {}: make it, or change spec.cluster",
+                name.1, name.0
+            );
+            return Ok(Err(Trouble::new("ClusterNotFound", message)));
+        };
+        let users: Api<KafkaUser> =
+            Api::namespaced(context.client.clone(), &connect.namespace().unwrap_or_default());
+        let mut user = None;
+        if let Some(name) = &connect.spec.user {
+            user = within(users.get_opt(name)).await?;
+            if user.is_none() {
+                let message = format!("there is no KafkaUser {name}: make it, or leave spec.user out");
+                return Ok(Err(Trouble::new("UserNotReady", message)));
+            }
+        }
+        let access = access::choose(&connect, &cluster, user.as_ref());
+        if let Some(spec) = access.as_ref().ok().and_then(|access| access.own_user.as_ref()) {
+            user = Some(serde_json::from_value(json!(
+                self.applier.apply(&context, &objects::user(&connect, spec)).await?
+            ))?);
+        }
+        Ok(user.as_ref().and_then(user_trouble).map_or(access, Err))
+    }
+
+    async fn gather_secrets(
+        &mut self,
+        plan: Option<&Plan>,
+        connectors: &[Arc<KafkaConnector>],
+        pods: &[Pod],
+        listing: Option<&Listing>,
+    ) -> Result<(), Error> {
+        let (connect, context) = (Arc::clone(&self.followed.object), self.followed.context.clone());
+        let namespace = connect.namespace().unwrap_or_default();
+        let mut named = plan.map(|plan| plan.named.clone()).unwrap_or_default();
+        for connector in connectors.iter().filter(|_| !properties::has_own_secrets(&connect)) {
+            named.extend(references::rewrite(&mut given_settings(connector), &namespace).unwrap_or_default());
+        }
+        let before = gathered::read_gathered(&context, &connect).await?;
+        let values = gathered::read_values(&context, &namespace, &named).await?;
+        // Only then is it known what is in use.
+        let is_current = connect
+            .status
+            .as_ref()
+            .is_some_and(|status| status.observed_generation == connect.metadata.generation);
+        let running = listing
+            .filter(|_| self.is_settled && is_current && plan.is_some())
+            .map(|all| json!(all).to_string());
+        let is_used = |file: &str| {
+            named.iter().any(|reference| reference.file() == file)
+                || running.as_ref().is_none_or(|running| running.contains(&references::placeholder(file)))
+        };
+        let content = gathered::content(&values, before.as_ref(), is_used);
+        let got = self.applier.apply(&context, &objects::secret(&connect, &content)).await?;
+        self.secrets = values;
+        // In the next look: a kubelet has to have seen the Secret before it sees the pod.
+        match before.filter(|before| before.resource_version() == got.resource_version()) {
+            Some(secret) => gathered::hasten(&context, pods, &secret).await?,
+            None => self.has_new_secrets = true,
+        }
+        Ok(())
+    }
+
+    /// Shows connectors' tasks what they work with.
+    async fn show_workers(&self, ready: BTreeMap<String, SocketAddr>, listing: Option<&Listing>) {
+        let connect = self.followed.object.as_ref();
+        let is_sink = |one: &Value| one.pointer("/info/type").is_some_and(|kind| kind == "sink");
+        let cluster = access::cluster_name(connect).and_then(|name| self.shared.world.find(&name));
+        let lags = match cluster.filter(|_| listing.is_some_and(|all| all.values().any(is_sink))) {
+            Some(cluster) => lag::read(&cluster).await,
+            None => BTreeMap::new(),
+        };
+        let secrets = (!properties::has_own_secrets(connect)).then(|| self.secrets.clone());
+        let (mut state, name) = (self.shared.state(), name_of(connect));
+        if state.connects.get(&name).is_some_and(|known| known.borrow().uid() == connect.uid()) {
+            state.workers.insert(name, Arc::new(Workers { ready, secrets, lags }));
+        }
+    }
+
+    /// By what the workers have, not by a finalizer: an object goes at once, also while no worker or operator runs.
+    async fn delete_connectors_without_objects(
+        &self,
+        worker: SocketAddr,
+        listing: &Listing,
+    ) -> Result<(), Error> {
+        let connect = name_of(self.followed.object.as_ref());
+        let had_object = |name: &str, one: &Value| {
+            let told = one.pointer("/info/config").and_then(|all| all.get(MADE_FOR)?.as_str());
+            told == Some(&made_for(&connect.0, &connect.1, name))
+        };
+        let wanted: BTreeSet<String> = {
+            let state = self.shared.state();
+            if state.unlisted > 0 || self.followed.is_left_alone() {
+                return Ok(());
+            }
+            state.connectors_of(&connect).iter().map(|connector| connector.name_any()).collect()
+        };
+        for (name, _) in listing.iter().filter(|(name, one)| had_object(name, one) && !wanted.contains(*name))
+        {
+            self.followed.context.may_write()?;
+            match rest::send(worker, Method::DELETE, &format!("/connectors/{name}"), None).await {
+                Ok(_) => {
+                    tracing::info!(namespace = connect.0, name, "a connector whose object is gone is deleted")
+                }
+                Err(failure) => {
+                    tracing::warn!(
+                        namespace = connect.0,
+                        name,
+                        error = failure.message(),
+                        "a connector could not be deleted; trying again"
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Of a worker that serves and stays.
+fn rest_address(pod: &Pod) -> Option<SocketAddr> {
+    let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+    status.conditions.iter().flatten().find(|one| one.type_ == READY && one.status == "True")?;
+    Some(SocketAddr::new(status.pod_ip.as_ref()?.parse().ok()?, REST_PORT))
+}
+
+fn user_trouble(user: &KafkaUser) -> Option<Trouble> {
+    let mut conditions = user.status.iter().flat_map(|status| &status.conditions);
+    let why = match conditions.find(|one| one.type_ == READY) {
+        Some(ready) if ready.status == "True" => return None,
+        Some(ready) => &ready.message,
+        None => "its login is being made",
+    };
+    Some(Trouble::new("UserNotReady", format!("the KafkaUser {} is not ready: {why}", user.name_any())))
+}
+
+/// Whether all workers serve as the StatefulSet `set` says.
+pub fn judge(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_answered: bool) -> Verdict {
+    let artifacts = connect.spec.plugins.iter().flat_map(|plugin| &plugin.artifacts);
+    let volumes = set.data.pointer("/spec/template/spec/volumes").and_then(Value::as_array);
+    let mounted = volumes.into_iter().flatten().filter(|volume| volume.get("image").is_some()).count();
+    // An API server without the feature drops the field, and says nothing.
+    if mounted < artifacts.filter(|artifact| artifact.kind == ArtifactType::Image).count() {
+        let message = "this Kubernetes has no image volumes: give the artifacts in spec.plugins `type: copy` and a path";
+        return Err(Trouble::new("NoImageVolumes", message));
+    }
+    let staying = || pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    if let Some(message) = staying().find_map(words::explain_pod) {
+        return Err(Trouble::new("WorkerFailed", message));
+    }
+    let is_observed =
+        set.data.pointer("/status/observedGeneration").and_then(Value::as_i64) == set.metadata.generation;
+    let newest = set.data.pointer("/status/updateRevision").and_then(Value::as_str).filter(|_| is_observed);
+    let is_newest = |pod: &&Pod| {
+        pod.labels().get("controller-revision-hash").is_some_and(|own| Some(own.as_str()) == newest)
+    };
+    let serving = pods.iter().filter(is_newest).filter_map(rest_address).count();
+    let wanted = usize::try_from(connect.spec.replicas).unwrap_or(0);
+    if serving != wanted || pods.len() != wanted {
+        let name = objects::base_name(connect);
+        let hint = if pods.len() < wanted {
+            format!("; where pods stay missing, `kubectl describe statefulset {name}` tells why")
+        } else {
+            String::new()
+        };
+        return Err(Trouble::new(
+            "Starting",
+            format!("{serving} of {wanted} workers serve with the newest settings{hint}"),
+        ));
+    }
+    if wanted > 0 && !has_answered {
+        let message = format!(
+            "workers do not answer the operator at port {REST_PORT}: see their logs, and NetworkPolicies"
+        );
+        return Err(Trouble::new("NoAnswer", message));
+    }
+    Ok((READY, format!("{serving} of {wanted} workers serve")))
+}

@@ -1,0 +1,81 @@
+"""Images for Kafka Connect, made from this machine's Java and Kafka's jars, and the objects that use them."""
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from harness import machine, tools
+from harness.kube import GROUP
+
+WORKER, PLUGINS = "milena.test/connect:1", "milena.test/connect-plugins:1"
+CACHE = Path(os.environ.get("MILENA_TEST_CACHE", Path.home() / ".cache/milena-tests")) / "connect"
+MODULES = "java.se,jdk.unsupported,jdk.crypto.ec,jdk.management,jdk.zipfs"
+# What brokers and Kafka Streams alone need, and what comes as a plugin.
+NOT_FOR_WORKERS = re.compile(r"rocksdb|scala|kafka_2|kafka-streams|kafka-.*coordinator|connect-file|slf4j-simple")
+
+
+def version(of="connect-runtime"):
+    return next(Path(tools.libs()).glob(f"{of}-*.jar")).stem.removeprefix(f"{of}-")
+
+
+def fetch(artifact, folder):
+    subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"], check=True)
+
+
+def copy(source, root, path):
+    target = root / str(path).lstrip("/")
+    target.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copy(source, target)
+
+
+def fill_worker(root):
+    """Laid out as Apache Kafka's own image is."""
+    java = root / "opt/java"
+    subprocess.run(["jlink", "--add-modules", MODULES, "--no-man-pages", "--no-header-files", "--output", java], check=True)
+    programs = [java / "bin/java", java / "lib/server/libjvm.so", java / "lib/libzip.so", java / "lib/libnio.so"]
+    needed = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=True).stdout
+    for library in set(re.findall(r"\s(/lib\S+)", needed)):
+        copy(library, root, library)
+    for jar in Path(tools.libs()).glob("*.jar"):
+        if not NOT_FOR_WORKERS.match(jar.name):
+            copy(jar, root, f"opt/kafka/libs/{jar.name}")
+    fetch(f"org.apache.logging.log4j:log4j-slf4j-impl:{version('log4j-core')}", root / "opt/kafka/libs")
+
+
+def fill_plugins(root):
+    copy(Path(tools.libs()) / f"connect-file-{version()}.jar", root, "plugins/files/connect-file.jar")
+    for name in ("connect-mirror", "connect-mirror-client"):
+        fetch(f"org.apache.kafka:{name}:{version()}", root / "plugins/mirror")
+
+
+def load_images():
+    """Builds both, once for each release of Kafka, and gives them to every node."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    for image, fill in ((WORKER, fill_worker), (PLUGINS, fill_plugins)):
+        archive = CACHE / f"{fill.__name__}-{version()}.tar"
+        if not archive.exists():
+            with tempfile.TemporaryDirectory() as folder:
+                root = Path(folder) / "root"
+                copy("/bin/busybox", root, "bin/busybox")
+                for program in ("sh", "cat", "cp", "seq", "sleep", "touch", "test"):
+                    (root / "bin" / program).symlink_to("busybox")
+                fill(root)
+                (Path(folder) / "Dockerfile").write_text("FROM scratch\nCOPY root /\nENV JAVA_HOME=/opt/java\nUSER appuser\n")
+                machine.tool("image", image, f"{archive}.part", folder)
+            Path(f"{archive}.part").rename(archive)
+        machine.tool("load", archive)
+
+
+def connect(name, **spec):
+    plugins = [{"name": one, "artifacts": [{"type": "copy", "reference": PLUGINS, "path": f"/plugins/{one}"}]} for one in ("files", "mirror")]
+    # The optimising compiler would only keep a core busy.
+    options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"]
+    return {"apiVersion": GROUP, "kind": "KafkaConnect", "metadata": {"name": name},
+            "spec": {"image": WORKER, "plugins": plugins, "jvmOptions": options, **spec}}
+
+
+def connector(name, workers, kind, config, **spec):
+    return {"apiVersion": GROUP, "kind": "KafkaConnector", "metadata": {"name": name},
+            "spec": {"connect": workers, "class": kind, "config": config, **spec}}

@@ -1,0 +1,196 @@
+"""Kafka Connect in pods: file connectors and MirrorMaker's, with workers that are killed, Secrets, restarts and offsets."""
+import json
+
+import pytest
+from harness import connect, machine, tools
+from harness.kube import cluster, namespace, topic
+from harness.wait import until
+
+pytestmark = pytest.mark.long
+
+LISTENERS = [
+    {"name": "open", "port": 9092},
+    {"name": "words", "port": 9093, "tls": True, "authentication": {"type": "scram-sha-512"}},
+    {"name": "certs", "port": 9094, "tls": True, "authentication": {"type": "tls"}},
+    {"name": "pods", "port": 9095, "tls": True, "authentication": {"type": "serviceaccount"}},
+]
+STRINGS = "org.apache.kafka.connect.storage.StringConverter"
+BYTES = "org.apache.kafka.connect.converters.ByteArrayConverter"
+CONFIG = {
+    "key.converter": STRINGS, "value.converter": STRINGS, "plugin.discovery": "service_load",
+    "offset.storage.partitions": 2, "status.storage.partitions": 1, "offset.flush.interval.ms": 1000,
+    "scheduled.rebalance.max.delay.ms": 1000,
+}
+FILES = {"volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": "files"}}],
+         "volumeMounts": [{"name": "files", "mountPath": "/files"}]}
+# Appends numbers for as long as /files/feed is there.
+FEED = "n=0; while sleep 0.3; do if test -e /files/feed; then seq $((n + 1)) $((n + 50)) >>/files/in; n=$((n + 50)); fi; done"
+
+
+@pytest.fixture(scope="module")
+def space(operator):
+    """Two workers on a cluster that gives nobody a right by itself but the test's own client."""
+    if not tools.are_there():
+        pytest.skip("MILENA_KAFKA_TOOLS names no program")
+    connect.load_images()
+    with namespace("connect") as space:
+        few = {"offsets.topic.num.partitions": 2, "transaction.state.log.num.partitions": 2}
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        security = {"runAsNonRoot": True, "runAsUser": 1000, "seccompProfile": {"type": "RuntimeDefault"},
+                    "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
+        shell = {"name": "shell", "image": connect.PLUGINS, "command": ["sh", "-c", FEED], "securityContext": security,
+                 "volumeMounts": FILES["volumeMounts"]}
+        space.apply(
+            cluster("demo", 1, listeners=LISTENERS, authorization={"superUsers": ["ANONYMOUS"]}, config=few), topic("lines"),
+            {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "files"}, "spec": claim},
+            {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "shell"},
+             "spec": {"containers": [shell], "volumes": FILES["volumes"], "terminationGracePeriodSeconds": 0}},
+        )
+        space.wait_ready("kafkacluster", "demo")
+        space.apply(connect.connect("work", cluster="demo", replicas=2, config=CONFIG, pod=FILES))
+        space.wait_ready("kafkaconnect", "work")
+        yield space
+
+
+def shell(space, script):
+    return space.run("exec", "shell", "--", "sh", "-c", script)
+
+
+def lines(space, file):
+    return shell(space, f"if test -e /files/{file}; then cat /files/{file}; fi").split()
+
+
+def records(space, name):
+    return machine.inside(*machine.python("reader.py", f"demo-bootstrap.{space.name}:9092", name, "read_committed")).split()
+
+
+def status(space, name):
+    return space.get("kafkaconnector", name)["status"]
+
+
+def rest(space, path):
+    address = space.get("service", "work-connect-api")["spec"]["clusterIP"]
+    return json.loads(machine.http_get(address, 8083, path))
+
+
+def workers(space):
+    return {pod["metadata"]["name"]: (pod["metadata"]["uid"], pod["status"]["containerStatuses"][0]["restartCount"])
+            for pod in space.list("pods", "milena.dev/connect=work")}
+
+
+def sink(name, file, **spec):
+    return connect.connector(name, "work", "FileStreamSink", {"topics": ["lines"], "file": file}, **spec)
+
+
+def carry_out(space, name, annotation, text):
+    space.run("annotate", "kafkaconnector", name, f"milena.dev/{annotation}={text}")
+    until(f"{annotation} is carried out", lambda: text in status(space, name)["carriedOut"][f"milena.dev/{annotation}"])
+
+
+def test_each_line_arrives_once_although_workers_are_killed(space):
+    assert space.get("kafkauser", "work-connect")["spec"]["authentication"]["type"] == "scram-sha-512"
+    shell(space, "touch /files/in /files/feed")
+    servers = "demo-bootstrap:9092"
+    mirror = {
+        "source.cluster.alias": "old", "source.cluster.bootstrap.servers": servers, "target.cluster.bootstrap.servers": servers,
+        "topics": "lines", "replication.factor": 1, "offset-syncs.topic.replication.factor": 1, "sync.topic.acls.enabled": False,
+        "source.consumer.isolation.level": "read_committed", "exactly.once.support": "required",
+        "key.converter": BYTES, "value.converter": BYTES,
+    }
+    space.apply(
+        connect.connector("source", "work", "FileStreamSource", {"topic": "lines", "file": "/files/in", "exactly.once.support": "required"}),
+        connect.connector("mirror", "work", "org.apache.kafka.connect.mirror.MirrorSourceConnector", mirror),
+        sink("sink", "/files/out"),
+    )
+    for name in ("source", "mirror", "sink"):
+        space.wait_ready("kafkaconnector", name)
+
+    def flows():
+        before = len(records(space, "old.lines"))
+        until("records are mirrored", lambda: len(records(space, "old.lines")) > before, every=2)
+
+    for name in ("source", "mirror"):
+        flows()
+        pod = until("its task has a pod", lambda name=name: (one := status(space, name)["tasks"][0]["worker"]) in workers(space) and one)
+        before = workers(space)[pod]
+        machine.kill_pod_process(pod, space.name)
+        until("the worker is back", lambda pod=pod, before=before: workers(space)[pod] != before)
+        until("and serves", lambda pod=pod: space.get("pod", pod)["status"]["containerStatuses"][0]["ready"])
+    flows()
+    shell(space, "busybox rm /files/feed; sleep 2")
+    written = lines(space, "in")
+    for name in ("lines", "old.lines"):
+        assert until(f"{name} has the last line", lambda name=name: written[-1] in (found := records(space, name)) and found, every=2) == written
+    # A file cannot take part in a transaction.
+    until("the sink has each line", lambda: set(lines(space, "out")) == set(written), every=2)
+    size = sum(len(line) + 1 for line in written)
+    until("the status has the source's offset", lambda: status(space, "source")["offsets"][0]["offset"] == {"position": size})
+    assert status(space, "source")["topics"] == ["lines"]
+    print(f"{len(written)} lines")
+
+
+def test_a_connector_is_paused_stopped_and_given_other_offsets(space):
+    written = lines(space, "in")
+    space.apply(sink("again", "/files/again"))
+    until("all is committed", lambda: status(space, "again")["offsets"] and lines(space, "again") == written, every=1)
+    space.patch("kafkaconnector", "again", {"spec": {"state": "paused"}})
+    space.wait_reason("kafkaconnector", "again", "Paused")
+    shell(space, "seq -100 -1 >>/files/in")
+    until("the status has its lag", lambda: status(space, "again")["lag"] >= 100)
+    assert lines(space, "again") == written
+    space.patch("kafkaconnector", "again", {"spec": {"state": "stopped"}})
+    space.wait_reason("kafkaconnector", "again", "Stopped")
+    assert "tasks" not in status(space, "again")
+    space.patch("kafkaconnector", "again", {"spec": {"state": "running"}})
+    written = lines(space, "in")
+    until("it goes on where it was", lambda: lines(space, "again") == written, every=1)
+    carry_out(space, "again", "reset-offsets", "true")
+    until("it begins anew", lambda: lines(space, "again") == written * 2, every=1)
+    # The last of those hundred lines.
+    offsets = [{"partition": {"filename": "/files/in"}, "offset": {"position": sum(len(line) + 1 for line in written) - len("-1\n")}}]
+    carry_out(space, "source", "alter-offsets", json.dumps(offsets))
+    until("the source reads it again", lambda: lines(space, "again") == [*written, *written, "-1"], every=1)
+
+
+def test_secrets_failures_and_deletions_leave_others_alone(space):
+    def secret(path):
+        space.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "place"}, "stringData": {"file": f"{path}\n"}})
+
+    def starts_of_source():
+        return sum(space.run("logs", pod).count("Creating task source-0") for pod in workers(space))
+
+    space.wait_ready("kafkaconnector", "source")
+    before = workers(space)
+    space.apply(sink("hidden", "${secrets:place:file}"), connect.connector("wrong", "work", "com.example.Missing", {}))
+    assert "no Secret place" in space.wait_reason("kafkaconnector", "hidden", "SecretNotUsable")["message"]
+    assert "no class com.example.Missing" in space.wait_reason("kafkaconnector", "wrong", "ConfigRefused")["message"]
+    secret("/files/later/hidden")
+    message = space.wait_reason("kafkaconnector", "hidden", "TaskFailed")["message"]
+    assert "NoSuchFileException: [hidden]" in message and "later" not in json.dumps([status(space, "hidden"), rest(space, "connectors/hidden")])
+    until("it is restarted again and again", lambda: status(space, "hidden")["restarts"] >= 2)
+    shell(space, "busybox mkdir /files/later")
+    space.wait_ready("kafkaconnector", "hidden")
+    # Not before: a new connector may make workers share their tasks out anew.
+    starts = starts_of_source()
+    assert starts > 0
+    secret("/files/elsewhere")
+    until("it follows its Secret", lambda: shell(space, "test -e /files/elsewhere && echo yes"), every=1)
+    space.patch("kafkaconnector", "hidden", {"spec": {"config": {"topics": None}}})
+    assert "keeps its former settings" in space.wait_reason("kafkaconnector", "hidden", "ConfigRefused")["message"]
+    assert starts_of_source() == starts
+    for name in ("hidden", "wrong", "again", "mirror"):
+        space.delete("kafkaconnector", name)
+    until("they are deleted", lambda: sorted(rest(space, "connectors")) == ["sink", "source"], every=1)
+    until("the Secret's key is gone", lambda: "place_file" not in space.get("secret", "work-connect-secrets")["data"])
+    assert workers(space) == before
+
+
+@pytest.mark.parametrize("listener", ["certs", "pods"])
+def test_workers_log_in_at_each_listener(space, listener):
+    space.apply(connect.connect(listener, cluster="demo", listener=listener, config=CONFIG, pod=FILES),
+                connect.connector(listener, listener, "FileStreamSource", {"topic": listener, "file": "/files/in"}))
+    space.wait_ready("kafkaconnector", listener)
+    written = lines(space, "in")
+    until("the lines arrive", lambda: status(space, listener)["offsets"] and records(space, listener) == written, every=2)
+    space.delete("kafkaconnect", listener)
+    space.wait_reason("kafkaconnector", listener, "ConnectNotFound")

@@ -14,6 +14,7 @@ mod references;
 mod rest;
 mod status;
 mod words;
+mod worker;
 mod workers;
 
 #[cfg(test)]

@@ -173,7 +173,10 @@ fn own_user(connect: &KafkaConnect, way: AuthenticationType) -> Option<Value> {
 fn rights(connect: &KafkaConnect) -> Vec<Value> {
     const USE_TOPIC: &[&str] = &["Read", "Write", "Create", "Describe", "DescribeConfigs"];
     const USE_GROUP: &[&str] = &["Read", "Describe", "Delete"];
-    let rule = |kind: &str, name: &str, pattern: &str, operations: &[&str]| json!({ "resource": { "type": kind, "name": name, "patternType": pattern }, "operations": operations });
+    let rule = |kind: &str, name: &str, pattern: &str, operations: &[&str]| {
+        let resource = json!({ "type": kind, "name": name, "patternType": pattern });
+        json!({ "resource": resource, "operations": operations })
+    };
     let Storage { group, topics } = Storage::of(connect);
     let mut all: Vec<Value> =
         topics.iter().map(|(_, topic)| rule("topic", topic, "literal", USE_TOPIC)).collect();

@@ -4,20 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyper::Method;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::connector::ConnectorState;
 use milena_crds::{KafkaConnector, KafkaConnectorStatus};
-use serde_json::{Value, json};
 use tokio::sync::watch::Receiver;
 
-use super::decide::{self, Action, Request, Restarts, Scene, Seen, Step, state_name};
-use super::references::{Found, PROVIDER, Settings, hide, placeholder};
-use super::rest::{self, Failure};
-use super::status::{self, MAX_LISTED, READY, Verdict};
-use super::words::explain_refusal;
+use super::decide::{self, Request, Restarts, Scene, Seen, Step};
+use super::references::{self, Settings};
+use super::rest::Failure;
+use super::status::{self, READY, Verdict};
+use super::worker::{Worker, has_secrets};
 use super::{BUSY_INTERVAL, CALM_INTERVAL, Followed, Shared, Trouble, Workers, connect_of};
 use crate::error::Error;
 use crate::requests::{self, Done};
@@ -26,6 +24,8 @@ use crate::requests::{self, Done};
 const ASK_AGAIN: Duration = Duration::from_secs(20);
 /// The same for offsets, which are refused for a moment while a sink's consumers leave their group.
 const ASK_AGAIN_FOR_REQUEST: Duration = Duration::from_secs(5);
+/// So long Secrets are given to reach a worker that cannot be asked whether they have.
+const TIME_FOR_SECRETS: Duration = Duration::from_secs(10);
 /// The condition that tells of annotations that are passed over; there only while some are.
 const REQUESTS: &str = "Requests";
 
@@ -51,6 +51,8 @@ struct Task {
     asked: Option<(ConnectorState, Instant)>,
     refused_settings: Option<Refusal<Settings>>,
     refused_request: Option<Refusal<Request>>,
+    /// The version of its Secrets, and since when workers have been asked for it.
+    awaited_secrets: Option<(String, Instant)>,
     /// How many looks have found no worker that answers: the next one asks another.
     misses: usize,
 }
@@ -64,6 +66,7 @@ pub async fn run(shared: Arc<Shared>, watched: Receiver<Arc<KafkaConnector>>) {
         asked: None,
         refused_settings: None,
         refused_request: None,
+        awaited_secrets: None,
         misses: 0,
     };
     let (mut wait, mut unsettled) = (Duration::ZERO, Duration::ZERO);
@@ -194,7 +197,7 @@ impl Task {
 
     /// The settings of the spec, unless workers cannot be given them now.
     async fn wanted_settings(
-        &self,
+        &mut self,
         worker: &Worker<'_>,
         running: Option<&Settings>,
     ) -> Result<Settings, Trouble> {
@@ -205,8 +208,12 @@ impl Task {
         if let Some(trouble) = Refusal::recent(self.refused_settings.as_ref(), &wanted, ASK_AGAIN) {
             return Err(trouble);
         }
+        let version = references::version(&found);
+        self.awaited_secrets.take_if(|(awaited, _)| *awaited != version);
+        let waited = self.awaited_secrets.get_or_insert_with(|| (version, Instant::now())).1.elapsed();
         for (pod, address) in worker.workers.ready.iter().filter(|_| !found.is_empty()) {
-            if !has_secrets(*address, &found).await {
+            let has = has_secrets(*address, &self.followed.object.spec.class, &found).await;
+            if !has.unwrap_or(waited >= TIME_FOR_SECRETS) {
                 return Err(Trouble::new(
                     "Starting",
                     format!("its Secrets have not reached the pod {pod} yet"),
@@ -307,111 +314,4 @@ fn find_worker(
     });
     let message = || format!("no worker of the KafkaConnect {name} serves: its conditions tell why");
     found.ok_or_else(|| Trouble::new("WorkersNotReady", message()))
-}
-
-/// Whether a worker has these values: it would hand a connector the placeholder of one that it lacks. Asked to check a class
-/// whose name has their markers in it, it names the class that it does not know, with all that it could fill in.
-async fn has_secrets(worker: SocketAddr, found: &[&Found]) -> bool {
-    const CLASS: &str = "SecretsProbe";
-    let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
-    let body = json!({ "connector.class": format!("{markers}{CLASS}") });
-    let path = format!("/connector-plugins/{CLASS}/config/validate");
-    let answer = match rest::send(worker, Method::PUT, &path, Some(&body)).await {
-        Ok(answer) => String::from_utf8_lossy(&answer).into_owned(),
-        Err(Failure::Refused(message)) => message,
-        Err(Failure::Busy(_) | Failure::Missing(_)) => return false,
-    };
-    !answer.contains(&format!("${{{PROVIDER}:"))
-}
-
-/// The worker that is asked about one connector.
-struct Worker<'a> {
-    workers: &'a Workers,
-    address: SocketAddr,
-    /// The connector's. That of an object needs no escaping in a path.
-    name: String,
-}
-
-impl Worker<'_> {
-    /// None where the worker does not know the connector.
-    async fn read<T: serde::de::DeserializeOwned>(&self, part: &str) -> Result<Option<T>, Failure> {
-        match rest::get(self.address, &format!("/connectors/{}/{part}", self.name)).await {
-            Err(Failure::Missing(_)) => Ok(None),
-            other => other.map(Some),
-        }
-    }
-
-    async fn observe(&self) -> Result<(Option<Settings>, Option<Seen>), Failure> {
-        // A connector that was made through the REST interface may have settings that are null.
-        let running: Option<std::collections::BTreeMap<String, Option<String>>> = self.read("config").await?;
-        let Some(running) = running else { return Ok((None, None)) };
-        let running = running.into_iter().map(|(name, value)| (name, value.unwrap_or_default())).collect();
-        Ok((Some(running), self.read("status").await?))
-    }
-
-    /// Topics and offsets are asked for only `at_leisure`, and stay as they were where the worker does not tell.
-    async fn describe(
-        &self,
-        seen: &Seen,
-        running: Option<&Settings>,
-        at_leisure: bool,
-        status: &mut KafkaConnectorStatus,
-    ) {
-        let running_tasks = seen.tasks.iter().filter(|task| task.state == "RUNNING").count();
-        status.running_tasks = i32::try_from(running_tasks).unwrap_or(i32::MAX);
-        status.tasks =
-            seen.tasks.iter().take(MAX_LISTED).map(|task| status::task(task, self.workers)).collect();
-        (status.kind, status.state) = (seen.kind.clone(), Some(seen.connector.state.clone()));
-        if seen.kind.as_deref() == Some("sink") {
-            let group = running.and_then(|settings| settings.get("consumer.override.group.id")).cloned();
-            status.lag =
-                self.workers.lags.get(&group.unwrap_or_else(|| format!("connect-{}", self.name))).copied();
-        }
-        if !at_leisure {
-            return;
-        }
-        let (topics, offsets) = tokio::join!(self.read::<Value>("topics"), self.read::<Value>("offsets"));
-        if let Ok(Some(answer)) = topics {
-            let names = answer.get(&self.name).and_then(|one| one.get("topics")?.as_array());
-            status.topics =
-                names.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
-            status.topics.sort();
-            status.topics.truncate(MAX_LISTED);
-        }
-        if let Ok(Some(answer)) = offsets {
-            status.offsets = status::offsets(&answer, self.workers);
-        }
-    }
-
-    async fn take(&self, step: &Step, wanted: Option<&Settings>) -> Result<(), Failure> {
-        let of_connector = |part: &str| format!("/connectors/{}/{part}", self.name);
-        let (method, path, body) = match step {
-            Step::Create(ConnectorState::Running) | Step::Configure => {
-                (Method::PUT, of_connector("config"), Some(json!(wanted)))
-            }
-            Step::Create(state) => {
-                let body =
-                    json!({ "name": self.name, "config": wanted, "initial_state": state_name(*state) });
-                (Method::POST, "/connectors".to_owned(), Some(body))
-            }
-            Step::SetState(ConnectorState::Running) => (Method::PUT, of_connector("resume"), None),
-            Step::SetState(ConnectorState::Paused) => (Method::PUT, of_connector("pause"), None),
-            Step::SetState(ConnectorState::Stopped) => (Method::PUT, of_connector("stop"), None),
-            Step::RestartFailed => {
-                (Method::POST, of_connector("restart?includeTasks=true&onlyFailed=true"), None)
-            }
-            Step::CarryOut(request) => match &request.action {
-                Action::ResetOffsets => (Method::DELETE, of_connector("offsets"), None),
-                Action::AlterOffsets(body) => (Method::PATCH, of_connector("offsets"), Some(body.clone())),
-                Action::Restart => (Method::POST, of_connector("restart?includeTasks=true"), None),
-                Action::RestartTask(id) => (Method::POST, of_connector(&format!("tasks/{id}/restart")), None),
-            },
-        };
-        tracing::info!(connector = self.name, worker = %self.address, %method, path, "asking a worker");
-        rest::send(self.address, method, &path, body.as_ref()).await.map(drop)
-    }
-
-    fn explain(&self, failure: &Failure) -> String {
-        explain_refusal(&hide(failure.message(), self.workers.secrets.as_ref()))
-    }
 }

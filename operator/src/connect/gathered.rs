@@ -77,7 +77,7 @@ pub fn content(
     for (reference, found) in values {
         if let Ok(found) = found {
             all.insert(reference.file(), ByteString(found.value.clone()));
-            all.insert(found.marker(), ByteString(b"there".to_vec()));
+            all.insert(found.marker(), ByteString(b"0".to_vec()));
         }
     }
     all

@@ -137,7 +137,11 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
     let mut command = vec!["sh".to_owned(), format!("{CONFIG_FOLDER}/start.sh")];
     command.extend(access.audience.as_ref().map(|_| allowed));
     command.extend(spec.jvm_options.iter().cloned());
-    let probe = |kind: &str, action: Value, period: i32, failures: i32| json!({ kind: action, "periodSeconds": period, "failureThreshold": failures, "timeoutSeconds": 10 });
+    let probe = |kind: &str, action: Value, period: i32, failures: i32| {
+        json!({
+            kind: action, "periodSeconds": period, "failureThreshold": failures, "timeoutSeconds": 10,
+        })
+    };
     let listens = || json!({ "port": PORT });
     json!({
         "name": CONTAINER,

@@ -1,0 +1,142 @@
+//! From Avro's binary encoding to JSON.
+
+use super::{Id, Kind, Schema, Type};
+use crate::Error;
+use crate::binary::Reader;
+use crate::json::{put, put_comma, put_float, put_name, put_string};
+use crate::limits::{check_depth, check_growth};
+use crate::misfit::Misfit;
+
+impl Schema {
+    pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+        let mut decoder =
+            Decoder { schema: self, input: Reader(payload), size: payload.len(), out: String::new() };
+        let root = self.get(self.root);
+        // Serialisers write the schema "bytes" without a length.
+        if matches!(root.kind, Kind::Bytes) {
+            decoder.put_bytes(root, payload);
+            return Ok(decoder.out);
+        }
+        decoder.decode(self.root, 0)?;
+        match decoder.input.0.len() {
+            0 => Ok(decoder.out),
+            left => Err(Error(format!("{left} bytes are left after the value: another schema wrote it"))),
+        }
+    }
+}
+
+struct Decoder<'a> {
+    schema: &'a Schema,
+    input: Reader<'a>,
+    size: usize,
+    out: String,
+}
+
+impl<'a> Decoder<'a> {
+    fn decode(&mut self, id: Id, depth: usize) -> Result<(), Misfit> {
+        check_depth(depth)?;
+        // Nulls take no bytes, and an array may claim any number of them. Every value adds to the output.
+        check_growth(self.size, self.out.len())?;
+        let this = self.schema.get(id);
+        match &this.kind {
+            Kind::Union(branches) => {
+                let branch = *self.choose(branches)?;
+                self.decode(branch, depth + 1)?;
+            }
+            Kind::Array(of) => {
+                self.out.push('[');
+                self.decode_blocks(*of, false, depth)?;
+                self.out.push(']');
+            }
+            Kind::Map(of) => {
+                self.out.push('{');
+                self.decode_blocks(*of, true, depth)?;
+                self.out.push('}');
+            }
+            Kind::Record { fields, .. } => {
+                self.out.push('{');
+                for field in fields {
+                    put_name(&mut self.out, &field.name);
+                    self.decode(field.of, depth + 1).map_err(|misfit| misfit.in_field(&field.name))?;
+                }
+                self.out.push('}');
+            }
+            _ => self.decode_simple(this)?,
+        }
+        Ok(())
+    }
+
+    fn decode_simple(&mut self, this: &Type) -> Result<(), Error> {
+        match &this.kind {
+            Kind::Boolean => self.out.push_str(if self.input.array()? == [0] { "false" } else { "true" }),
+            Kind::Int | Kind::Long => {
+                let value = self.input.zigzag()?;
+                match this.logical.and_then(|logical| logical.format_integer(value)) {
+                    Some(text) => put_string(&mut self.out, &text),
+                    None => put(&mut self.out, format_args!("{value}")),
+                }
+            }
+            Kind::Float => put_float(&mut self.out, &f32::from_le_bytes(self.input.array()?)),
+            Kind::Double => put_float(&mut self.out, &f64::from_le_bytes(self.input.array()?)),
+            Kind::String => {
+                let bytes = self.read_bytes()?;
+                put_string(&mut self.out, &String::from_utf8_lossy(bytes));
+            }
+            Kind::Bytes => {
+                let bytes = self.read_bytes()?;
+                self.put_bytes(this, bytes);
+            }
+            Kind::Fixed(size) => {
+                let bytes = self.input.take((*size).into())?;
+                self.put_bytes(this, bytes);
+            }
+            Kind::Enum { symbols, .. } => {
+                let symbol = self.choose(symbols)?;
+                put_string(&mut self.out, symbol);
+            }
+            _ => self.out.push_str("null"),
+        }
+        Ok(())
+    }
+
+    fn decode_blocks(&mut self, of: Id, has_keys: bool, depth: usize) -> Result<(), Misfit> {
+        let mut index = 0;
+        loop {
+            let count = self.input.zigzag()?;
+            if count == 0 {
+                return Ok(());
+            }
+            if count < 0 {
+                // The block's size in bytes, for readers that skip it.
+                self.input.zigzag()?;
+            }
+            for _ in 0..count.unsigned_abs() {
+                if has_keys {
+                    let key = self.read_bytes()?;
+                    put_name(&mut self.out, &String::from_utf8_lossy(key));
+                } else {
+                    put_comma(&mut self.out);
+                }
+                self.decode(of, depth + 1).map_err(|misfit| misfit.in_item(index))?;
+                index += 1;
+            }
+        }
+    }
+
+    fn choose<'b, T>(&mut self, choices: &'b [T]) -> Result<&'b T, Error> {
+        let index = self.input.zigzag()?;
+        let chosen = usize::try_from(index).ok().and_then(|index| choices.get(index));
+        chosen.ok_or_else(|| Error(format!("the index {index} is outside the {} choices", choices.len())))
+    }
+
+    fn read_bytes(&mut self) -> Result<&'a [u8], Error> {
+        let length = self.input.zigzag()?;
+        self.input.take(length.cast_unsigned())
+    }
+
+    /// One character for each byte, as in Avro's own JSON.
+    fn put_bytes(&mut self, this: &Type, bytes: &[u8]) {
+        let text = this.logical.and_then(|logical| logical.format_bytes(bytes));
+        put_string(&mut self.out, &text.unwrap_or_else(|| bytes.iter().copied().map(char::from).collect()));
+    }
+}

@@ -1,0 +1,209 @@
+//! From JSON to Avro's binary encoding.
+
+use std::collections::HashMap;
+
+use super::{Field, Id, Kind, Schema, Type, split_name};
+use crate::Error;
+use crate::binary::{put_count, put_zigzag};
+use crate::json::Json;
+use crate::limits::{Budget, check_growth};
+use crate::misfit::{Misfit, list};
+
+impl Schema {
+    pub fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
+        let size = value.to_line().len();
+        let mut encoder = Encoder { schema: self, out, size, budget: Budget::new(), in_default: false };
+        let root = self.get(self.root);
+        // Serialisers write the schema "bytes" without a length.
+        if matches!(root.kind, Kind::Bytes) {
+            let bytes = encoder.read_bytes(root, value, None);
+            encoder.out.extend(bytes.ok_or_else(|| Misfit::expected(&self.describe(self.root), value))?);
+            return Ok(());
+        }
+        Ok(encoder.encode(self.root, value, 0)?)
+    }
+
+    /// What a value of this type is, to follow "expected".
+    pub(super) fn describe(&self, id: Id) -> String {
+        let this = self.get(id);
+        match (&this.kind, this.logical) {
+            (_, Some(logical)) => logical.describe(),
+            (Kind::Null, _) => "null".to_owned(),
+            (Kind::Boolean, _) => "true or false".to_owned(),
+            (Kind::Int, _) => "an int (a whole number of 32 bits)".to_owned(),
+            (Kind::Long, _) => "a long (a whole number of 64 bits)".to_owned(),
+            (Kind::Float | Kind::Double, _) => "a number".to_owned(),
+            (Kind::String, _) => "a string".to_owned(),
+            (Kind::Bytes, _) => "bytes (a string of characters up to \\u00ff)".to_owned(),
+            (Kind::Fixed(size), _) => format!("{size} bytes (a string of characters up to \\u00ff)"),
+            (Kind::Array(_), _) => "an array".to_owned(),
+            (Kind::Map(_), _) => "an object".to_owned(),
+            (Kind::Record { .. }, _) => format!("an object ({})", this.name),
+            (Kind::Enum { symbols, .. }, _) => format!("one of {}", list(symbols.iter().map(String::as_str))),
+            (Kind::Union(branches), _) => {
+                branches.iter().take(10).map(|of| self.describe(*of)).collect::<Vec<_>>().join(" or ")
+            }
+        }
+    }
+}
+
+struct Encoder<'a> {
+    schema: &'a Schema,
+    out: &'a mut Vec<u8>,
+    size: usize,
+    budget: Budget,
+    /// The default of a decimal is its bytes, also where they look like digits.
+    in_default: bool,
+}
+
+impl Encoder<'_> {
+    fn encode(&mut self, id: Id, value: &Json, depth: usize) -> Result<(), Misfit> {
+        self.budget.descend(depth)?;
+        check_growth(self.size, self.out.len())?;
+        let this = self.schema.get(id);
+        match (&this.kind, value) {
+            (Kind::Union(branches), _) => self.encode_union(id, branches, value, depth)?,
+            (Kind::Record { fields, .. }, Json::Object(members)) => {
+                self.encode_record(fields, members, depth)?
+            }
+            (Kind::Array(of), Json::Array(items)) => {
+                put_count(self.out, items.len());
+                for (index, item) in items.iter().enumerate() {
+                    self.encode(*of, item, depth + 1).map_err(|misfit| misfit.in_item(index))?;
+                }
+                self.out.extend(items.first().map(|_| 0));
+            }
+            (Kind::Map(of), Json::Object(members)) => {
+                put_count(self.out, members.len());
+                for (key, item) in members {
+                    self.put_bytes(key.as_bytes());
+                    self.encode(*of, item, depth + 1).map_err(|misfit| misfit.in_field(key))?;
+                }
+                self.out.extend(members.first().map(|_| 0));
+            }
+            _ => self
+                .encode_simple(this, value)
+                .ok_or_else(|| Misfit::expected(&self.schema.describe(id), value))?,
+        }
+        Ok(())
+    }
+
+    fn encode_simple(&mut self, this: &Type, value: &Json) -> Option<()> {
+        match (&this.kind, value) {
+            (Kind::Null, Json::Null) => {}
+            (Kind::Boolean, Json::Bool(value)) => self.out.push((*value).into()),
+            (Kind::Int | Kind::Long, _) => {
+                let number = value.as_i64().or_else(|| this.logical?.parse_integer(value.as_str()?))?;
+                if matches!(this.kind, Kind::Int) {
+                    i32::try_from(number).ok()?;
+                }
+                put_zigzag(self.out, number);
+            }
+            (Kind::Float, _) => self.out.extend(self.read_float(value)?.parse::<f32>().ok()?.to_le_bytes()),
+            (Kind::Double, _) => self.out.extend(self.read_float(value)?.parse::<f64>().ok()?.to_le_bytes()),
+            (Kind::String, Json::String(text)) => self.put_bytes(text.as_bytes()),
+            (Kind::Bytes, _) => self.put_bytes(&self.read_bytes(this, value, None)?),
+            (Kind::Fixed(size), _) => {
+                let bytes = self.read_bytes(this, value, usize::try_from(*size).ok())?;
+                self.out.extend(bytes);
+            }
+            (Kind::Enum { symbols, .. }, Json::String(text)) => {
+                put_count(self.out, symbols.iter().position(|symbol| symbol == text)?);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn read_float<'v>(&self, value: &'v Json) -> Option<&'v str> {
+        match value {
+            Json::String(text) if !self.in_default => {
+                matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity").then_some(text)
+            }
+            _ => value.as_digits(),
+        }
+    }
+
+    fn read_bytes(&self, this: &Type, value: &Json, size: Option<usize>) -> Option<Vec<u8>> {
+        if let Some(logical) = this.logical.filter(|_| !self.in_default) {
+            let text = value.as_digits()?;
+            // Avro's own JSON has the bytes here. Text that could be a slip of the hand is not taken for them.
+            if text.chars().all(|character| matches!(character, ' '..='~')) {
+                return logical.parse_bytes(text, size);
+            }
+        }
+        let bytes: Vec<u8> =
+            value.as_str()?.chars().map(|character| character.try_into().ok()).collect::<Option<_>>()?;
+        size.is_none_or(|size| size == bytes.len()).then_some(bytes)
+    }
+
+    fn put_bytes(&mut self, bytes: &[u8]) {
+        put_count(self.out, bytes.len());
+        self.out.extend(bytes);
+    }
+
+    fn encode_record(
+        &mut self,
+        fields: &[Field],
+        members: &[(String, Json)],
+        depth: usize,
+    ) -> Result<(), Misfit> {
+        self.budget.spend(members.len() + fields.len() / 16)?;
+        let mut given: HashMap<_, _> = members.iter().map(|(name, value)| (name, value)).collect();
+        let values: Vec<_> = fields.iter().map(|field| given.remove(&field.name)).collect();
+        if let Some((name, _)) = members.iter().find(|(name, _)| given.contains_key(name)) {
+            return Err(Misfit::unknown_field(name, fields.iter().map(|field| field.name.as_str())));
+        }
+        for (field, value) in fields.iter().zip(values) {
+            let outer = self.in_default;
+            self.in_default |= value.is_none();
+            let result =
+                self.encode(field.of, value.or(field.default.as_ref()).unwrap_or(&Json::Null), depth + 1);
+            self.in_default = outer;
+            match result {
+                Err(_) if value.is_none() && field.default.is_none() => {
+                    return Err(Misfit::missing_field(&field.name));
+                }
+                result => result.map_err(|misfit| misfit.in_field(&field.name))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes `{"string": "a"}` for the branch that it names, and any other value for the first that it fits.
+    fn encode_union(&mut self, id: Id, branches: &[Id], value: &Json, depth: usize) -> Result<(), Misfit> {
+        let schema = self.schema;
+        let mut attempts: Vec<_> =
+            branches.iter().enumerate().map(|(index, of)| (index, *of, value)).collect();
+        self.budget.spend(branches.len() / 16)?;
+        // A float would round what a later branch can hold, and bytes would take text for Latin-1.
+        attempts.sort_by_key(|(_, of, _)| match (&schema.get(*of).kind, schema.get(*of).logical) {
+            (Kind::Double, _) => 1,
+            (Kind::Float | Kind::Bytes | Kind::Fixed(_), None) => 2,
+            _ => 0,
+        });
+        if let [(name, inner)] = value.members() {
+            let is_named = |of: Id| {
+                [schema.get(of).label(), split_name(&schema.get(of).name).1].contains(&name.as_str())
+            };
+            if let Some((index, of, _)) = attempts.iter().find(|(_, of, _)| is_named(*of)).copied() {
+                attempts.insert(0, (index, of, inner));
+            }
+        }
+        let start = self.out.len();
+        let mut closest: Option<Misfit> = None;
+        for (index, of, value) in attempts {
+            put_count(self.out, index);
+            match self.encode(of, value, depth + 1) {
+                Err(misfit) if !self.budget.is_spent() => {
+                    self.out.truncate(start);
+                    if misfit.reach() > closest.as_ref().map_or(0, Misfit::reach) {
+                        closest = Some(misfit);
+                    }
+                }
+                result => return result,
+            }
+        }
+        Err(closest.unwrap_or_else(|| Misfit::expected(&schema.describe(id), value)))
+    }
+}

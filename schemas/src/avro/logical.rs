@@ -1,0 +1,135 @@
+//! Logical types: dates, times, decimals and UUIDs as people write them.
+
+use jiff::civil::{Date, DateTime, Time};
+use jiff::tz::Offset;
+use jiff::{SignedDuration, Timestamp};
+
+use super::Kind;
+use crate::decimal::{self, Decimal};
+use crate::json::Json;
+
+const SECOND: i128 = 1_000_000_000;
+const DAY: i128 = 86_400 * SECOND;
+
+/// Times have the nanoseconds in their unit.
+#[derive(Clone, Copy, Debug)]
+pub enum Logical {
+    Date,
+    Time(i128),
+    Timestamp(i128),
+    LocalTimestamp(i128),
+    Decimal { precision: i64, scale: i64 },
+    Uuid,
+}
+
+impl Logical {
+    /// `None` also for one that does not fit `kind`: Avro says to ignore those.
+    pub fn find(kind: &Kind, json: &Json) -> Option<Self> {
+        Some(match (json.get_str("logicalType")?, kind) {
+            ("date", Kind::Int) => Self::Date,
+            ("time-millis", Kind::Int) => Self::Time(1_000_000),
+            ("time-micros", Kind::Long) => Self::Time(1000),
+            ("timestamp-millis", Kind::Long) => Self::Timestamp(1_000_000),
+            ("timestamp-micros", Kind::Long) => Self::Timestamp(1000),
+            ("timestamp-nanos", Kind::Long) => Self::Timestamp(1),
+            ("local-timestamp-millis", Kind::Long) => Self::LocalTimestamp(1_000_000),
+            ("local-timestamp-micros", Kind::Long) => Self::LocalTimestamp(1000),
+            ("local-timestamp-nanos", Kind::Long) => Self::LocalTimestamp(1),
+            ("uuid", Kind::String | Kind::Fixed(16)) => Self::Uuid,
+            ("decimal", Kind::Bytes | Kind::Fixed(_)) => {
+                let precision = json.get("precision")?.as_i64().filter(|precision| *precision > 0)?;
+                let scale = json.get("scale").map_or(Some(0), Json::as_i64)?;
+                (0..=precision).contains(&scale).then_some(Self::Decimal { precision, scale })?
+            }
+            _ => return None,
+        })
+    }
+
+    pub fn describe(self) -> String {
+        match self {
+            Self::Date => "a date such as \"2024-05-17\"".to_owned(),
+            Self::Time(_) => "a time such as \"14:30:00\"".to_owned(),
+            Self::Timestamp(_) => "a time such as \"2024-05-17T14:30:00Z\"".to_owned(),
+            Self::LocalTimestamp(_) => "a time such as \"2024-05-17T14:30:00\"".to_owned(),
+            Self::Decimal { precision, scale } => {
+                format!(
+                    "a decimal of at most {} digits before the point and {scale} after it",
+                    precision - scale
+                )
+            }
+            Self::Uuid => "a UUID".to_owned(),
+        }
+    }
+
+    /// `None` for a number outside the calendar, which then stays a number.
+    pub fn format_integer(self, value: i64) -> Option<String> {
+        let after_epoch = |unit: i128| {
+            let nanoseconds = i128::from(value) * unit;
+            let duration = SignedDuration::new(
+                (nanoseconds / SECOND).try_into().ok()?,
+                (nanoseconds % SECOND).try_into().ok()?,
+            );
+            EPOCH.checked_add(duration).ok()
+        };
+        Some(match self {
+            Self::Date => after_epoch(DAY)?.date().to_string(),
+            Self::Time(unit) => {
+                after_epoch(unit).filter(|time| time.date() == EPOCH.date())?.time().to_string()
+            }
+            Self::Timestamp(unit) => Offset::UTC.to_timestamp(after_epoch(unit)?).ok()?.to_string(),
+            Self::LocalTimestamp(unit) => after_epoch(unit)?.to_string(),
+            Self::Decimal { .. } | Self::Uuid => return None,
+        })
+    }
+
+    /// Digits below the unit are dropped, as serialisers drop them.
+    pub fn parse_integer(self, text: &str) -> Option<i64> {
+        // Digits alone would pass for ISO 8601's basic format.
+        if !text.contains(['-', ':']) {
+            return None;
+        }
+        let (time, unit) = match self {
+            Self::Date => (text.parse::<Date>().ok()?.to_datetime(Time::midnight()), DAY),
+            Self::Time(unit) => (EPOCH.date().to_datetime(text.parse().ok()?), unit),
+            Self::Timestamp(unit) => (Offset::UTC.to_datetime(text.parse::<Timestamp>().ok()?), unit),
+            Self::LocalTimestamp(unit) => (text.parse().ok()?, unit),
+            Self::Decimal { .. } | Self::Uuid => return None,
+        };
+        time.duration_since(EPOCH).as_nanos().div_euclid(unit).try_into().ok()
+    }
+
+    pub fn format_bytes(self, bytes: &[u8]) -> Option<String> {
+        match self {
+            Self::Decimal { scale, .. } => decimal::format(bytes, scale),
+            Self::Uuid => {
+                let mut text = format!("{:032x}", u128::from_be_bytes(bytes.try_into().ok()?));
+                [20, 16, 12, 8].into_iter().for_each(|place| text.insert(place, '-'));
+                Some(text)
+            }
+            _ => None,
+        }
+    }
+
+    /// `size` is that of a fixed.
+    pub fn parse_bytes(self, text: &str, size: Option<usize>) -> Option<Vec<u8>> {
+        match self {
+            Self::Decimal { precision, scale } => {
+                let number = Decimal::parse(text)?.rescale(scale)?;
+                if i64::try_from(number.count_digits()).ok()? > precision {
+                    return None;
+                }
+                let bytes = number.unscaled.to_signed_bytes_be();
+                let sign = if bytes.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 };
+                let padding =
+                    size.unwrap_or(bytes.len()).checked_sub(bytes.len()).filter(|bytes| *bytes < 1000)?;
+                Some([vec![sign; padding], bytes].concat())
+            }
+            Self::Uuid if text.len() == 36 => {
+                Some(u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes().to_vec())
+            }
+            _ => None,
+        }
+    }
+}
+
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);

@@ -1,0 +1,140 @@
+//! Avro, as its Java library reads, prints and compares it: that is what the original registry runs.
+
+mod compare;
+mod decode;
+mod encode;
+mod logical;
+mod parse;
+mod print;
+
+pub use compare::compare;
+
+use crate::json::{Json, Members};
+use logical::Logical;
+
+/// The place of a type in [`Schema::types`]. Named types are there once, so that they can contain themselves.
+type Id = usize;
+
+#[derive(Debug)]
+pub struct Schema {
+    types: Vec<Type>,
+    /// Types before this one come from references.
+    first_own: Id,
+    root: Id,
+}
+
+#[derive(Debug, Default)]
+struct Type {
+    kind: Kind,
+    /// With its namespace. Empty but for records, enums and fixed.
+    name: String,
+    aliases: Vec<String>,
+    doc: Option<String>,
+    /// Attributes that Avro's grammar does not have, `logicalType` among them.
+    properties: Members,
+    logical: Option<Logical>,
+}
+
+#[derive(Debug, Default)]
+enum Kind {
+    #[default]
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(Id),
+    Map(Id),
+    Union(Vec<Id>),
+    Record {
+        fields: Vec<Field>,
+        is_error: bool,
+    },
+    Enum {
+        symbols: Vec<String>,
+        default: Option<String>,
+    },
+    Fixed(u32),
+}
+
+#[derive(Debug)]
+struct Field {
+    name: String,
+    of: Id,
+    doc: Option<String>,
+    default: Option<Json>,
+    /// `None` for the default, `ascending`.
+    order: Option<String>,
+    aliases: Vec<String>,
+    properties: Members,
+}
+
+impl Kind {
+    fn primitive(name: &str) -> Option<Self> {
+        [
+            Self::Null,
+            Self::Boolean,
+            Self::Int,
+            Self::Long,
+            Self::Float,
+            Self::Double,
+            Self::Bytes,
+            Self::String,
+        ]
+        .into_iter()
+        .find(|kind| kind.name() == name)
+    }
+
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::Bytes => "bytes",
+            Self::String => "string",
+            Self::Array(_) => "array",
+            Self::Map(_) => "map",
+            Self::Union(_) => "union",
+            Self::Record { .. } => "record",
+            Self::Enum { .. } => "enum",
+            Self::Fixed(_) => "fixed",
+        }
+    }
+}
+
+impl Type {
+    /// What tells it from the other branches of a union.
+    fn label(&self) -> &str {
+        if self.name.is_empty() { self.kind.name() } else { &self.name }
+    }
+}
+
+impl Schema {
+    fn get(&self, id: Id) -> &Type {
+        static NULL: Type = Type {
+            kind: Kind::Null,
+            name: String::new(),
+            aliases: Vec::new(),
+            doc: None,
+            properties: Vec::new(),
+            logical: None,
+        };
+        self.types.get(id).unwrap_or(&NULL)
+    }
+
+    pub fn name(&self) -> Option<&str> {
+        let root = self.get(self.root);
+        matches!(root.kind, Kind::Record { .. }).then_some(&root.name)
+    }
+}
+
+/// The namespace and the short name.
+fn split_name(full: &str) -> (&str, &str) {
+    full.rsplit_once('.').unwrap_or(("", full))
+}

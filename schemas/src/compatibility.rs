@@ -1,0 +1,201 @@
+//! The levels of compatibility, and which versions each compares in which direction.
+
+use crate::limits::shorten;
+use crate::{Error, Parsed, Schema, avro, json_schema, protobuf};
+
+/// Reasons that are given for one pair of schemas. Shared types could make their number grow exponentially.
+const MAX_FINDINGS: usize = 32;
+/// Characters of the old schema that a refusal repeats.
+const MAX_QUOTED: usize = 10 * 1024;
+
+/// What a new version of a subject owes to earlier ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Level {
+    /// Nothing.
+    None,
+    /// It reads what the latest version wrote.
+    #[default]
+    Backward,
+    /// It reads what any version wrote.
+    BackwardTransitive,
+    /// The latest version reads what it writes.
+    Forward,
+    /// Every version reads what it writes.
+    ForwardTransitive,
+    /// Both, with the latest version.
+    Full,
+    /// Both, with every version.
+    FullTransitive,
+}
+
+impl Level {
+    /// Every level.
+    pub const ALL: [Self; 7] = [
+        Self::None,
+        Self::Backward,
+        Self::BackwardTransitive,
+        Self::Forward,
+        Self::ForwardTransitive,
+        Self::Full,
+        Self::FullTransitive,
+    ];
+
+    /// Its name in the REST interface, such as `FULL_TRANSITIVE`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::None => "NONE",
+            Self::Backward => "BACKWARD",
+            Self::BackwardTransitive => "BACKWARD_TRANSITIVE",
+            Self::Forward => "FORWARD",
+            Self::ForwardTransitive => "FORWARD_TRANSITIVE",
+            Self::Full => "FULL",
+            Self::FullTransitive => "FULL_TRANSITIVE",
+        }
+    }
+
+    /// The level with this name, in any case.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(name))
+    }
+
+    /// Whether versions before the latest count. If not, the caller need not parse them.
+    pub fn is_transitive(self) -> bool {
+        matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
+    }
+}
+
+/// Why `new` may not follow `earlier`, which are versions with their numbers, the oldest first. Empty if it may.
+///
+/// These are the original's `messages`: one for each reason against the latest version that has any, then
+/// `{oldSchemaVersion: N}` and `{oldSchema: '…'}`. [`describe_incompatibility`] takes the sentence out of one.
+pub fn find_incompatibilities(level: Level, new: &Schema, earlier: &[(i32, &Schema)]) -> Vec<String> {
+    compare_versions(level, new, earlier, false)
+}
+
+/// The same for `compatibilityPolicy: LENIENT`, under which a JSON Schema may gain and lose optional properties
+/// whatever its `additionalProperties`.
+pub fn find_lenient_incompatibilities(level: Level, new: &Schema, earlier: &[(i32, &Schema)]) -> Vec<String> {
+    compare_versions(level, new, earlier, true)
+}
+
+fn compare_versions(level: Level, new: &Schema, earlier: &[(i32, &Schema)], lenient: bool) -> Vec<String> {
+    let (forward, backward) = match level {
+        Level::None => return Vec::new(),
+        Level::Backward | Level::BackwardTransitive => (false, true),
+        Level::Forward | Level::ForwardTransitive => (true, false),
+        Level::Full | Level::FullTransitive => (true, true),
+    };
+    let count = if level.is_transitive() { earlier.len() } else { 1 };
+    for (version, old) in earlier.iter().rev().take(count) {
+        if old.format() != new.format() {
+            return vec!["Incompatible because of different schema type".to_owned()];
+        }
+        let mut messages = Vec::new();
+        if forward {
+            messages.extend(explain_unreadable((old, "old"), (new, "new"), lenient));
+        }
+        if backward {
+            messages.extend(explain_unreadable((new, "new"), (old, "old"), lenient));
+        }
+        if !messages.is_empty() {
+            messages.push(format!("{{oldSchemaVersion: {version}}}"));
+            messages.push(format!("{{oldSchema: '{}'}}", shorten(old.text(), MAX_QUOTED)));
+            return messages;
+        }
+    }
+    Vec::new()
+}
+
+/// Why `reader` cannot read what `writer` wrote. Each comes with the word that messages call it by.
+fn explain_unreadable(reader: (&Schema, &str), writer: (&Schema, &str), lenient: bool) -> Vec<String> {
+    let findings = match (&reader.0.parsed, &writer.0.parsed) {
+        (Parsed::Avro(reader), Parsed::Avro(writer)) => avro::compare(reader, writer),
+        (Parsed::Json(reader), Parsed::Json(writer)) => json_schema::compare(reader, writer, lenient),
+        (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => protobuf::compare(reader, writer),
+        _ => Err(Error("their types differ".to_owned())),
+    };
+    let findings = match findings {
+        Ok(findings) => findings,
+        Err(error) => return vec![format!("The schemas could not be compared: {error}")],
+    };
+    let is_avro = reader.0.format() == crate::Format::Avro;
+    let explain = |Finding { rule, path, detail }: Finding| {
+        let path = format!("{}/{path}", if is_avro { "" } else { "#" });
+        let description = (rule.sentence.replace("{reader}", reader.1).replace("{writer}", writer.1))
+            .replace("{path}", &path)
+            .replace("{detail}", &detail);
+        let name = rule.name;
+        if is_avro {
+            format!("{{errorType:'{name}', description:'{description}', additionalInfo:'{detail}'}}")
+        } else {
+            format!("{{errorType:\"{name}\", description:\"{description}\"}}")
+        }
+    };
+    findings.0.into_iter().map(explain).collect()
+}
+
+/// The sentence for people in one of the `messages` of a registry, ours or the original. `None` for those that
+/// only repeat the old schema or the settings.
+pub fn describe_incompatibility(message: &str) -> Option<String> {
+    let Some(rest) = message.strip_prefix("{errorType:") else {
+        return (!message.starts_with('{')).then(|| message.to_owned());
+    };
+    let (name, rest) = rest.split_once(", description:").unwrap_or((rest, ""));
+    let description = rest.rsplit_once(", additionalInfo:").map_or(rest, |(description, _)| description);
+    let description = description.strip_suffix('}').unwrap_or(description);
+    let description = description.strip_prefix(['"', '\'']).unwrap_or(description);
+    let description = description.strip_suffix(['"', '\'']).unwrap_or(description);
+    let name = name.trim_matches(['"', '\'', '}']);
+    Some(if description.is_empty() { name.to_owned() } else { format!("{description} ({name})") })
+}
+
+/// A kind of change that breaks readers.
+#[derive(Clone, Copy)]
+pub(crate) struct Rule {
+    /// The original's `errorType`.
+    pub name: &'static str,
+    /// With the blanks `{reader}`, `{writer}`, `{path}` and `{detail}`.
+    pub sentence: &'static str,
+}
+
+#[derive(Clone)]
+struct Finding {
+    rule: Rule,
+    path: String,
+    detail: String,
+}
+
+/// What breaks readers in one part of a schema, with paths that begin at that part.
+#[derive(Clone, Default)]
+pub(crate) struct Findings(Vec<Finding>);
+
+impl Findings {
+    pub fn of(rule: Rule, path: &str, detail: &str) -> Self {
+        let mut findings = Self::default();
+        findings.add(rule, path, detail);
+        findings
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn add(&mut self, rule: Rule, path: &str, detail: &str) {
+        if self.0.len() < MAX_FINDINGS {
+            self.0.push(Finding { rule, path: shorten(path, 500), detail: shorten(detail, 500) });
+        }
+    }
+
+    /// Adds the findings of the part at `path`.
+    pub fn add_below(&mut self, path: &str, inner: Self) {
+        for finding in inner.0 {
+            let slash = if path.is_empty() || finding.path.is_empty() { "" } else { "/" };
+            self.add(finding.rule, &format!("{path}{slash}{}", finding.path), &finding.detail);
+        }
+    }
+
+    /// Roughly what they cost to keep, in steps of a [`crate::limits::Budget`].
+    pub fn weight(&self) -> usize {
+        self.0.iter().map(|finding| 2 + (finding.path.len() + finding.detail.len()) / 32).sum()
+    }
+}

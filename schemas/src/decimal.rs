@@ -1,0 +1,68 @@
+//! Decimals: an integer in two's complement and a scale, to and from digits. Nothing is rounded.
+
+use num_bigint::BigInt;
+
+/// Converting takes quadratic time, and each zero of a scale is written out.
+const MAX_DIGITS: usize = 2000;
+
+/// `None` if it is too long.
+pub fn format(unscaled: &[u8], scale: i64) -> Option<String> {
+    let zeros = usize::try_from(scale.unsigned_abs()).ok().filter(|zeros| *zeros <= MAX_DIGITS)?;
+    if unscaled.len() > MAX_DIGITS / 2 {
+        return None;
+    }
+    let text = BigInt::from_signed_bytes_be(unscaled).to_string();
+    if scale <= 0 {
+        return Some(text + &"0".repeat(zeros));
+    }
+    let (sign, digits) = text.strip_prefix('-').map_or(("", text.as_str()), |digits| ("-", digits));
+    let padded = "0".repeat((zeros + 1).saturating_sub(digits.len())) + digits;
+    let (whole, fraction) = padded.split_at_checked(padded.len() - zeros)?;
+    Some(format!("{sign}{whole}.{fraction}"))
+}
+
+/// `unscaled` × 10 to the power of −`scale`.
+pub struct Decimal {
+    pub unscaled: BigInt,
+    pub scale: i64,
+}
+
+impl Decimal {
+    /// Reads `-12.50` or `1.2e3`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let mut digits = whole.strip_prefix(['-', '+']).unwrap_or(whole).bytes().chain(fraction.bytes());
+        if mantissa.len() > MAX_DIGITS || !digits.all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let scale = i64::try_from(fraction.len()).ok()? - i64::from(exponent.parse::<i16>().ok()?);
+        Some(Self { unscaled: format!("{whole}{fraction}").parse().ok()?, scale })
+    }
+
+    /// The same number with `scale` places. `None` if that would drop a digit.
+    pub fn rescale(&self, scale: i64) -> Option<Self> {
+        let shift = usize::try_from(scale.abs_diff(self.scale)).ok().filter(|shift| *shift <= MAX_DIGITS)?;
+        let factor = BigInt::from(10).pow(u32::try_from(shift).ok()?);
+        let unscaled = if scale >= self.scale {
+            &self.unscaled * factor
+        } else if (&self.unscaled % &factor).bits() == 0 {
+            &self.unscaled / factor
+        } else {
+            return None;
+        };
+        Some(Self { unscaled, scale })
+    }
+
+    pub fn count_digits(&self) -> usize {
+        self.unscaled.magnitude().to_string().len()
+    }
+
+    pub fn is_multiple_of(&self, divisor: &Self) -> bool {
+        let scale = self.scale.max(divisor.scale);
+        let (Some(number), Some(divisor)) = (self.rescale(scale), divisor.rescale(scale)) else {
+            return false;
+        };
+        divisor.unscaled.bits() != 0 && (number.unscaled % divisor.unscaled).bits() == 0
+    }
+}

@@ -1,0 +1,305 @@
+//! JSON that keeps the order of members and the digits of numbers: both are part of a schema's stored text.
+//! `serde_json` does so only with features that would change it for the whole program.
+
+use std::collections::HashMap;
+use std::fmt::{self, Write};
+
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::Error;
+use crate::decimal::Decimal;
+use crate::limits::check_depth;
+
+pub type Members = Vec<(String, Json)>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Json {
+    Null,
+    Bool(bool),
+    Number(String),
+    String(String),
+    Array(Vec<Json>),
+    Object(Members),
+}
+
+struct RawMembers<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'a> Deserialize<'a> for RawMembers<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'a> Visitor<'a> for RawMembers<'a> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        // A name that comes twice keeps its first place and takes its last value, as in Java.
+        let mut places = HashMap::new();
+        while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
+            let place = *places.entry(name.clone()).or_insert(self.0.len());
+            match self.0.get_mut(place) {
+                Some(member) => member.1 = value,
+                None => self.0.push((name, value)),
+            }
+        }
+        Ok(self)
+    }
+}
+
+fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, Error> {
+    serde_json::from_str(text).map_err(|error| Error(error.to_string()))
+}
+
+impl Json {
+    pub fn parse(text: &str) -> Result<Self, Error> {
+        Self::from_checked(read::<&RawValue>(text)?.get(), 0)
+    }
+
+    fn from_checked(text: &str, depth: usize) -> Result<Self, Error> {
+        check_depth(depth)?;
+        Ok(match text.as_bytes().first() {
+            Some(b'{') => {
+                let mut members = Vec::new();
+                for (name, value) in read::<RawMembers<'_>>(text)?.0 {
+                    members.push((name, Self::from_checked(value.get(), depth + 1)?));
+                }
+                Self::Object(members)
+            }
+            Some(b'[') => {
+                let mut items = Vec::new();
+                for item in read::<Vec<&RawValue>>(text)? {
+                    items.push(Self::from_checked(item.get(), depth + 1)?);
+                }
+                Self::Array(items)
+            }
+            Some(b'"') => Self::String(read(text)?),
+            Some(b'n') => Self::Null,
+            Some(b't') => Self::Bool(true),
+            Some(b'f') => Self::Bool(false),
+            _ => Self::Number(text.to_owned()),
+        })
+    }
+
+    pub fn text(text: &str) -> Self {
+        Self::String(text.to_owned())
+    }
+
+    /// Empty unless it is an object.
+    pub fn members(&self) -> &[(String, Self)] {
+        if let Self::Object(members) = self { members } else { &[] }
+    }
+
+    /// Empty unless it is an array.
+    pub fn items(&self) -> &[Self] {
+        if let Self::Array(items) = self { items } else { &[] }
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Self> {
+        find(self.members(), name)
+    }
+
+    pub fn get_str(&self, name: &str) -> Option<&str> {
+        self.get(name)?.as_str()
+    }
+
+    pub fn as_str(&self) -> Option<&str> {
+        if let Self::String(text) = self { Some(text) } else { None }
+    }
+
+    pub fn as_f64(&self) -> Option<f64> {
+        if let Self::Number(digits) = self { digits.parse().ok() } else { None }
+    }
+
+    /// A whole number, also if it is written `1.0` or `1e3`.
+    pub fn as_integer(&self) -> Option<i128> {
+        if let Self::Number(digits) = self { parse_integer(digits) } else { None }
+    }
+
+    pub fn as_i64(&self) -> Option<i64> {
+        self.as_integer()?.try_into().ok()
+    }
+
+    /// The text of a number or of a string: numbers that JSON cannot hold come as strings.
+    pub fn as_digits(&self) -> Option<&str> {
+        if let Self::Number(text) | Self::String(text) = self { Some(text) } else { None }
+    }
+
+    /// A copy with the members of every object in the order of their names.
+    pub fn sorted(&self) -> Self {
+        match self {
+            Self::Array(items) => Self::Array(items.iter().map(Self::sorted).collect()),
+            Self::Object(members) => Self::Object(sort_members(members)),
+            other => other.clone(),
+        }
+    }
+
+    /// A text that is the same for equal values, whatever the order of members and the spelling of numbers.
+    pub fn to_identity(&self) -> String {
+        self.sorted().respell_numbers(&respell_plainly).to_line()
+    }
+
+    pub fn respell_numbers(mut self, respell: &dyn Fn(&str) -> Option<String>) -> Self {
+        let visit = |value: &mut Self| *value = std::mem::replace(value, Self::Null).respell_numbers(respell);
+        match &mut self {
+            Self::Number(digits) => *digits = respell(digits).unwrap_or_else(|| std::mem::take(digits)),
+            Self::Array(items) => items.iter_mut().for_each(visit),
+            Self::Object(members) => members.iter_mut().map(|(_, value)| value).for_each(visit),
+            _ => {}
+        }
+        self
+    }
+
+    pub fn to_line(&self) -> String {
+        let mut out = String::new();
+        self.write(&mut out, None);
+        out
+    }
+
+    pub fn to_indented(&self) -> String {
+        let mut out = String::new();
+        self.write(&mut out, Some(0));
+        out
+    }
+
+    fn write(&self, out: &mut String, level: Option<usize>) {
+        let inner = level.map(|level| level + 1);
+        let begin_line = |out: &mut String, comma: bool, level: Option<usize>| {
+            out.extend(comma.then_some(','));
+            out.extend(level.map(|level| "\n".to_owned() + &"  ".repeat(level)));
+        };
+        match self {
+            Self::Null => out.push_str("null"),
+            Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+            Self::Number(digits) => out.push_str(digits),
+            Self::String(text) => put_string(out, text),
+            Self::Array(items) => {
+                out.push('[');
+                for (index, item) in items.iter().enumerate() {
+                    begin_line(out, index > 0, inner);
+                    item.write(out, inner);
+                }
+                begin_line(out, false, level.filter(|_| !items.is_empty()));
+                out.push(']');
+            }
+            Self::Object(members) => {
+                out.push('{');
+                for (index, (name, value)) in members.iter().enumerate() {
+                    begin_line(out, index > 0, inner);
+                    put_string(out, name);
+                    out.push_str(if level.is_some() { ": " } else { ":" });
+                    value.write(out, inner);
+                }
+                begin_line(out, false, level.filter(|_| !members.is_empty()));
+                out.push('}');
+            }
+        }
+    }
+}
+
+fn respell_plainly(digits: &str) -> Option<String> {
+    parse_integer(digits)
+        .map(|whole| whole.to_string())
+        .or_else(|| Some(format!("{:e}", digits.parse::<f64>().ok()?)))
+}
+
+pub fn parse_integer(digits: &str) -> Option<i128> {
+    digits.parse().ok().or_else(|| Decimal::parse(digits)?.rescale(0)?.unscaled.try_into().ok())
+}
+
+pub fn find<'a>(members: &'a [(String, Json)], name: &str) -> Option<&'a Json> {
+    members.iter().find(|(candidate, _)| candidate == name).map(|(_, value)| value)
+}
+
+pub fn sort_members(members: &[(String, Json)]) -> Members {
+    let mut sorted: Members = members.iter().map(|(name, value)| (name.clone(), value.sorted())).collect();
+    sorted.sort_by(|a, b| a.0.cmp(&b.0));
+    sorted
+}
+
+/// Writes a string with the escapes that Java's Jackson chooses.
+pub fn put_string(out: &mut String, text: &str) {
+    out.push('"');
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => out.extend(['\\', character]),
+            '\n' => out.push_str("\\n"),
+            '\r' => out.push_str("\\r"),
+            '\t' => out.push_str("\\t"),
+            '\u{8}' => out.push_str("\\b"),
+            '\u{c}' => out.push_str("\\f"),
+            ..' ' => put(out, format_args!("\\u{:04X}", u32::from(character))),
+            _ => out.push(character),
+        }
+    }
+    out.push('"');
+}
+
+pub fn put(out: &mut String, text: fmt::Arguments<'_>) {
+    // Writing to a String does not fail.
+    let _ = out.write_fmt(text);
+}
+
+/// Writes the comma that belongs before an item or a member, unless it is the first.
+pub fn put_comma(out: &mut String) {
+    if !out.ends_with(['[', '{']) {
+        out.push(',');
+    }
+}
+
+pub fn put_name(out: &mut String, name: &str) {
+    put_comma(out);
+    put_string(out, name);
+    out.push(':');
+}
+
+/// Writes an `f32` or `f64` with the fewest digits that name it, and as a string what JSON has no number for.
+pub fn put_float(out: &mut String, value: &dyn fmt::Debug) {
+    let digits = format!("{value:?}");
+    out.push_str(match digits.as_str() {
+        "NaN" => "\"NaN\"",
+        "inf" => "\"Infinity\"",
+        "-inf" => "\"-Infinity\"",
+        digits => digits,
+    });
+}
+
+/// `text` with spaces in the place of its comments, so that lines and columns in messages stay right.
+pub fn blank_comments(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text.chars().peekable();
+    while let Some(character) = rest.next() {
+        match (character, rest.peek()) {
+            ('"' | '\'', _) => {
+                out.push(character);
+                while let Some(inner) = rest.next() {
+                    out.push(inner);
+                    if inner == character || inner == '\n' {
+                        break;
+                    }
+                    out.extend(rest.next_if(|next| inner == '\\' && *next != '\n'));
+                }
+            }
+            ('/', Some('/')) | ('#', _) => while rest.next_if(|next| *next != '\n').is_some() {},
+            ('/', Some('*')) => {
+                rest.next();
+                out.push_str("   ");
+                loop {
+                    match rest.next() {
+                        Some('*') if rest.next_if_eq(&'/').is_some() => break out.push(' '),
+                        Some(inner) => out.push(if inner == '\n' { inner } else { ' ' }),
+                        // Left for the parser to refuse.
+                        None => break out.push_str("/*"),
+                    }
+                }
+            }
+            _ => out.push(character),
+        }
+    }
+    out
+}

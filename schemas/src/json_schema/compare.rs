@@ -1,0 +1,486 @@
+//! Whether a reader's schema takes all that a writer's allows, by the original's rules. They compare keyword with
+//! keyword, and so refuse some changes that would be safe.
+
+use std::collections::HashMap;
+use std::mem::discriminant;
+
+use super::rules::{self, Content};
+use super::{Additional, Combination, Id, Kind, Schema, Typed};
+use crate::Error;
+use crate::compatibility::Findings;
+use crate::decimal::Decimal;
+use crate::json::Json;
+use crate::limits::Budget;
+
+pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findings, Error> {
+    let mut comparison =
+        Comparison { lenient, known: HashMap::new(), has_assumed: false, budget: Budget::new() };
+    let (reader, writer) = (At { schema: reader, id: reader.root }, At { schema: writer, id: writer.root });
+    // A cycle is assumed to be compatible. If it then is not, what rested on that is compared again.
+    loop {
+        let refuted = comparison.known.len();
+        comparison.has_assumed = false;
+        let found = comparison.compare(reader, writer, 0)?;
+        comparison.known.retain(|_, found| found.as_ref().is_some_and(|found| !found.is_empty()));
+        if !comparison.has_assumed || !found.is_empty() || comparison.known.len() == refuted {
+            return Ok(found);
+        }
+    }
+}
+
+/// A node and its schema: under `not`, the two schemas change sides.
+#[derive(Clone, Copy)]
+struct At<'a> {
+    schema: &'a Schema,
+    id: Id,
+}
+
+impl<'a> At<'a> {
+    fn kind(self) -> &'a Kind {
+        &self.schema.get(self.id).kind
+    }
+
+    fn to(self, id: Id) -> Self {
+        Self { id, ..self }
+    }
+
+    fn has_default(self) -> bool {
+        self.schema.get(self.id).has_default
+    }
+
+    fn follow(self) -> Option<Self> {
+        if let Kind::Ref(target) = self.kind() { Some(self.to(*target)) } else { None }
+    }
+}
+
+/// What a schema allows for a property or an item that it does not name.
+enum Room<'a> {
+    Open,
+    Partial(At<'a>),
+    Closed,
+}
+
+type Side<'a> = (At<'a>, &'a Typed);
+
+struct Comparison {
+    lenient: bool,
+    /// Pairs that a `$ref` led to; `None` while they are being compared.
+    known: HashMap<(*const Schema, Id, Id), Option<Findings>>,
+    has_assumed: bool,
+    budget: Budget,
+}
+
+impl Comparison {
+    fn compare(&mut self, reader: At<'_>, writer: At<'_>, depth: usize) -> Result<Findings, Error> {
+        self.budget.descend(depth)?;
+        let found = match (reader.follow(), writer.follow()) {
+            (None, None) => self.compare_kinds(reader, writer, depth + 1)?,
+            (read, written) => {
+                let (reader, writer) = (read.unwrap_or(reader), written.unwrap_or(writer));
+                let pair = (std::ptr::from_ref(reader.schema), reader.id, writer.id);
+                if let Some(known) = self.known.get(&pair) {
+                    self.has_assumed |= known.is_none();
+                    known.clone().unwrap_or_default()
+                } else {
+                    self.budget.spend(2)?;
+                    self.known.insert(pair, None);
+                    let found = self.compare(reader, writer, depth + 1)?;
+                    self.known.insert(pair, Some(found.clone()));
+                    found
+                }
+            }
+        };
+        self.budget.spend(found.weight())?;
+        Ok(found)
+    }
+
+    fn reads(&mut self, reader: At<'_>, writer: At<'_>, depth: usize) -> Result<bool, Error> {
+        Ok(self.compare(reader, writer, depth)?.is_empty())
+    }
+
+    fn compare_kinds(&mut self, reader: At<'_>, writer: At<'_>, depth: usize) -> Result<Findings, Error> {
+        let only_if = |broken: bool, rule, path| {
+            if broken { Findings::of(rule, path, "") } else { Findings::default() }
+        };
+        let mut candidates = Vec::new();
+        match (reader.kind(), writer.kind()) {
+            (Kind::Combined { how, parts, .. }, Kind::Combined { how: written_how, parts: written, .. }) => {
+                return self.compare_combinations(
+                    (reader, *how, parts),
+                    (writer, *written_how, written),
+                    depth,
+                );
+            }
+            (Kind::Combined { how, parts, .. }, _) if parts.len() == 1 || *how != Combination::All => {
+                candidates.extend(parts.iter().map(|part| (reader.to(*part), writer)));
+            }
+            (_, Kind::Combined { how, parts, .. }) if parts.len() == 1 || *how == Combination::All => {
+                candidates.extend(parts.iter().map(|part| (reader, writer.to(*part))));
+            }
+            (Kind::Typed(read), Kind::Typed(written)) if read.name == written.name => {
+                return self.compare_typed((reader, read), (writer, written), depth);
+            }
+            (Kind::Enum(values), Kind::Enum(written)) => {
+                self.budget.spend((values.len() + written.len()) / 16)?;
+                let rule = if values.is_subset(written) { rules::ENUM_NARROWED } else { rules::ENUM_CHANGED };
+                return Ok(only_if(!written.is_subset(values), rule, "enum"));
+            }
+            (Kind::Const(value), Kind::Const(written)) => {
+                return Ok(only_if(value != written, rules::ENUM_CHANGED, "const"));
+            }
+            (Kind::Not(excluded), Kind::Not(written)) => {
+                let excludes_more = !self.reads(writer.to(*written), reader.to(*excluded), depth)?;
+                return Ok(only_if(excludes_more, rules::NOT_EXTENDED, "not"));
+            }
+            _ => {}
+        }
+        for (reader, writer) in candidates {
+            if self.reads(reader, writer, depth)? {
+                return Ok(Findings::default());
+            }
+        }
+        let is_compatible = match (reader.kind(), writer.kind()) {
+            (Kind::Anything, _) | (_, Kind::Nothing) => true,
+            _ if [reader, writer].iter().all(|at| at.schema.get(at.id).is_connect_bytes) => true,
+            (Kind::Typed(_), _) => false,
+            // The original does not look into `if`, `then` and `else`.
+            (read, written) => discriminant(read) == discriminant(written),
+        };
+        Ok(only_if(!is_compatible, rules::TYPE_CHANGED, ""))
+    }
+
+    fn compare_combinations(
+        &mut self,
+        (reader, how, parts): (At<'_>, Combination, &[Id]),
+        (writer, written_how, written): (At<'_>, Combination, &[Id]),
+        depth: usize,
+    ) -> Result<Findings, Error> {
+        let is_as_wide = how == written_how
+            || how == Combination::Any
+            || (written.len() == 1 && (parts.len() == 1 || how == Combination::One))
+            || (parts.len() == 1 && written_how == Combination::All);
+        if !is_as_wide {
+            return Ok(Findings::of(rules::COMBINATION_CHANGED, "", ""));
+        }
+        let mut found = Findings::default();
+        if parts.len() > written.len() && how == Combination::All {
+            found.add(rules::PRODUCT_EXTENDED, "", "");
+        } else if parts.len() < written.len() && written_how != Combination::All {
+            found.add(rules::SUM_NARROWED, "", "");
+        }
+        // Most parts keep their place, and a long list would be too much to compare each with each.
+        let mut in_place = true;
+        for (part, written) in parts.iter().zip(written) {
+            in_place = in_place && self.reads(reader.to(*part), writer.to(*written), depth)?;
+        }
+        if in_place {
+            return Ok(found);
+        }
+        let mut readers_of = Vec::new();
+        for written in written {
+            let mut readers = Vec::new();
+            for (index, part) in parts.iter().enumerate() {
+                if self.reads(reader.to(*part), writer.to(*written), depth)? {
+                    readers.push(index);
+                }
+            }
+            readers_of.push(readers);
+        }
+        if count_pairs(&readers_of, parts.len()) < parts.len().min(written.len()) {
+            found.add(rules::PARTS_CHANGED, "", "");
+        }
+        Ok(found)
+    }
+
+    fn compare_typed(&mut self, reader: Side<'_>, writer: Side<'_>, depth: usize) -> Result<Findings, Error> {
+        let mut found = Findings::default();
+        match reader.1.name {
+            "object" => {
+                found = self.compare_properties(reader, writer, depth)?;
+                found.add_below("dependencies", self.compare_dependencies(reader, writer, depth)?);
+                found.add_below(
+                    "",
+                    self.compare_additional(reader, writer, &rules::PROPERTIES, self.lenient, depth)?,
+                );
+            }
+            "array" => {
+                found = self.compare_items(reader, writer, depth)?;
+                found.add_below("", self.compare_additional(reader, writer, &rules::ITEMS, false, depth)?);
+            }
+            _ => {}
+        }
+        compare_limits(reader.1, writer.1, &mut found);
+        Ok(found)
+    }
+
+    fn find_room<'a>(&mut self, (at, typed): Side<'a>, property: &str) -> Result<Room<'a>, Error> {
+        for (pattern, id) in &typed.pattern_properties {
+            if pattern.is_found_in(property, &mut self.budget)? == Some(true) {
+                return Ok(Room::Partial(at.to(*id)));
+            }
+        }
+        let unevaluated = typed.unevaluated.map(|id| at.to(id));
+        Ok(match (typed.additional, unevaluated.map(|at| (at, at.kind()))) {
+            (Additional::Fitting(id), _) => Room::Partial(at.to(id)),
+            (Additional::Forbidden, _) | (_, Some((_, Kind::Nothing))) => Room::Closed,
+            (_, None | Some((_, Kind::Anything))) if typed.pattern_properties.is_empty() => Room::Open,
+            (_, None | Some((_, Kind::Anything))) => Room::Closed,
+            (_, Some((at, _))) => Room::Partial(at),
+        })
+    }
+
+    /// A property or item that only the writer names.
+    fn check_removed(
+        &mut self,
+        room: Room<'_>,
+        written: At<'_>,
+        rules: &Content,
+        lenient: bool,
+        depth: usize,
+    ) -> Result<Findings, Error> {
+        let (mut found, rule) = match room {
+            Room::Partial(room) => match self.compare(room, written, depth)? {
+                found if found.is_empty() => return Ok(found),
+                found => (found, rules.removed_uncovered),
+            },
+            Room::Closed if !matches!(written.kind(), Kind::Nothing) => {
+                (Findings::default(), rules.removed_from_closed)
+            }
+            _ => return Ok(Findings::default()),
+        };
+        if !lenient {
+            found.add(rule, "", "");
+        }
+        Ok(found)
+    }
+
+    /// A property or item that only the reader names, where the writer has a schema for those that it does not.
+    fn check_covered(
+        &mut self,
+        read: At<'_>,
+        room: At<'_>,
+        rules: &Content,
+        depth: usize,
+    ) -> Result<Findings, Error> {
+        let mut found = self.compare(read, room, depth)?;
+        if !found.is_empty() {
+            found.add(rules.added_uncovered, "", "");
+        }
+        Ok(found)
+    }
+
+    fn compare_properties(
+        &mut self,
+        reader: Side<'_>,
+        writer: Side<'_>,
+        depth: usize,
+    ) -> Result<Findings, Error> {
+        self.budget.spend(reader.1.properties.len() + writer.1.properties.len())?;
+        let mut found = Findings::default();
+        for (name, id) in &reader.1.properties {
+            let (read, path) = (reader.0.to(*id), format!("properties/{name}"));
+            let is_required = reader.1.required.contains(name);
+            let is_needed = is_required && !read.has_default();
+            if let Some(written) = writer.1.properties.get(name) {
+                if is_needed && !writer.1.required.contains(name) {
+                    found.add(rules::REQUIRED_ADDED, &format!("required/{name}"), "");
+                }
+                found.add_below(&path, self.compare(read, writer.0.to(*written), depth)?);
+                continue;
+            }
+            match self.find_room(writer, name)? {
+                Room::Open if matches!(read.kind(), Kind::Anything) => {}
+                Room::Open if is_needed => found.add(rules::REQUIRED_ADDED_TO_OPEN, &path, ""),
+                Room::Open if self.lenient => {}
+                Room::Open if is_required => found.add(rules::DEFAULTED_ADDED_TO_OPEN, &path, ""),
+                Room::Open => found.add(rules::OPTIONAL_ADDED_TO_OPEN, &path, ""),
+                room => {
+                    if let Room::Partial(room) = room {
+                        found.add_below(&path, self.check_covered(read, room, &rules::PROPERTIES, depth)?);
+                    }
+                    if is_needed {
+                        found.add(rules::REQUIRED_ADDED_TO_UNOPEN, &path, "");
+                    }
+                }
+            }
+        }
+        for (name, id) in
+            writer.1.properties.iter().filter(|(name, _)| !reader.1.properties.contains_key(*name))
+        {
+            let room = self.find_room(reader, name)?;
+            let inner =
+                self.check_removed(room, writer.0.to(*id), &rules::PROPERTIES, self.lenient, depth)?;
+            found.add_below(&format!("properties/{name}"), inner);
+        }
+        Ok(found)
+    }
+
+    fn compare_dependencies(
+        &mut self,
+        reader: Side<'_>,
+        writer: Side<'_>,
+        depth: usize,
+    ) -> Result<Findings, Error> {
+        let mut found = Findings::default();
+        for (name, needed) in &reader.1.dependent_required {
+            self.budget.spend(needed.len())?;
+            match writer.1.dependent_required.get(name) {
+                None => found.add(rules::DEPENDENCY_ADDED, name, ""),
+                Some(written) if needed.is_subset(written) => {}
+                Some(written) if written.is_subset(needed) => found.add(rules::DEPENDENCY_EXTENDED, name, ""),
+                Some(_) => found.add(rules::DEPENDENCY_CHANGED, name, ""),
+            }
+        }
+        self.budget.spend(reader.1.dependent_schemas.len())?;
+        for (name, id) in &reader.1.dependent_schemas {
+            match writer.1.dependent_schemas.get(name) {
+                None => found.add(rules::DEPENDENCY_SCHEMA_ADDED, name, ""),
+                Some(written) => {
+                    found.add_below(name, self.compare(reader.0.to(*id), writer.0.to(*written), depth)?)
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn compare_items(&mut self, reader: Side<'_>, writer: Side<'_>, depth: usize) -> Result<Findings, Error> {
+        let mut found = Findings::default();
+        match (reader.1.every_item, writer.1.every_item) {
+            (Some(read), Some(written)) => {
+                found.add_below("items", self.compare(reader.0.to(read), writer.0.to(written), depth)?)
+            }
+            (Some(_), None) => found.add(rules::SCHEMA_ADDED, "items", ""),
+            (None, _) => {}
+        }
+        let count = reader.1.first_items.len().max(writer.1.first_items.len());
+        self.budget.spend(count)?;
+        for index in 0..count {
+            let [read, written] =
+                [reader, writer].map(|(at, typed)| typed.first_items.get(index).map(|id| at.to(*id)));
+            let inner = match (read, written) {
+                (Some(read), Some(written)) => self.compare(read, written, depth)?,
+                (None, Some(written)) => {
+                    let room = self.find_room(reader, "")?;
+                    self.check_removed(room, written, &rules::ITEMS, false, depth)?
+                }
+                (Some(read), None) => match self.find_room(writer, "")? {
+                    Room::Open if !matches!(read.kind(), Kind::Anything) => {
+                        Findings::of(rules::ITEM_ADDED_TO_OPEN, "", "")
+                    }
+                    Room::Partial(room) => self.check_covered(read, room, &rules::ITEMS, depth)?,
+                    _ => continue,
+                },
+                (None, None) => continue,
+            };
+            found.add_below(&format!("items/{index}"), inner);
+        }
+        Ok(found)
+    }
+
+    fn compare_additional(
+        &mut self,
+        reader: Side<'_>,
+        writer: Side<'_>,
+        rules: &Content,
+        lenient: bool,
+        depth: usize,
+    ) -> Result<Findings, Error> {
+        let mut found = Findings::default();
+        match (reader.1.additional, writer.1.additional) {
+            (Additional::Fitting(read), Additional::Fitting(written)) => {
+                found.add_below(
+                    rules.additional,
+                    self.compare(reader.0.to(read), writer.0.to(written), depth)?,
+                );
+            }
+            (Additional::Allowed, _) | (_, Additional::Forbidden) => {}
+            _ if lenient => {}
+            (Additional::Forbidden, _) => found.add(rules.additional_removed, rules.additional, ""),
+            (Additional::Fitting(_), _) => found.add(rules.additional_narrowed, rules.additional, ""),
+        }
+        let [read, written] = [reader, writer].map(|(at, typed)| typed.unevaluated.map(|id| at.to(id)));
+        let Some(read) = read else { return Ok(found) };
+        let rule = match (read.kind(), written.map(|at| (at, at.kind()))) {
+            (_, Some((_, Kind::Nothing))) | (Kind::Anything, Some(_)) => None,
+            (Kind::Nothing, _) => Some(rules.unevaluated_removed),
+            (_, None | Some((_, Kind::Anything))) => Some(rules.unevaluated_narrowed),
+            (_, Some((written, _))) => {
+                found.add_below(rules.unevaluated, self.compare(read, written, depth)?);
+                None
+            }
+        };
+        if let Some(rule) = rule.filter(|_| !lenient) {
+            found.add(rule, rules.unevaluated, "");
+        }
+        Ok(found)
+    }
+}
+
+fn compare_limits(reader: &Typed, writer: &Typed, found: &mut Findings) {
+    for bound in &rules::BOUNDS {
+        match [reader, writer].map(|typed| typed.limit(bound.keyword).and_then(Json::as_f64)) {
+            [Some(_), None] => found.add(bound.added, bound.keyword, ""),
+            [Some(read), Some(written)] if read != written && (read < written) == bound.is_upper => {
+                found.add(bound.tightened, bound.keyword, "");
+            }
+            _ => {}
+        }
+    }
+    match (&reader.pattern, &writer.pattern) {
+        (Some(_), None) => found.add(rules::PATTERN_ADDED, "pattern", ""),
+        (Some(read), Some(written)) if read.text != written.text => {
+            found.add(rules::PATTERN_CHANGED, "pattern", "")
+        }
+        _ => {}
+    }
+    match [reader, writer].map(|typed| Decimal::parse(typed.limit("multipleOf")?.as_digits()?)) {
+        [Some(_), None] => found.add(rules::MULTIPLE_ADDED, "multipleOf", ""),
+        [Some(read), Some(written)]
+            if read.unscaled.bits() + written.unscaled.bits() > 0 && !written.is_multiple_of(&read) =>
+        {
+            let rule = if read.is_multiple_of(&written) {
+                rules::MULTIPLE_EXPANDED
+            } else {
+                rules::MULTIPLE_CHANGED
+            };
+            found.add(rule, "multipleOf", "");
+        }
+        _ => {}
+    }
+    if [reader, writer].map(|typed| typed.limit("uniqueItems") == Some(&Json::Bool(true))) == [true, false] {
+        found.add(rules::UNIQUE_ADDED, "uniqueItems", "");
+    }
+    if reader.is_integer && !writer.is_integer {
+        found.add(rules::TYPE_NARROWED, "", "");
+    }
+}
+
+/// The size of a maximum matching: how many of the writer's parts get a reader's part of their own.
+fn count_pairs(readers_of: &[Vec<usize>], readers: usize) -> usize {
+    fn assign(
+        writer: usize,
+        readers_of: &[Vec<usize>],
+        owners: &mut [Option<usize>],
+        tried: &mut [bool],
+    ) -> bool {
+        let readers = readers_of.get(writer).map_or(&[][..], Vec::as_slice);
+        let free = readers.iter().find(|reader| owners.get(**reader) == Some(&None));
+        for reader in free.into_iter().chain(readers) {
+            if tried.get_mut(*reader).is_none_or(|tried| std::mem::replace(tried, true)) {
+                continue;
+            }
+            let owner = owners.get(*reader).copied().flatten();
+            if owner.is_none_or(|owner| assign(owner, readers_of, owners, tried))
+                && let Some(owner) = owners.get_mut(*reader)
+            {
+                *owner = Some(writer);
+                return true;
+            }
+        }
+        false
+    }
+    let mut owners = vec![None; readers];
+    (0..readers_of.len())
+        .filter(|writer| assign(*writer, readers_of, &mut owners, &mut vec![false; readers]))
+        .count()
+}

@@ -1,0 +1,366 @@
+//! From JSON to nodes.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::rc::Rc;
+
+use super::locate::{Index, Place};
+use super::{Additional, Combination, Id, Kind, Node, Pattern, Schema, Typed};
+use crate::json::Json;
+use crate::limits::Budget;
+use crate::misfit::Misfit;
+use crate::{Error, Reference};
+
+/// Each type, its keywords that hold a number or a boolean, and its others.
+const TYPES: [(&str, &[&str], &[&str]); 6] = [
+    (
+        "array",
+        &["minItems", "maxItems", "uniqueItems", "minContains", "maxContains"],
+        &["items", "additionalItems", "contains", "prefixItems", "unevaluatedItems"],
+    ),
+    (
+        "object",
+        &["minProperties", "maxProperties"],
+        &[
+            "properties",
+            "required",
+            "dependencies",
+            "patternProperties",
+            "additionalProperties",
+            "propertyNames",
+            "dependentRequired",
+            "dependentSchemas",
+            "unevaluatedProperties",
+        ],
+    ),
+    ("number", &["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf"], &[]),
+    ("string", &["minLength", "maxLength"], &["pattern", "format"]),
+    ("boolean", &[], &[]),
+    ("null", &[], &[]),
+];
+
+/// Keywords that drafts before 2019-09 ignore.
+const MODERN: &[&str] = &[
+    "minContains",
+    "maxContains",
+    "prefixItems",
+    "unevaluatedItems",
+    "dependentRequired",
+    "dependentSchemas",
+    "unevaluatedProperties",
+    "$dynamicRef",
+];
+/// Keywords that later ones ignore.
+const CLASSIC: &[&str] = &["dependencies", "format"];
+
+impl Schema {
+    pub fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
+        let json = Json::parse(text).map_err(|error| Error(format!("not JSON: {error}")))?;
+        let mut documents = Vec::new();
+        for Reference { name, text } in references {
+            documents.push(Json::parse(text).map_err(|error| Error(format!("reference {name}: {error}")))?);
+        }
+        let draft = json.get_str("$schema").unwrap_or_default();
+        let mut loader = Loader {
+            is_modern: draft.contains("2019-09") || draft.contains("2020-12"),
+            index: Index::new(if draft.contains("draft-04") { "id" } else { "$id" }),
+            nodes: Vec::new(),
+            loaded: HashMap::new(),
+            unresolved: Vec::new(),
+            budget: Budget::new(),
+        };
+        loader.index.add_document("", &json, &mut loader.budget)?;
+        for (reference, document) in references.iter().zip(&documents).filter(|(to, _)| !to.name.is_empty()) {
+            loader.index.add_document(&reference.name, document, &mut loader.budget)?;
+        }
+        let root = loader.load(&json, &"".into())?;
+        // In a loop, since a chain of `$ref` may be longer than the stack is deep.
+        while let Some((id, (target, base))) = loader.unresolved.pop() {
+            let target = loader.load(target, &base)?;
+            if let Some(node) = loader.nodes.get_mut(id) {
+                node.kind = Kind::Ref(target);
+            }
+        }
+        let nodes = loader.nodes;
+        Ok(Self { json, nodes, root })
+    }
+}
+
+struct Loader<'a> {
+    is_modern: bool,
+    index: Index<'a>,
+    nodes: Vec<Node>,
+    loaded: HashMap<*const Json, Id>,
+    /// Nodes of `$ref` with their targets.
+    unresolved: Vec<(Id, Place<'a>)>,
+    budget: Budget,
+}
+
+fn malformed(keyword: &str, expected: &str, found: &Json) -> Misfit {
+    Misfit::expected(expected, found).in_field(keyword)
+}
+
+fn collect_names(keyword: &str, json: &Json) -> Result<BTreeSet<String>, Misfit> {
+    let names = json.items().iter().map(|item| item.as_str().map(str::to_owned)).collect::<Option<_>>();
+    names
+        .filter(|_| matches!(json, Json::Array(_)))
+        .ok_or_else(|| malformed(keyword, "an array of names", json))
+}
+
+impl<'a> Loader<'a> {
+    fn add(&mut self, kind: Kind) -> Id {
+        self.nodes.push(Node { kind, has_default: false, is_connect_bytes: false });
+        self.nodes.len() - 1
+    }
+
+    fn get(&self, json: &'a Json, keyword: &str) -> Option<&'a Json> {
+        json.get(keyword).filter(|_| !(if self.is_modern { CLASSIC } else { MODERN }).contains(&keyword))
+    }
+
+    fn load(&mut self, json: &'a Json, outer: &Rc<str>) -> Result<Id, Misfit> {
+        if let Some(id) = self.loaded.get(&std::ptr::from_ref(json)) {
+            return Ok(*id);
+        }
+        self.budget.spend(8)?;
+        let id = match json {
+            Json::Bool(true) => self.add(Kind::Anything),
+            Json::Bool(false) => self.add(Kind::Nothing),
+            Json::Object(_) => match self.load_parts(json, &self.index.enter(json, outer)?)?.as_slice() {
+                [] => self.add(Kind::Anything),
+                [only] => *only,
+                parts => {
+                    self.add(Kind::Combined { how: Combination::All, parts: parts.to_vec(), implied: true })
+                }
+            },
+            _ => return Err(Misfit::expected("a schema, which is an object, true or false", json)),
+        };
+        if let Some(node) = self.nodes.get_mut(id) {
+            node.has_default = json.get("default").is_some();
+            node.is_connect_bytes = json.get_str("connect.type") == Some("bytes");
+        }
+        self.loaded.insert(json, id);
+        Ok(id)
+    }
+
+    fn load_keyword(&mut self, json: &'a Json, keyword: &str, base: &Rc<str>) -> Result<Option<Id>, Misfit> {
+        let Some(inner) = self.get(json, keyword) else { return Ok(None) };
+        self.load(inner, base).map(Some).map_err(|misfit| misfit.in_field(keyword))
+    }
+
+    fn load_list(&mut self, keyword: &str, list: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Misfit> {
+        let Json::Array(items) = list else { return Err(malformed(keyword, "an array of schemas", list)) };
+        let mut ids = Vec::new();
+        for (index, item) in items.iter().enumerate() {
+            ids.push(self.load(item, base).map_err(|misfit| misfit.in_item(index).in_field(keyword))?);
+        }
+        Ok(ids)
+    }
+
+    fn get_members(&self, json: &'a Json, keyword: &str) -> Result<&'a [(String, Json)], Misfit> {
+        match self.get(json, keyword) {
+            None => Ok(&[]),
+            Some(Json::Object(members)) => Ok(members),
+            Some(other) => Err(malformed(keyword, "an object", other)),
+        }
+    }
+
+    /// The nodes that a value has to satisfy all of.
+    fn load_parts(&mut self, json: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Misfit> {
+        let mut parts = Vec::new();
+        if let Some(reference) = self.get(json, "$ref").or_else(|| self.get(json, "$dynamicRef")) {
+            let reference = reference.as_str().ok_or_else(|| malformed("$ref", "a string", reference))?;
+            let target = self.index.find(reference, base, &mut self.budget)?;
+            let id = self.add(Kind::Anything);
+            self.unresolved.push((id, target));
+            parts.push(id);
+            if !self.is_modern {
+                return Ok(parts);
+            }
+        }
+        match json.get("enum") {
+            Some(Json::Array(values)) => {
+                parts.push(self.add(Kind::Enum(values.iter().map(Json::to_identity).collect())))
+            }
+            Some(other) => return Err(malformed("enum", "an array", other)),
+            None => {}
+        }
+        for how in [Combination::All, Combination::Any, Combination::One] {
+            if let Some(list) = json.get(how.keyword()) {
+                parts.push(self.load_combination(how, list, base)?);
+            }
+        }
+        if let Some(inner) = self.load_keyword(json, "not", base)? {
+            parts.push(self.add(Kind::Not(inner)));
+        }
+        if let Some(value) = json.get("const") {
+            parts.push(self.add(Kind::Const(value.to_identity())));
+        }
+        self.load_types(json, base, &mut parts)?;
+        let test = self.load_keyword(json, "if", base)?;
+        let (then, otherwise) =
+            (self.load_keyword(json, "then", base)?, self.load_keyword(json, "else", base)?);
+        if test.or(then).or(otherwise).is_some() {
+            parts.push(self.add(Kind::Conditional { test, then, otherwise }));
+        }
+        Ok(parts)
+    }
+
+    fn load_combination(&mut self, how: Combination, list: &'a Json, base: &Rc<str>) -> Result<Id, Misfit> {
+        let ids = self.load_list(how.keyword(), list, base)?;
+        let (mut parts, mut seen) = (Vec::new(), HashSet::new());
+        for (id, _) in
+            ids.into_iter().zip(list.items()).filter(|(_, item)| seen.insert(item.sorted().to_line()))
+        {
+            match self.nodes.get(id).map(|node| &node.kind) {
+                Some(Kind::Combined { how: Combination::All, parts: inner, implied: true })
+                    if self.is_modern && how == Combination::All =>
+                {
+                    parts.extend(inner);
+                }
+                _ => parts.push(id),
+            }
+        }
+        Ok(self.add(Kind::Combined { how, parts, implied: false }))
+    }
+
+    fn load_types(&mut self, json: &'a Json, base: &Rc<str>, parts: &mut Vec<Id>) -> Result<(), Misfit> {
+        let named = match json.get("type") {
+            Some(Json::String(name)) => BTreeSet::from([name.clone()]),
+            Some(names) => collect_names("type", names)?,
+            None => BTreeSet::new(),
+        };
+        let mut demanded = Vec::new();
+        for name in &named {
+            demanded.push(self.load_type(json, name, true, base)?);
+        }
+        if matches!(json.get("type"), Some(Json::Array(_))) {
+            demanded =
+                vec![self.add(Kind::Combined { how: Combination::Any, parts: demanded, implied: true })];
+        }
+        parts.extend(demanded);
+        for (name, limits, others) in TYPES {
+            let is_named = named.contains(name) || (name == "number" && named.contains("integer"));
+            if !is_named && limits.iter().chain(others).any(|keyword| self.get(json, keyword).is_some()) {
+                parts.push(self.load_type(json, name, false, base)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn load_type(
+        &mut self,
+        json: &'a Json,
+        name: &str,
+        is_demanded: bool,
+        base: &Rc<str>,
+    ) -> Result<Id, Misfit> {
+        let is_integer = name == "integer";
+        let Some((name, limits, _)) =
+            TYPES.into_iter().find(|row| row.0 == if is_integer { "number" } else { name })
+        else {
+            return Err(malformed(
+                "type",
+                "object, array, string, number, integer, boolean or null",
+                &Json::text(name),
+            ));
+        };
+        let mut typed = Box::new(Typed { name, is_integer, is_demanded, ..Typed::default() });
+        for keyword in limits {
+            let Some(value) = self.get(json, keyword) else { continue };
+            match (*keyword, value) {
+                ("uniqueItems" | "exclusiveMinimum" | "exclusiveMaximum", Json::Bool(_)) => {}
+                ("uniqueItems", _) => return Err(malformed(keyword, "true or false", value)),
+                (_, Json::Number(_)) => {}
+                _ => return Err(malformed(keyword, "a number", value)),
+            }
+            typed.limits.push(((*keyword).to_owned(), value.clone()));
+        }
+        match (name, json.get("pattern")) {
+            ("object", _) => self.load_object(json, &mut typed, base)?,
+            ("array", _) => self.load_array(json, &mut typed, base)?,
+            ("string", Some(Json::String(pattern))) => typed.pattern = Some(Pattern::new(pattern)),
+            ("string", Some(other)) => return Err(malformed("pattern", "a string", other)),
+            _ => {}
+        }
+        Ok(self.add(Kind::Typed(typed)))
+    }
+
+    fn load_additional(
+        &mut self,
+        json: &'a Json,
+        keyword: &str,
+        base: &Rc<str>,
+    ) -> Result<Additional, Misfit> {
+        Ok(match json.get(keyword) {
+            Some(Json::Bool(true)) => Additional::Allowed,
+            Some(Json::Bool(false)) => Additional::Forbidden,
+            _ => self.load_keyword(json, keyword, base)?.map_or(Additional::Allowed, Additional::Fitting),
+        })
+    }
+
+    fn load_object(&mut self, json: &'a Json, typed: &mut Typed, base: &Rc<str>) -> Result<(), Misfit> {
+        for keyword in
+            ["properties", "patternProperties", "dependencies", "dependentRequired", "dependentSchemas"]
+        {
+            for (name, inner) in self.get_members(json, keyword)? {
+                if keyword == "dependentRequired"
+                    || (keyword == "dependencies" && matches!(inner, Json::Array(_)))
+                {
+                    typed.dependent_required.insert(name.clone(), collect_names(keyword, inner)?);
+                    continue;
+                }
+                let id = self.load(inner, base).map_err(|misfit| misfit.in_field(name).in_field(keyword))?;
+                match keyword {
+                    "properties" => typed.properties.extend([(name.clone(), id)]),
+                    "patternProperties" => typed.pattern_properties.push((Pattern::new(name), id)),
+                    _ => typed.dependent_schemas.extend([(name.clone(), id)]),
+                }
+            }
+        }
+        typed.dependent_required.retain(|_, names| !names.is_empty());
+        if let Some(required) = json.get("required") {
+            typed.required = collect_names("required", required)?;
+        }
+        typed.property_names = self.load_keyword(json, "propertyNames", base)?;
+        typed.additional = self.load_additional(json, "additionalProperties", base)?;
+        typed.unevaluated = self.load_keyword(json, "unevaluatedProperties", base)?;
+        Ok(())
+    }
+
+    fn load_array(&mut self, json: &'a Json, typed: &mut Typed, base: &Rc<str>) -> Result<(), Misfit> {
+        match (self.get(json, "prefixItems"), json.get("items")) {
+            (Some(first), _) => {
+                typed.first_items = self.load_list("prefixItems", first, base)?;
+                typed.additional = self.load_additional(json, "items", base)?;
+            }
+            (None, Some(Json::Bool(_))) if self.is_modern => {
+                typed.additional = self.load_additional(json, "items", base)?
+            }
+            (None, Some(first @ Json::Array(_))) => {
+                typed.first_items = self.load_list("items", first, base)?;
+                typed.additional = self.load_additional(json, "additionalItems", base)?;
+            }
+            (None, _) => {
+                typed.every_item = self.load_keyword(json, "items", base)?;
+                if !self.is_modern {
+                    typed.additional = self.load_additional(json, "additionalItems", base)?;
+                }
+            }
+        }
+        typed.contains = self.load_keyword(json, "contains", base)?;
+        if self.is_modern && typed.contains.is_some() && typed.limit("minContains").is_none() {
+            typed.limits.push(("minContains".to_owned(), Json::Number("1".to_owned())));
+        }
+        typed.unevaluated = self.load_keyword(json, "unevaluatedItems", base)?;
+        Ok(())
+    }
+}
+
+impl Combination {
+    pub(super) fn keyword(self) -> &'static str {
+        match self {
+            Self::All => "allOf",
+            Self::Any => "anyOf",
+            Self::One => "oneOf",
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! What a `$ref` leads to. Nothing is fetched: other documents come from the schema's references alone.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use crate::Error;
+use crate::json::Json;
+use crate::limits::{Budget, check_name_length, shorten};
+
+/// A schema, with the URL that its own `$id` and `$ref` are relative to.
+pub type Place<'a> = (&'a Json, Rc<str>);
+
+pub struct Index<'a> {
+    /// `$id`, or `id` in draft 4.
+    id_keyword: &'static str,
+    /// Documents by their names and ids, and anchors as `URL#anchor`.
+    places: HashMap<String, Place<'a>>,
+}
+
+impl<'a> Index<'a> {
+    pub fn new(id_keyword: &'static str) -> Self {
+        Self { id_keyword, places: HashMap::new() }
+    }
+
+    pub fn add_document(&mut self, url: &str, document: &'a Json, budget: &mut Budget) -> Result<(), Error> {
+        check_name_length(url)?;
+        let url: Rc<str> = join("", url).into();
+        self.places.insert(url.to_string(), (document, url.clone()));
+        self.add_ids(document, &url, budget)
+    }
+
+    fn add_ids(&mut self, json: &'a Json, outer: &Rc<str>, budget: &mut Budget) -> Result<(), Error> {
+        let base = self.enter(json, outer)?;
+        let id = json.get_str(self.id_keyword);
+        let anchors = [
+            id.and_then(|id| Some(id.split_once('#')?.1)),
+            json.get_str("$anchor"),
+            json.get_str("$dynamicAnchor"),
+        ];
+        let anchors = anchors.into_iter().flatten().map(|anchor| format!("{base}#{anchor}"));
+        for url in anchors.chain(id.map(|_| base.to_string())) {
+            budget.spend(url.len() / 8)?;
+            self.places.entry(url).or_insert((json, outer.clone()));
+        }
+        let mut inner = json.members().iter().map(|(_, value)| value).chain(json.items());
+        inner.try_for_each(|value| self.add_ids(value, &base, budget))
+    }
+
+    /// The base URL inside `json`.
+    pub fn enter(&self, json: &Json, outer: &Rc<str>) -> Result<Rc<str>, Error> {
+        let Some(id) = json.get_str(self.id_keyword) else { return Ok(outer.clone()) };
+        let base = join(outer, id);
+        check_name_length(&base)?;
+        Ok(base.into())
+    }
+
+    pub fn find(&self, reference: &str, base: &str, budget: &mut Budget) -> Result<Place<'a>, Error> {
+        let (written, fragment) = reference.split_once('#').unwrap_or((reference, ""));
+        let url = join(base, written);
+        let Some((mut json, mut base)) =
+            self.places.get(&url).or_else(|| self.places.get(&join("", written))).cloned()
+        else {
+            if url.split_once("://").is_some_and(|(_, rest)| rest.starts_with("json-schema.org/")) {
+                return Ok((&Json::Bool(true), url.into()));
+            }
+            let written = shorten(written, 200);
+            return Err(Error(format!(
+                "$ref leads to {written}, which no reference names: register it and add one"
+            )));
+        };
+        let missing = || Error(format!("$ref leads to {}, which does not exist", shorten(reference, 200)));
+        let fragment = decode_percents(fragment);
+        if !fragment.is_empty() && !fragment.starts_with('/') {
+            return self
+                .places
+                .get(&format!("{}#{fragment}", self.enter(json, &base)?))
+                .cloned()
+                .ok_or_else(missing);
+        }
+        for step in fragment.split('/').skip(1) {
+            budget.spend(1 + json.members().len() / 256)?;
+            base = self.enter(json, &base)?;
+            let step = step.replace("~1", "/").replace("~0", "~");
+            let next = json.get(&step).or_else(|| json.items().get(step.parse::<usize>().ok()?));
+            // The original finds definitions under either keyword.
+            json =
+                next.or_else(|| json.get("definitions").filter(|_| step == "$defs")).ok_or_else(missing)?;
+        }
+        Ok((json, base))
+    }
+}
+
+/// `relative` seen from `base`, without a fragment.
+fn join(base: &str, relative: &str) -> String {
+    let relative = relative.split('#').next().unwrap_or_default();
+    if relative.is_empty() {
+        return base.to_owned();
+    }
+    if relative.split('/').next().is_some_and(|first| first.contains(':')) {
+        return relative.to_owned();
+    }
+    let mut steps: Vec<_> = base.split('/').collect();
+    // The scheme, an empty step and the host.
+    let fixed = if base.contains("://") { 3 } else { 0 };
+    steps.truncate(if relative.starts_with('/') { fixed } else { fixed.max(steps.len() - 1) });
+    for step in relative.split('/') {
+        match step {
+            "" | "." => {}
+            ".." if steps.len() > fixed && steps.last() != Some(&"..") => drop(steps.pop()),
+            step => steps.push(step),
+        }
+    }
+    steps.join("/")
+}
+
+fn decode_percents(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for part in parts {
+        let escape =
+            part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
+        let (byte, rest) = escape.unwrap_or((b'%', part));
+        bytes.push(byte);
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}

@@ -1,0 +1,126 @@
+//! The changes of a JSON Schema that break readers, under the original's names.
+
+use crate::compatibility::Rule;
+
+const ADDED: &str = "The keyword at path '{path}' is in the {reader} schema and not in the {writer} schema";
+const LOWER: &str = "The limit at path '{path}' is lower in the {reader} schema than in the {writer} schema";
+const HIGHER: &str =
+    "The limit at path '{path}' is higher in the {reader} schema than in the {writer} schema";
+const DIFFERENT: &str =
+    "The value at path '{path}' differs between the {reader} schema and the {writer} schema";
+const OTHER_TYPE: &str =
+    "The type at path '{path}' in the {reader} schema does not take all values of the {writer} schema";
+const FEWER: &str = "The {reader} schema allows less at path '{path}' than the {writer} schema";
+const MORE_DEMANDS: &str = "The {reader} schema demands more at path '{path}' than the {writer} schema";
+const NOW_REQUIRED: &str = "The property at path '{path}' is required and has no default in the {reader} schema, but the {writer} schema may leave it out";
+const ADDED_TO_OPEN: &str = "The {reader} schema restricts the property or item at path '{path}', where the open content \
+    model of the {writer} schema allows any value; it can be added only where additional ones were forbidden";
+const ADDED_UNCOVERED: &str = "The property or item at path '{path}' in the {reader} schema does not take all that the \
+    partially open content model of the {writer} schema allows there";
+const REMOVED_FROM_CLOSED: &str = "The closed content model of the {reader} schema forbids the property or item at path '{path}' of the {writer} schema";
+const REMOVED_UNCOVERED: &str = "The partially open content model of the {reader} schema does not take the property or item \
+    at path '{path}' of the {writer} schema";
+
+const fn rule(name: &'static str, sentence: &'static str) -> Rule {
+    Rule { name, sentence }
+}
+
+/// A keyword that bounds a number, and the rules against adding and tightening it.
+pub struct Bound {
+    pub keyword: &'static str,
+    pub is_upper: bool,
+    pub added: Rule,
+    pub tightened: Rule,
+}
+
+const fn upper(keyword: &'static str, added: &'static str, tightened: &'static str) -> Bound {
+    Bound { keyword, is_upper: true, added: rule(added, ADDED), tightened: rule(tightened, LOWER) }
+}
+
+const fn lower(keyword: &'static str, added: &'static str, tightened: &'static str) -> Bound {
+    Bound { keyword, is_upper: false, added: rule(added, ADDED), tightened: rule(tightened, HIGHER) }
+}
+
+pub const BOUNDS: [Bound; 12] = [
+    upper("maxLength", "MAX_LENGTH_ADDED", "MAX_LENGTH_DECREASED"),
+    lower("minLength", "MIN_LENGTH_ADDED", "MIN_LENGTH_INCREASED"),
+    upper("maximum", "MAXIMUM_ADDED", "MAXIMUM_DECREASED"),
+    lower("minimum", "MINIMUM_ADDED", "MINIMUM_INCREASED"),
+    upper("exclusiveMaximum", "EXCLUSIVE_MAXIMUM_ADDED", "EXCLUSIVE_MAXIMUM_DECREASED"),
+    lower("exclusiveMinimum", "EXCLUSIVE_MINIMUM_ADDED", "EXCLUSIVE_MINIMUM_INCREASED"),
+    upper("maxProperties", "MAX_PROPERTIES_ADDED", "MAX_PROPERTIES_DECREASED"),
+    lower("minProperties", "MIN_PROPERTIES_ADDED", "MIN_PROPERTIES_INCREASED"),
+    upper("maxItems", "MAX_ITEMS_ADDED", "MAX_ITEMS_DECREASED"),
+    lower("minItems", "MIN_ITEMS_ADDED", "MIN_ITEMS_INCREASED"),
+    upper("maxContains", "MAX_CONTAINS_ADDED", "MAX_CONTAINS_DECREASED"),
+    lower("minContains", "MIN_CONTAINS_ADDED", "MIN_CONTAINS_INCREASED"),
+];
+
+/// The rules that properties and items have alike.
+pub struct Content {
+    pub additional: &'static str,
+    pub additional_removed: Rule,
+    pub additional_narrowed: Rule,
+    pub unevaluated: &'static str,
+    pub unevaluated_removed: Rule,
+    pub unevaluated_narrowed: Rule,
+    pub removed_from_closed: Rule,
+    pub removed_uncovered: Rule,
+    pub added_uncovered: Rule,
+}
+
+pub const PROPERTIES: Content = Content {
+    additional: "additionalProperties",
+    additional_removed: rule("ADDITIONAL_PROPERTIES_REMOVED", FEWER),
+    additional_narrowed: rule("ADDITIONAL_PROPERTIES_NARROWED", FEWER),
+    unevaluated: "unevaluatedProperties",
+    unevaluated_removed: rule("UNEVALUATED_PROPERTIES_REMOVED", FEWER),
+    unevaluated_narrowed: rule("UNEVALUATED_PROPERTIES_NARROWED", FEWER),
+    removed_from_closed: rule("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", REMOVED_FROM_CLOSED),
+    removed_uncovered: rule(
+        "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+        REMOVED_UNCOVERED,
+    ),
+    added_uncovered: rule("PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", ADDED_UNCOVERED),
+};
+
+pub const ITEMS: Content = Content {
+    additional: "additionalItems",
+    additional_removed: rule("ADDITIONAL_ITEMS_REMOVED", FEWER),
+    additional_narrowed: rule("ADDITIONAL_ITEMS_NARROWED", FEWER),
+    unevaluated: "unevaluatedItems",
+    unevaluated_removed: rule("UNEVALUATED_ITEMS_REMOVED", FEWER),
+    unevaluated_narrowed: rule("UNEVALUATED_ITEMS_NARROWED", FEWER),
+    removed_from_closed: rule("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", REMOVED_FROM_CLOSED),
+    removed_uncovered: rule("ITEM_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", REMOVED_UNCOVERED),
+    added_uncovered: rule("ITEM_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", ADDED_UNCOVERED),
+};
+
+pub const SCHEMA_ADDED: Rule = rule("SCHEMA_ADDED", ADDED);
+pub const TYPE_CHANGED: Rule = rule("TYPE_CHANGED", OTHER_TYPE);
+pub const TYPE_NARROWED: Rule = rule("TYPE_NARROWED", OTHER_TYPE);
+pub const PATTERN_ADDED: Rule = rule("PATTERN_ADDED", ADDED);
+pub const PATTERN_CHANGED: Rule = rule("PATTERN_CHANGED", DIFFERENT);
+pub const MULTIPLE_ADDED: Rule = rule("MULTIPLE_OF_ADDED", ADDED);
+pub const MULTIPLE_EXPANDED: Rule = rule("MULTIPLE_OF_EXPANDED", HIGHER);
+pub const MULTIPLE_CHANGED: Rule = rule("MULTIPLE_OF_CHANGED", DIFFERENT);
+pub const UNIQUE_ADDED: Rule = rule("UNIQUE_ITEMS_ADDED", ADDED);
+pub const ENUM_NARROWED: Rule = rule("ENUM_ARRAY_NARROWED", FEWER);
+pub const ENUM_CHANGED: Rule = rule("ENUM_ARRAY_CHANGED", DIFFERENT);
+pub const NOT_EXTENDED: Rule = rule("NOT_TYPE_EXTENDED", FEWER);
+pub const COMBINATION_CHANGED: Rule = rule("COMBINED_TYPE_CHANGED", OTHER_TYPE);
+pub const PARTS_CHANGED: Rule = rule("COMBINED_TYPE_SUBSCHEMAS_CHANGED", OTHER_TYPE);
+pub const PRODUCT_EXTENDED: Rule = rule("PRODUCT_TYPE_EXTENDED", MORE_DEMANDS);
+pub const SUM_NARROWED: Rule = rule("SUM_TYPE_NARROWED", FEWER);
+pub const REQUIRED_ADDED: Rule = rule("REQUIRED_ATTRIBUTE_ADDED", NOW_REQUIRED);
+pub const REQUIRED_ADDED_TO_UNOPEN: Rule =
+    rule("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", NOW_REQUIRED);
+pub const REQUIRED_ADDED_TO_OPEN: Rule = rule("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", NOW_REQUIRED);
+pub const DEFAULTED_ADDED_TO_OPEN: Rule =
+    rule("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
+pub const OPTIONAL_ADDED_TO_OPEN: Rule = rule("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
+pub const ITEM_ADDED_TO_OPEN: Rule = rule("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
+pub const DEPENDENCY_ADDED: Rule = rule("DEPENDENCY_ARRAY_ADDED", ADDED);
+pub const DEPENDENCY_EXTENDED: Rule = rule("DEPENDENCY_ARRAY_EXTENDED", MORE_DEMANDS);
+pub const DEPENDENCY_CHANGED: Rule = rule("DEPENDENCY_ARRAY_CHANGED", DIFFERENT);
+pub const DEPENDENCY_SCHEMA_ADDED: Rule = rule("DEPENDENCY_SCHEMA_ADDED", ADDED);

@@ -1,0 +1,202 @@
+//! Avro, JSON Schema and Protobuf as a schema registry sees them: the text that it stores, the changes that
+//! break readers, and records as JSON. No I/O.
+//!
+//! Every input is bounded in depth and size, so that no schema and no record ends the program.
+
+mod avro;
+mod binary;
+mod compatibility;
+mod decimal;
+mod json;
+mod json_schema;
+mod limits;
+mod misfit;
+mod protobuf;
+pub mod wire;
+
+use std::fmt;
+
+pub use compatibility::{
+    Level, describe_incompatibility, find_incompatibilities, find_lenient_incompatibilities,
+};
+
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Format {
+    /// What a registry assumes if `schemaType` is absent.
+    #[default]
+    Avro,
+    /// JSON Schema.
+    Json,
+    /// Protocol Buffers.
+    Protobuf,
+}
+
+impl Format {
+    /// Every format.
+    pub const ALL: [Self; 3] = [Self::Json, Self::Protobuf, Self::Avro];
+
+    /// Its `schemaType`: `AVRO`, `JSON` or `PROTOBUF`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Json => "JSON",
+            Self::Protobuf => "PROTOBUF",
+        }
+    }
+
+    /// The format with this `schemaType`, in any case.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name))
+    }
+}
+
+/// Why a schema or a record was refused, as a sentence for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error(pub String);
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// A schema that another one refers to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reference {
+    /// The `name` of the reference: Avro's full name, the path of Protobuf's `import`, the URL in a `$ref`.
+    pub name: String,
+    /// The text of the schema that it leads to.
+    pub text: String,
+}
+
+/// A parsed schema, with all that it refers to. `Send` and `Sync`; share it in an `Arc`.
+#[derive(Debug)]
+pub struct Schema {
+    text: String,
+    parsed: Parsed,
+}
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(avro::Schema),
+    Json(json_schema::Schema),
+    Protobuf(protobuf::Schema),
+}
+
+impl Schema {
+    /// Parses `text`. `references` has those of references, too, each before the schemas that use it.
+    ///
+    /// Protobuf may be a `.proto` file or a `FileDescriptorProto` in Base64, which is what most serialisers
+    /// send. Google's and Confluent's well-known files need no reference.
+    pub fn parse(format: Format, text: &str, references: &[Reference]) -> Result<Self, Error> {
+        let text = text.trim_start_matches('\u{feff}');
+        if text.trim().is_empty() {
+            return Err(Error("the schema is empty".to_owned()));
+        }
+        let (text, parsed) = match format {
+            Format::Avro => {
+                let schema = avro::Schema::parse(text, references)?;
+                (schema.print(false), Parsed::Avro(schema))
+            }
+            Format::Json => {
+                let schema = json_schema::Schema::parse(text, references)?;
+                (schema.print(false), Parsed::Json(schema))
+            }
+            Format::Protobuf => {
+                let schema = protobuf::Schema::parse(text, references)?;
+                (schema.print(false), Parsed::Protobuf(schema))
+            }
+        };
+        Ok(Self { text, parsed })
+    }
+
+    /// Its language.
+    pub fn format(&self) -> Format {
+        match self.parsed {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Json(_) => Format::Json,
+            Parsed::Protobuf(_) => Format::Protobuf,
+        }
+    }
+
+    /// The text that a registry stores and answers: the original's `canonicalString()`. Two schemas are the
+    /// same if this, their format and their references are.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// The text that a registry stores for `normalize=true`.
+    pub fn normalized_text(&self) -> String {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.print(true),
+            Parsed::Json(schema) => schema.print(true),
+            Parsed::Protobuf(schema) => schema.print(true),
+        }
+    }
+
+    /// The text for a request's `format=`: Protobuf's `serialized` (Base64 of the descriptor, which
+    /// serialisers ask for) and `ignore_extensions`, Avro's `resolved`. `None` if [`Self::text`] is the answer.
+    pub fn formatted_text(&self, format: &str) -> Option<String> {
+        match (&self.parsed, format.to_ascii_lowercase().as_str()) {
+            (Parsed::Avro(schema), "resolved") => Some(schema.print_resolved()),
+            (Parsed::Protobuf(schema), "serialized") => Some(schema.serialize()),
+            (Parsed::Protobuf(schema), "ignore_extensions") => Some(schema.print_without_extensions()),
+            _ => None,
+        }
+    }
+
+    /// The full name of the record, the title, or the full name of the first message.
+    pub fn name(&self) -> Option<&str> {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.name(),
+            Parsed::Json(schema) => schema.title(),
+            Parsed::Protobuf(schema) => schema.first_message(),
+        }
+    }
+
+    /// Refuses an Avro schema with a default that does not fit its field. [`Self::parse`] takes it, since
+    /// registries hold such schemas; the original checks this for a new one.
+    pub fn check_defaults(&self) -> Result<(), Error> {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.check_defaults(),
+            Parsed::Json(_) | Parsed::Protobuf(_) => Ok(()),
+        }
+    }
+
+    /// A record's payload, which is what [`wire::split`] leaves after the id, as one line of JSON.
+    ///
+    /// Fields keep the schema's order, unions have no wrapper, and times, decimals and UUIDs are as people
+    /// write them. Protobuf follows its JSON mapping, with the field names of the schema.
+    pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.decode(payload),
+            Parsed::Json(_) => json_schema::decode(payload),
+            Parsed::Protobuf(schema) => schema.decode(payload),
+        }
+    }
+
+    /// JSON as a whole key or value: magic byte, `id` and payload. Takes what [`Self::decode`] gives, and
+    /// Avro's own JSON encoding. `message` chooses a message of a Protobuf file other than its first.
+    pub fn encode(&self, id: i32, json: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
+        let value = json::Json::parse(json).map_err(|error| Error(format!("not JSON: {error}")))?;
+        let mut record = wire::prefix(id).to_vec();
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.encode(&value, &mut record)?,
+            Parsed::Json(schema) => schema.encode(&value, &mut record)?,
+            Parsed::Protobuf(schema) => schema.encode(&value, message, &mut record)?,
+        }
+        Ok(record)
+    }
+}
+
+/// A stored text on many lines, for people and for comparing versions line by line. Text that does not parse
+/// comes back as it is.
+pub fn indent(format: Format, text: &str) -> String {
+    match (format, json::Json::parse(text)) {
+        (Format::Avro | Format::Json, Ok(value)) => value.to_indented(),
+        _ => text.to_owned(),
+    }
+}

@@ -1,0 +1,76 @@
+//! Why a value does not fit its schema, and where.
+
+use crate::Error;
+use crate::json::Json;
+use crate::limits::shorten;
+
+pub struct Misfit {
+    /// Such as `.items[0].price`. It grows at the front, while the error is passed up.
+    path: String,
+    problem: String,
+}
+
+impl Misfit {
+    pub fn new(problem: String) -> Self {
+        Self { path: String::new(), problem }
+    }
+
+    pub fn expected(what: &str, found: &Json) -> Self {
+        let found = match found {
+            Json::Array(_) => "an array".to_owned(),
+            Json::Object(_) => "an object".to_owned(),
+            Json::String(text) => format!("{:?}", shorten(text, 60)),
+            Json::Number(text) => shorten(text, 60),
+            Json::Null | Json::Bool(_) => found.to_line(),
+        };
+        Self::new(format!("expected {what}, found {found}"))
+    }
+
+    pub fn unknown_field<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Self {
+        Self::new(format!("the schema has no such field; it has {}", list(known))).in_field(name)
+    }
+
+    pub fn missing_field(name: &str) -> Self {
+        Self::new("this field is required".to_owned()).in_field(name)
+    }
+
+    pub fn in_field(mut self, name: &str) -> Self {
+        self.path = format!(".{}{}", shorten(name, 100), self.path);
+        self
+    }
+
+    pub fn in_item(mut self, index: usize) -> Self {
+        self.path = format!("[{index}]{}", self.path);
+        self
+    }
+
+    /// How far inside the value it is. Of the branches of a union, the one that got furthest was meant.
+    pub fn reach(&self) -> usize {
+        self.path.matches(['.', '[']).count()
+    }
+}
+
+impl From<Error> for Misfit {
+    fn from(error: Error) -> Self {
+        Self::new(error.0)
+    }
+}
+
+impl From<Misfit> for Error {
+    fn from(Misfit { path, problem }: Misfit) -> Self {
+        match path.strip_prefix('.').unwrap_or(&path) {
+            "" => Self(problem),
+            path => Self(format!("{}: {problem}", shorten(path, 300))),
+        }
+    }
+}
+
+/// The first names, for a message.
+pub fn list<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
+    let first: Vec<_> = names.by_ref().take(20).map(|name| shorten(name, 100)).collect();
+    match (first.join(", "), names.next()) {
+        (text, Some(_)) => text + ", ...",
+        (text, None) if text.is_empty() => "none".to_owned(),
+        (text, None) => text,
+    }
+}

@@ -1,0 +1,105 @@
+//! Gives each field the type that its name means.
+
+use std::collections::HashMap;
+
+use super::source::Source;
+use super::{Field, Kind, Schema, qualify, well_known};
+use crate::limits::shorten;
+use crate::{Error, Reference};
+
+impl Schema {
+    pub fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
+        let mut schema = Self::default();
+        for Reference { name, text } in references {
+            let file = schema.add_file(text).map_err(|error| Error(format!("reference {name}: {error}")))?;
+            schema.others.push((name.clone(), file.scope));
+        }
+        let first_own = schema.messages.len();
+        let mut file = schema.add_file(text)?;
+        schema.link_fields(&file.package, &mut [], &mut file.scope.extensions)?;
+        for (name, _) in
+            file.services.iter().flat_map(|service| &service.methods).flat_map(|method| &method.messages)
+        {
+            schema.require_type(&file.package, name)?;
+        }
+        // Well-known files are added while this runs.
+        let mut id = 0;
+        while let Some(message) = schema.messages.get_mut(id) {
+            let name = message.name.clone();
+            let (mut fields, mut extensions) =
+                (std::mem::take(&mut message.fields), std::mem::take(&mut message.scope.extensions));
+            let linked = schema.link_fields(&name, &mut fields, &mut extensions);
+            if let Some(message) = schema.messages.get_mut(id) {
+                (message.fields, message.scope.extensions) = (fields, extensions);
+            }
+            // A reference was checked when it was registered.
+            if id >= first_own {
+                linked?;
+            }
+            id += 1;
+        }
+        if file.imports.iter().any(|(path, _)| path == "confluent/meta.proto") {
+            let names = ["file", "message", "field", "enum", "enum_value"];
+            schema.extensions.extend(names.map(|name| (format!("confluent.{name}_meta"), false)));
+        }
+        schema.file = file;
+        // A descriptor can hold what no file can, and then every later reader of the registry would fail.
+        if !text.contains(['{', ';']) {
+            Source::parse(&schema.print(false))?;
+        }
+        Ok(schema)
+    }
+
+    /// Links all that it can, also after one that it cannot.
+    fn link_fields(
+        &mut self,
+        scope: &str,
+        fields: &mut [Field],
+        extensions: &mut [(String, Field)],
+    ) -> Result<(), Error> {
+        let mut result =
+            extensions.iter().try_for_each(|(extended, _)| self.require_type(scope, extended).map(drop));
+        let all = fields.iter_mut().chain(extensions.iter_mut().map(|(_, field)| field));
+        for field in all.filter(|field| field.kind == Kind::Unknown) {
+            match self.require_type(scope, &field.type_name) {
+                Ok(kind) => field.kind = kind,
+                Err(error) => result = result.and(Err(error)),
+            }
+            if let Kind::Message(id) = field.kind
+                && let Some(group) = self.messages.get_mut(id).filter(|_| field.is_group)
+            {
+                // Printed inside its field, so it has to be the one that `group` declares there.
+                field.is_group =
+                    !group.is_implied && group.name == qualify(scope, super::short_name(&field.type_name));
+                group.is_implied |= field.is_group;
+            }
+        }
+        result
+    }
+
+    fn require_type(&mut self, scope: &str, name: &str) -> Result<Kind, Error> {
+        if resolve(&self.types, scope, name).is_none()
+            && let Some(text) = candidates(scope, name).find_map(|full| well_known::find_file(&full))
+        {
+            self.add_file(&text)?;
+        }
+        resolve(&self.types, scope, name).map(|(_, kind)| *kind).ok_or_else(|| {
+            let name = shorten(name, 200);
+            Error(format!(
+                "Could not resolve type {name}: define it, or add a reference to the file that does"
+            ))
+        })
+    }
+}
+
+/// The full names that `name` can mean inside `scope`, the innermost first.
+fn candidates<'a>(scope: &'a str, name: &'a str) -> impl Iterator<Item = String> {
+    let (scope, name) = name.strip_prefix('.').map_or((scope, name), |name| ("", name));
+    let outer =
+        |scope: &&'a str| (!scope.is_empty()).then(|| scope.rsplit_once('.').map_or("", |(outer, _)| outer));
+    std::iter::successors(Some(scope), outer).map(move |scope| qualify(scope, name))
+}
+
+pub fn resolve<'a, T>(names: &'a HashMap<String, T>, scope: &str, name: &str) -> Option<(&'a String, &'a T)> {
+    candidates(scope, name).find_map(|full| names.get_key_value(&full))
+}

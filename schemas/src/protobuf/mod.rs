@@ -1,0 +1,239 @@
+//! Protocol Buffers. A schema arrives as a `.proto` file or as a descriptor, and is stored as a file.
+
+mod compare;
+mod decode;
+mod encode;
+mod link;
+mod options;
+mod print;
+mod raw;
+mod read;
+mod serialize;
+mod source;
+mod well_known;
+
+use std::collections::HashMap;
+
+pub use compare::compare;
+
+use options::Options;
+
+/// The highest number of a field.
+const MAX_NUMBER: i32 = (1 << 29) - 1;
+
+/// A file with all types that it can name.
+#[derive(Debug, Default)]
+pub struct Schema {
+    file: File,
+    /// Of every file. Those of others come first, then this file's, then well-known ones.
+    messages: Vec<Message>,
+    enums: Vec<Enum>,
+    /// Messages and enums by their full names.
+    types: HashMap<String, Kind>,
+    /// The full names of extensions, and whether each is repeated.
+    extensions: HashMap<String, bool>,
+    /// Files that `file` does not import, but whose types it may pass on with `import public`.
+    others: Vec<(String, Scope)>,
+}
+
+#[derive(Debug, Default)]
+struct File {
+    /// `None` for a file that does not say, which is proto2.
+    syntax: Option<String>,
+    package: String,
+    /// Each with whether it is public.
+    imports: Vec<(String, bool)>,
+    options: Options,
+    scope: Scope,
+    services: Vec<Service>,
+}
+
+/// What a file or a message declares.
+#[derive(Debug, Default)]
+struct Scope {
+    messages: Vec<usize>,
+    enums: Vec<usize>,
+    /// Each with the name of the message that it extends.
+    extensions: Vec<(String, Field)>,
+}
+
+#[derive(Debug, Default)]
+struct Message {
+    /// With its package and the messages around it.
+    name: String,
+    package: String,
+    is_proto3: bool,
+    is_map_entry: bool,
+    /// A map's entry or a group, which the text has no `message` for.
+    is_implied: bool,
+    fields: Vec<Field>,
+    oneofs: Vec<(String, Options)>,
+    /// One list for each statement.
+    reserved: Vec<Vec<Reserved>>,
+    extension_ranges: Vec<Vec<Reserved>>,
+    options: Options,
+    scope: Scope,
+}
+
+#[derive(Debug)]
+struct Field {
+    name: String,
+    number: i32,
+    /// As it is written: `None` in a oneof, and for most fields of proto3.
+    label: Option<Label>,
+    kind: Kind,
+    /// As it is written.
+    type_name: String,
+    is_group: bool,
+    oneof: Option<usize>,
+    default: Option<String>,
+    json_name: Option<String>,
+    options: Options,
+}
+
+/// With the numbers that descriptors use.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Label {
+    Optional = 1,
+    Required = 2,
+    Repeated = 3,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Scalar(Scalar),
+    Message(usize),
+    Enum(usize),
+    /// Until the files are linked, and afterwards only in references.
+    Unknown,
+}
+
+/// With the numbers that descriptors use.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Scalar {
+    Double = 1,
+    Float = 2,
+    Int64 = 3,
+    Uint64 = 4,
+    Int32 = 5,
+    Fixed64 = 6,
+    Fixed32 = 7,
+    Bool = 8,
+    String = 9,
+    Bytes = 12,
+    Uint32 = 13,
+    Sfixed32 = 15,
+    Sfixed64 = 16,
+    Sint32 = 17,
+    Sint64 = 18,
+}
+
+const SCALARS: [(Scalar, &str); 15] = [
+    (Scalar::Double, "double"),
+    (Scalar::Float, "float"),
+    (Scalar::Int64, "int64"),
+    (Scalar::Uint64, "uint64"),
+    (Scalar::Int32, "int32"),
+    (Scalar::Fixed64, "fixed64"),
+    (Scalar::Fixed32, "fixed32"),
+    (Scalar::Bool, "bool"),
+    (Scalar::String, "string"),
+    (Scalar::Bytes, "bytes"),
+    (Scalar::Uint32, "uint32"),
+    (Scalar::Sfixed32, "sfixed32"),
+    (Scalar::Sfixed64, "sfixed64"),
+    (Scalar::Sint32, "sint32"),
+    (Scalar::Sint64, "sint64"),
+];
+
+#[derive(Clone, Debug)]
+enum Reserved {
+    /// The first and the last.
+    Numbers(i32, i32),
+    Name(String),
+}
+
+#[derive(Debug, Default)]
+struct Enum {
+    name: String,
+    values: Vec<(String, i32, Options)>,
+    reserved: Vec<Vec<Reserved>>,
+    options: Options,
+}
+
+#[derive(Debug)]
+struct Service {
+    name: String,
+    methods: Vec<Method>,
+    options: Options,
+}
+
+#[derive(Debug)]
+struct Method {
+    name: String,
+    /// The request and the response, each with whether it is a stream.
+    messages: [(String, bool); 2],
+    options: Options,
+}
+
+impl Schema {
+    pub fn first_message(&self) -> Option<&str> {
+        self.declared(self.record_scope()).next().map(|message| message.name.as_str())
+    }
+
+    /// What message indexes count from: the file, or what it passes on if it has no message of its own.
+    fn record_scope(&self) -> &Scope {
+        let passed_on = || {
+            let (path, _) = self.file.imports.iter().find(|(_, is_public)| *is_public)?;
+            self.others.iter().find(|(name, _)| name == path).map(|(_, scope)| scope)
+        };
+        passed_on().filter(|_| self.file.scope.messages.is_empty()).unwrap_or(&self.file.scope)
+    }
+
+    fn messages_of<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Message> {
+        scope.messages.iter().filter_map(|id| self.messages.get(*id))
+    }
+
+    /// The messages that the text declares, which are those that message indexes count.
+    fn declared<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Message> {
+        self.messages_of(scope).filter(|message| !message.is_implied)
+    }
+
+    fn enums_of<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Enum> {
+        scope.enums.iter().filter_map(|id| self.enums.get(*id))
+    }
+
+    fn message(&self, kind: Kind) -> Option<&Message> {
+        if let Kind::Message(id) = kind { self.messages.get(id) } else { None }
+    }
+
+    fn enumeration(&self, kind: Kind) -> Option<&Enum> {
+        if let Kind::Enum(id) = kind { self.enums.get(id) } else { None }
+    }
+
+    /// The key and the value, if `field` is a map.
+    fn map_of(&self, field: &Field) -> Option<&[Field; 2]> {
+        self.message(field.kind).filter(|entry| entry.is_map_entry)?.fields.as_slice().try_into().ok()
+    }
+
+    /// The name of a type with a leading dot, or of a scalar.
+    fn full_type_name(&self, field: &Field) -> String {
+        let name = self.message(field.kind).map(|message| &message.name);
+        name.or(self.enumeration(field.kind).map(|enumeration| &enumeration.name))
+            .map_or_else(|| field.type_name.clone(), |name| format!(".{name}"))
+    }
+}
+
+impl Field {
+    fn is_repeated(&self) -> bool {
+        self.label == Some(Label::Repeated)
+    }
+}
+
+fn short_name(full: &str) -> &str {
+    full.rsplit('.').next().unwrap_or(full)
+}
+
+fn qualify(scope: &str, name: &str) -> String {
+    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
+}

@@ -1,0 +1,159 @@
+//! The wire format without a schema: numbered values. Records and descriptors are both made of it.
+
+use crate::Error;
+use crate::binary::{Reader, put_varint};
+use crate::limits::check_depth;
+
+#[derive(Clone, Copy)]
+pub enum Value<'a> {
+    Varint(u64),
+    Fixed64(u64),
+    Fixed32(u32),
+    /// Also what is between the ends of a group.
+    Bytes(&'a [u8]),
+}
+
+pub const VARINT: u64 = 0;
+pub const FIXED64: u64 = 1;
+pub const BYTES: u64 = 2;
+pub const GROUP_START: u64 = 3;
+pub const GROUP_END: u64 = 4;
+pub const FIXED32: u64 = 5;
+
+/// The values of one message, in their order.
+#[derive(Default)]
+pub struct Raw<'a>(pub Vec<(i32, Value<'a>)>);
+
+impl<'a> Raw<'a> {
+    pub fn parse(bytes: &'a [u8]) -> Result<Self, Error> {
+        let (mut input, mut values) = (Reader(bytes), Vec::new());
+        while !input.0.is_empty() {
+            let tag = input.varint()?;
+            let number = i32::try_from(tag >> 3).ok().filter(|number| *number > 0);
+            values.push((number.ok_or_else(malformed)?, read_value(&mut input, tag & 7, 0)?));
+        }
+        Ok(Self(values))
+    }
+
+    pub fn all(&self, number: i32) -> impl Iterator<Item = Value<'a>> {
+        self.0.iter().filter(move |(candidate, _)| *candidate == number).map(|(_, value)| *value)
+    }
+
+    pub fn integer(&self, number: i32) -> Option<u64> {
+        self.all(number).last().map(Value::bits)
+    }
+
+    pub fn int32(&self, number: i32) -> Option<i32> {
+        self.integer(number).map(|bits| low_half(bits).cast_signed())
+    }
+
+    pub fn flag(&self, number: i32) -> bool {
+        self.integer(number).is_some_and(|bits| bits != 0)
+    }
+
+    pub fn bytes(&self, number: i32) -> Option<&'a [u8]> {
+        self.all(number).last().map(Value::bytes)
+    }
+
+    pub fn text(&self, number: i32) -> Option<String> {
+        self.all(number).last().map(Value::text)
+    }
+
+    pub fn messages(&self, number: i32) -> Result<Vec<Self>, Error> {
+        self.all(number).map(|value| Self::parse(value.bytes())).collect()
+    }
+
+    /// An empty one if it is absent.
+    pub fn message(&self, number: i32) -> Result<Self, Error> {
+        Self::parse(self.bytes(number).unwrap_or_default())
+    }
+}
+
+impl<'a> Value<'a> {
+    pub fn bits(self) -> u64 {
+        match self {
+            Self::Varint(bits) | Self::Fixed64(bits) => bits,
+            Self::Fixed32(bits) => bits.into(),
+            Self::Bytes(_) => 0,
+        }
+    }
+
+    pub fn bytes(self) -> &'a [u8] {
+        if let Self::Bytes(bytes) = self { bytes } else { &[] }
+    }
+
+    pub fn text(self) -> String {
+        String::from_utf8_lossy(self.bytes()).into_owned()
+    }
+
+    pub fn wire_type(self) -> u64 {
+        match self {
+            Self::Varint(_) => VARINT,
+            Self::Fixed64(_) => FIXED64,
+            Self::Fixed32(_) => FIXED32,
+            Self::Bytes(_) => BYTES,
+        }
+    }
+
+    /// Without a tag, as in a packed field.
+    pub fn put_bare(self, out: &mut Vec<u8>) {
+        match self {
+            Self::Varint(bits) => put_varint(out, bits),
+            Self::Fixed64(bits) => out.extend(bits.to_le_bytes()),
+            Self::Fixed32(bits) => out.extend(bits.to_le_bytes()),
+            Self::Bytes(bytes) => {
+                put_varint(out, bytes.len() as u64);
+                out.extend(bytes);
+            }
+        }
+    }
+
+    pub fn put(self, out: &mut Vec<u8>, number: i32) {
+        put_tag(out, number, self.wire_type());
+        self.put_bare(out);
+    }
+}
+
+pub fn low_half(bits: u64) -> u32 {
+    (bits & 0xffff_ffff) as u32
+}
+
+fn malformed() -> Error {
+    Error("the data is not Protobuf".to_owned())
+}
+
+pub fn read_value<'a>(input: &mut Reader<'a>, wire_type: u64, depth: usize) -> Result<Value<'a>, Error> {
+    check_depth(depth)?;
+    Ok(match wire_type {
+        VARINT => Value::Varint(input.varint()?),
+        FIXED64 => Value::Fixed64(u64::from_le_bytes(input.array()?)),
+        FIXED32 => Value::Fixed32(u32::from_le_bytes(input.array()?)),
+        BYTES => {
+            let length = input.varint()?;
+            Value::Bytes(input.take(length)?)
+        }
+        GROUP_START => {
+            let start = input.0;
+            loop {
+                let inside = start.get(..start.len() - input.0.len()).unwrap_or_default();
+                match input.varint()? & 7 {
+                    GROUP_END => break Value::Bytes(inside),
+                    inner => read_value(input, inner, depth + 1)?,
+                };
+            }
+        }
+        _ => return Err(malformed()),
+    })
+}
+
+pub fn put_tag(out: &mut Vec<u8>, number: i32, wire_type: u64) {
+    put_varint(out, u64::from(number.cast_unsigned()) << 3 | wire_type);
+}
+
+pub fn put_integer(out: &mut Vec<u8>, number: i32, value: i64) {
+    Value::Varint(value.cast_unsigned()).put(out, number);
+}
+
+pub fn put_bytes(out: &mut Vec<u8>, number: i32, bytes: &[u8]) {
+    Value::Bytes(bytes).put(out, number);
+}

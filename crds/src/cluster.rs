@@ -5,6 +5,7 @@
 mod object_storage;
 mod pod;
 mod pools;
+mod schema_registry;
 mod upgrade;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use crate::{
 pub use object_storage::{ObjectStorage, Origin};
 pub use pod::{PodOptions, PodPart};
 pub use pools::Pool;
+pub use schema_registry::SchemaRegistry;
 pub use upgrade::{Upgrade, Window};
 
 /// Most brokers that one KafkaCluster may have.
@@ -133,6 +135,9 @@ pub struct KafkaClusterSpec {
     /// are not. Switching it on or off restarts the brokers one by one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zookeeper: Option<ZooKeeper>,
+    /// With {} brokers serve a schema registry at the Service <name>-bootstrap. A change restarts them one by one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_registry: Option<SchemaRegistry>,
     /// CPU and memory of each broker's container. Left out: it requests 100m and 128Mi, and has no limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
@@ -181,6 +186,7 @@ impl KafkaClusterSpec {
             authorization: None,
             quotas: None,
             zookeeper: None,
+            schema_registry: None,
             resources: None,
             pod: PodOptions::default(),
             image: None,
@@ -295,6 +301,9 @@ pub struct KafkaClusterStatus {
     /// Where clients connect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listeners: Vec<ListenerStatus>,
+    /// What clients take as schema.registry.url, where spec.schemaRegistry is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_registry_url: Option<String>,
     /// Topics of this cluster.
     #[serde(default)]
     pub topics: i32,

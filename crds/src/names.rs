@@ -141,5 +141,7 @@ pub const KAFKA_PORT: u16 = 9092;
 pub const INTERNAL_PORT: u16 = 9091;
 /// Port on which brokers answer ZooKeeper's clients, where they do.
 pub const ZOOKEEPER_PORT: u16 = 2181;
+/// Port of the schema registry, unless another is named.
+pub const SCHEMAS_PORT: u16 = 8081;
 /// Port of probes and metrics.
 pub const HTTP_PORT: u16 = 9404;

@@ -37,7 +37,7 @@ pub use kind::{Range, SettingType};
 pub use offset_reset::OffsetReset;
 pub use refused::{REFUSED, Refusal};
 pub(crate) use schema::{broker_config_schema, groups_config_schema, own_config_schema, topic_config_schema};
-pub use topic::TOPIC_SETTINGS;
+pub use topic::{RECORD_NAME_STRATEGY, TOPIC_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY, TOPIC_SETTINGS};
 pub use usual::usual;
 
 /// Longest value of a setting, in bytes: Kafka's limit, too.
@@ -62,7 +62,7 @@ pub struct Setting {
     pub effect: Effect,
     /// Of a topic's or group's setting: the broker settings that give its default, the first that is set wins.
     pub synonyms: &'static [Synonym],
-    /// Whether Kafka leaves it out of its documentation, and shows it only where it is set.
+    /// Whether Kafka leaves it out of its documentation, or lacks it: it is shown only where it is set.
     pub is_internal: bool,
 }
 

@@ -24,26 +24,28 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Namespace, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use milena_controller::TopicIdUse;
 use milena_crds::credentials::UserCredentials;
-use milena_crds::{KafkaTopic, KafkaUser, names};
+use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
 use tokio::time::sleep;
 
 use crate::api::within;
 use crate::context::Context;
 use crate::error::Error;
+use crate::watch::ObjectName;
 use crate::world::{Handle, World};
 use labels::LabelWatch;
-use permit::{Permit, Policy};
+use permit::{Labelled, Namespaces, Permit, Policy};
 use plan::Scene;
 use register::Books;
 use secret::Handouts;
 use write::{Outcome, Writer};
 
+pub use plan::Refusal;
 pub use register::Register;
 
 /// A round looks at every original of a cluster: what comes within this time is looked at together.
@@ -69,6 +71,36 @@ pub async fn run(world: Arc<World>, context: Context) {
             };
             tokio::spawn(task.run());
         }
+    }
+}
+
+/// Why the cluster of that name takes no objects of a namespace, whose labels are read now where they count.
+///
+/// # Errors
+/// When the API server does not answer.
+pub async fn refuse_namespace(
+    context: &Context,
+    name: &ObjectName,
+    cluster: Option<Arc<KafkaCluster>>,
+    namespace: &str,
+) -> Result<Option<Refusal>, Error> {
+    let (policy, mut known) =
+        (Policy::new(name.clone(), cluster, context.scope.clone()), Namespaces::default());
+    if policy.has_selector() && namespace != name.0 {
+        match within(Api::<Namespace>::all(context.client.clone()).get_metadata(namespace)).await {
+            Ok(found) => {
+                let found =
+                    Labelled { labels: found.metadata.labels.unwrap_or_default(), ..Labelled::default() };
+                known.all.insert(namespace.to_owned(), Arc::new(found));
+            }
+            Err(Error::Refused(_)) => known.are_hidden = true,
+            Err(error) => return Err(error),
+        }
+    }
+    match policy.permit(namespace, &known) {
+        Permit::Allowed => Ok(None),
+        Permit::Denied(refusal) | Permit::NoCluster(refusal) | Permit::Unknown(refusal) => Ok(Some(refusal)),
+        Permit::NoNamespace => Err(Error::NotFound),
     }
 }
 

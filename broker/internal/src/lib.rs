@@ -13,6 +13,7 @@ pub mod keys;
 pub mod known_states;
 pub mod log_ends;
 pub mod mirrors;
+pub mod schemas;
 pub mod tls;
 pub mod usage;
 
@@ -24,8 +25,9 @@ pub use keys::{KeyPair, PublicKey};
 pub use tls::Tls;
 
 /// What a broker of this release can do, as its Lease says: from 2 on it answers [`disk_topics`], from 3 on it keeps the logs
-/// of deleted topics, from 4 on it answers [`usage`], from 5 on it follows [`mirrors`]. Brokers of the first release say nothing, and understand the other questions.
-pub const VERSION: u32 = 5;
+/// of deleted topics, from 4 on it answers [`usage`], from 5 on it follows [`mirrors`], from 6 on it answers [`schemas`].
+/// Brokers of the first release say nothing, and understand the other questions.
+pub const VERSION: u32 = 6;
 
 /// A question of an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]

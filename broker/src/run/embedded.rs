@@ -5,6 +5,7 @@ mod fleet;
 mod kafka_listeners;
 mod listeners;
 mod mirrors;
+mod schema_objects;
 
 use std::{
     collections::BTreeSet,
@@ -69,6 +70,7 @@ pub async fn run(cli: Cli) -> Result<(), String> {
     let embedded = Arc::new(open_cluster(main_path, main)?);
     embedded.set_first_broker(first_id);
     let secrets = listeners::secrets(&manifests);
+    let schema_objects = schema_objects::among(&manifests);
     let adopted = prepare_objects(&embedded, &first, manifests)?;
     let brokers = number_of_brokers(&cli, &embedded)?;
     check_racks(&cli, brokers)?;
@@ -121,6 +123,10 @@ pub async fn run(cli: Cli) -> Result<(), String> {
     let running = start_all(&cli, &embedded, &values, dirs, listeners, adopted).await?;
     let mut fleet = Fleet::new(cli.clone(), embedded.clone(), values, running);
     serve_http(http, fleet.probed());
+    if let Err(refusal) = schema_objects::register(schema_objects, &fleet.probed()).await {
+        fleet.stop_all().await;
+        return Err(refusal);
+    }
     greet(&cli, &embedded, first_id, brokers, &(listening + &tell_page(page)));
     if let Some(listener) = for_zookeeper {
         let serving = fleet.serving();

@@ -19,7 +19,7 @@ impl Scene {
         let port = free_ports(1);
         let process = self.start_process(port);
         let lease = self.registered_in("demo-1", 1).await;
-        assert_eq!(lease.annotations()[names::INTERNAL_VERSION], "5");
+        assert_eq!(lease.annotations()[names::INTERNAL_VERSION], "6");
         self.make("weighed", "demo", None).await;
         let topics = self.api::<KafkaTopic>();
         let two = kube::api::Patch::Merge(serde_json::json!({ "spec": { "partitions": 2 } }));

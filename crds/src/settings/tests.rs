@@ -12,7 +12,8 @@ fn tables_are_sorted_and_explain_themselves() {
             assert!(setting.doc.ends_with('.'), "{}", setting.name);
         }
     }
-    assert_eq!(TOPIC_SETTINGS.len(), 37, "so many has Kafka 4.4");
+    let of_kafka = TOPIC_SETTINGS.iter().filter(|setting| !setting.name.starts_with("confluent."));
+    assert_eq!(of_kafka.count(), 37, "so many has Kafka 4.4");
 }
 
 #[test]

@@ -1,9 +1,19 @@
-//! Every setting of topics in Kafka 4.4, sorted by name.
+//! Every setting of topics in Kafka 4.4, and Confluent's for topics that demand schemas, sorted by name.
 
 use super::row::{
     CLEANUP, COMPRESSION, GZIP, HOUR, LZ4, MINUTE, TIMESTAMP, ZSTD, between, int, long, same, setting,
 };
 use super::{Setting, SettingType, Synonym};
+
+/// The subject is TOPIC-key or TOPIC-value.
+pub const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+/// The subject is the full name of the record's type.
+pub const RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
+/// The subject is the topic, a hyphen, and the full name of the record's type.
+pub const TOPIC_RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
+
+const STRATEGY: SettingType =
+    SettingType::Enum(&[TOPIC_NAME_STRATEGY, RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY]);
 
 /// Every setting of topics, sorted by name.
 pub const TOPIC_SETTINGS: &[Setting] = &[
@@ -28,6 +38,25 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
     .from(&[same("compression.type")]),
     setting("compression.zstd.level", ZSTD, "3", "Level of zstd where compression.type is zstd.")
         .from(&[same("compression.zstd.level")]),
+    // Shown only where they are set: tools that copy a topic's settings would take them to an Apache Kafka.
+    setting(
+        "confluent.key.schema.validation",
+        SettingType::Bool,
+        "false",
+        "Refuse records whose key does not carry the id of a schema that its subject has in the cluster's registry.",
+    )
+    .internal(),
+    setting("confluent.key.subject.name.strategy", STRATEGY, TOPIC_NAME_STRATEGY, "How the subject of a key is named.")
+        .internal(),
+    setting(
+        "confluent.value.schema.validation",
+        SettingType::Bool,
+        "false",
+        "Refuse records whose value does not carry the id of a schema that its subject has in the cluster's registry.",
+    )
+    .internal(),
+    setting("confluent.value.subject.name.strategy", STRATEGY, TOPIC_NAME_STRATEGY, "How the subject of a value is named.")
+        .internal(),
     setting(
         "delete.retention.ms",
         long(0),

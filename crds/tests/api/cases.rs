@@ -22,6 +22,10 @@ const fn user(name: &'static str, spec: &'static str) -> Case {
     Case { kind: "KafkaUser", name, spec, refused: None }
 }
 
+const fn schema(name: &'static str, spec: &'static str) -> Case {
+    Case { kind: "KafkaSchema", name, spec, refused: None }
+}
+
 impl Case {
     const fn refused(self, message: &'static str) -> Self {
         Self { refused: Some(message), ..self }
@@ -172,6 +176,20 @@ pub const CASES: &[Case] = &[
     cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9091}]}").refused("9091 and 9404 are taken"),
     cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9404}]}").refused("9091 and 9404 are taken"),
     cluster("t", "{storage: {size: 1Gi}, listeners: [{name: bootstrap, port: 9092}]}").refused("a Service has that name"),
+    cluster("s", "{storage: {size: 1Gi}, schemaRegistry: {listener: a}, listeners: [{name: a, port: 9092}]}"),
+    cluster("s", "{storage: {size: 1Gi}, schemaRegistry: {}}"),
+    cluster("s", "{storage: {size: 1Gi}, schemaRegistry: {port: 9092}}").refused("a port of its own"),
+    cluster("s", "{storage: {size: 1Gi}, schemaRegistry: {}, listeners: [{name: a, port: 8081}]}")
+        .refused("a port of its own"),
+    cluster("s", "{storage: {size: 1Gi}, schemaRegistry: {listener: a}}").refused("one of spec.listeners"),
+    topic("s", "{cluster: demo, config: {confluent.value.schema.validation: true}}"),
+    schema("s", "{cluster: demo, schema: x}"),
+    schema("s", "{cluster: demo, topic: A, part: key, type: PROTOBUF, compatibility: FULL_TRANSITIVE, schema: x}"),
+    schema("s", "{cluster: demo, subject: a/b, references: [{name: c, subject: d}], schema: x}"),
+    schema("s", "{cluster: demo, subject: a, topic: b, schema: x}").refused("exclude each other"),
+    schema("s", "{cluster: demo, part: key, schema: x}").refused("needs spec.topic"),
+    schema("s", "{cluster: demo, type: XML, schema: x}").refused("supported values"),
+    schema("s", "{cluster: demo}").refused("spec.schema: Required value"),
     cluster("z", "{storage: {size: 1Gi}, zookeeper: {}}"),
     cluster("z2", "{storage: {size: 1Gi}, zookeeper: {port: 2182}, listeners: [{name: a, port: 9092}]}"),
     cluster("z2", "{storage: {size: 1Gi}, zookeeper: {}}"),

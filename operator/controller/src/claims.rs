@@ -1,5 +1,6 @@
 //! Whose a topic's name or id is, for the operator to ask before it makes a KafkaTopic on behalf of another namespace.
 
+use milena_crds::namespaces::NAMESPACE;
 use uuid::Uuid;
 
 use crate::controller::Controller;
@@ -31,6 +32,15 @@ impl Controller {
     #[must_use]
     pub fn claims_of(&self, topic: &str) -> Vec<String> {
         self.claims.get(topic).into_iter().flatten().cloned().collect()
+    }
+
+    /// Whether a topic is there, and every KafkaTopic that claims it stands for one in that other namespace.
+    #[must_use]
+    pub fn is_topic_of(&self, topic: &str, namespace: &str) -> bool {
+        let of =
+            |name: &String| self.topics.get(name)?.object.metadata.labels.as_ref()?.get(NAMESPACE).cloned();
+        let claims = self.claims_of(topic);
+        !claims.is_empty() && claims.iter().all(|name| of(name).as_deref() == Some(namespace))
     }
 
     /// What has become of a topic id.

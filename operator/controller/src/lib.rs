@@ -30,6 +30,7 @@ mod removal;
 pub mod replace;
 mod restore;
 pub mod roll;
+pub mod schemas;
 mod spare;
 mod status;
 mod swap;

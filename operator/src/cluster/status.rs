@@ -194,6 +194,7 @@ fn keep_what_was_built(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) 
         |one: &Condition| [UPGRADED, SPEC_APPLIED, VOLUMES_RESIZED, LISTENERS].contains(&one.type_.as_str());
     wanted.conditions.extend(before.conditions.into_iter().filter(stays));
     (wanted.listeners, wanted.image) = (before.listeners, before.image);
+    wanted.schema_registry_url = before.schema_registry_url;
     if is_paused(cluster) {
         let message = format!(
             "the annotation {} has the operator leave the cluster's objects alone: changes of the spec wait. Elections go on",
@@ -337,6 +338,7 @@ fn status(
             .listeners
             .as_ref()
             .map_or_else(|| vec![plain], |listeners| listeners.plan.statuses.clone()),
+        schema_registry_url: cluster.spec.schema_registry_url(&name, &namespace),
         topics: summary.topics,
         partitions: summary.partitions,
         offline_partitions: summary.offline,

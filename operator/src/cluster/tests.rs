@@ -164,6 +164,31 @@ fn only_settings_that_need_it_change_the_pods() {
 }
 
 #[test]
+fn the_registry_is_there_for_those_who_ask_for_it() {
+    let without = stateful_set(small()).data["spec"]["template"].clone();
+    assert!(!without.to_string().to_lowercase().contains("schemas"));
+    let mut spec = small();
+    spec["schemaRegistry"] = json!({});
+    let all = objects(spec.clone());
+    let ports = find(&all, "Service", "demo-bootstrap").data["spec"]["ports"].clone();
+    assert_eq!((&ports[1]["port"], &ports[1]["targetPort"]), (&json!(8081), &json!("schemas")));
+    let mut template = find(&all, "StatefulSet", "demo").data["spec"]["template"].clone();
+    let container = &mut template["spec"]["containers"][0];
+    let variable = container["env"].as_array_mut().unwrap().pop().unwrap();
+    assert_eq!(variable, json!({ "name": "MILENA_SCHEMAS_LISTEN", "value": "0.0.0.0:8081" }));
+    assert_eq!(container["ports"].as_array_mut().unwrap().pop().unwrap()["name"], "schemas");
+    assert_eq!(template, without);
+
+    let url = |spec: &Value| cluster(spec.clone()).spec.schema_registry_url("demo", "ns").unwrap();
+    spec["listeners"] =
+        json!([{ "name": "open", "port": 9092 }, { "name": "safe", "port": 9093, "tls": true }]);
+    assert_eq!(url(&spec), "https://demo-bootstrap.ns.svc:8081");
+    spec["schemaRegistry"] = json!({ "port": 8085, "listener": "open" });
+    assert_eq!(url(&spec), "http://demo-bootstrap.ns.svc:8085");
+    assert!(stateful_set(spec).data.to_string().contains(r#""MILENA_SCHEMAS_LISTENER","value":"open""#));
+}
+
+#[test]
 fn zookeeper_is_there_for_those_who_ask_for_it() {
     let spec =
         |zookeeper: Value| json!({ "brokers": 3, "storage": { "size": "1Gi" }, "zookeeper": zookeeper });

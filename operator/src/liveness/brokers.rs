@@ -68,6 +68,8 @@ pub struct Process {
     pub pod_ip: Option<String>,
     /// At which port, and by which key it is known; none: it runs the first release.
     pub internal: Option<Endpoint>,
+    /// It passes the operator's requests to its schema registry.
+    pub answers_schemas: bool,
 }
 
 impl Process {
@@ -288,7 +290,7 @@ impl Brokers {
 
     /// The process of each broker. One that is not known yet is nowhere: a Lease may name a stranger's address, and key.
     pub fn processes(&self) -> BTreeMap<i32, Process> {
-        let process = |id: i32, Facts { epoch, pod_ip, internal, .. }: &Facts| {
+        let process = |id: i32, Facts { epoch, pod_ip, internal, answers_schemas, .. }: &Facts| {
             // Members that were restored name the pods of the cluster that they were copied from.
             let address = self.records.get(&id).and_then(|record| record.address);
             let is_current =
@@ -298,7 +300,7 @@ impl Brokers {
                 Some(known) => (known.address.map(|address| address.to_string()), known.endpoint),
                 None => (None, None),
             };
-            Process { epoch: *epoch, pod_ip, internal }
+            Process { epoch: *epoch, pod_ip, internal, answers_schemas: *answers_schemas }
         };
         self.said().map(|(id, said)| (id, process(id, &said.facts))).collect()
     }

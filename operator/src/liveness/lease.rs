@@ -19,6 +19,8 @@ const KEEPS_DELETED: u32 = 3;
 const TELLS_USAGE: u32 = 4;
 /// From this version on they follow KafkaMirrors.
 const FOLLOWS_MIRRORS: u32 = 5;
+/// From this version on they have a schema registry.
+const ANSWERS_SCHEMAS: u32 = 6;
 
 /// A Lease as it was read.
 #[derive(Clone, Debug)]
@@ -44,6 +46,8 @@ pub struct Facts {
     pub pod_ip: Option<String>,
     /// Where the operator reaches it, and by which key it knows it; none: it runs the first release.
     pub internal: Option<Endpoint>,
+    /// It passes the operator's requests to its schema registry.
+    pub answers_schemas: bool,
     /// The key by which it knows the operator.
     pub operator: Option<PublicKey>,
     /// The version of Milena.
@@ -98,6 +102,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         zone: note(names::ZONE).cloned(),
         pod_ip: note(names::POD_IP).cloned(),
         internal,
+        answers_schemas: understands >= ANSWERS_SCHEMAS,
         operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, life)),
         version: note(names::BROKER_VERSION).cloned(),
         object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),

@@ -38,6 +38,8 @@ pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Re
     settings.extend(mechanism.map(|mechanism| ("sasl.mechanism", mechanism.to_owned())));
     settings.extend(told.token_endpoint.clone().map(|url| ("sasl.oauthbearer.token.endpoint.url", url)));
     settings.extend((!told.certificates.is_empty()).then(|| ("ca.crt", told.certificates.concat())));
+    let registry = cluster.status.as_ref().and_then(|status| status.schema_registry_url.clone());
+    settings.extend(registry.map(|url| ("schema.registry.url", url)));
     Ok(settings)
 }
 

@@ -14,7 +14,9 @@ use milena_controller::{Brokers, Liveness};
 use milena_crds::mirror::MirrorReport;
 use milena_crds::partition::{Generation, PartitionKey};
 use milena_internal::known_states::{self, Asked};
-use milena_internal::{Endpoint, MAX_FRAME, Unreadable, disk_topics, log_ends, mirrors, read_frame, usage};
+use milena_internal::{
+    Endpoint, MAX_FRAME, Unreadable, disk_topics, log_ends, mirrors, read_frame, schemas, usage,
+};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 
@@ -30,6 +32,8 @@ const SHORT_PATIENCE: Duration = Duration::from_millis(50);
 
 /// A report on mirrors is waited for so long: clients may wait for a round meanwhile.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the registry may take: a broker passes a write on, and the first one makes a topic.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Brokers that are being asked, each by one task.
 #[derive(Clone)]
@@ -130,6 +134,20 @@ impl Questions {
             .into_iter()
             .flatten()
             .collect()
+    }
+
+    /// What a broker's schema registry says to a request, if it answers.
+    pub async fn ask_registry(
+        &self,
+        id: i32,
+        process: &Process,
+        question: &schemas::Question,
+    ) -> Option<schemas::Answer> {
+        let (broker, question) = (self.broker(id, process)?, question.encode());
+        let frame = timeout(REGISTRY_TIMEOUT, broker.exchange(&question, schemas::MAX_ANSWER)).await.ok()?;
+        let frame =
+            frame.inspect_err(|error| tracing::debug!(broker = id, %error, "the registry does not answer"));
+        schemas::Answer::decode(&frame.ok()?).ok()
     }
 
     fn broker(&self, id: i32, process: &Process) -> Option<Broker> {

@@ -36,6 +36,9 @@ pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, S
                 check_cluster("KafkaMirror", &mirror.metadata.name, &mirror.spec.cluster)?;
                 check_mirror(manifests, mirror)?;
             }
+            Manifest::Schema(schema) => {
+                check_cluster("KafkaSchema", &schema.metadata.name, &schema.spec.cluster)?
+            }
             Manifest::Cluster(_) | Manifest::Secret(_) => {}
         }
     }
@@ -46,7 +49,7 @@ pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, S
             Manifest::Topic(topic) => changes.extend(apply_topic(store, topic)?),
             Manifest::User(user) => changes.extend(apply_user(store, manifests, user)?),
             Manifest::Mirror(mirror) => changes.extend(apply_mirror(store, manifests, mirror)?),
-            Manifest::Secret(_) => {}
+            Manifest::Schema(_) | Manifest::Secret(_) => {}
         }
     }
     Ok(changes)

@@ -11,7 +11,7 @@ use std::{
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use milena_crds::{
-    GROUP, KafkaCluster, KafkaMirror, KafkaTopic, KafkaUser, VERSION, names,
+    GROUP, KafkaCluster, KafkaMirror, KafkaSchema, KafkaTopic, KafkaUser, VERSION, names,
     partition::MAX_REPLICAS,
     settings::{self, Config, Scope, SettingError},
     topic::MAX_PARTITIONS,
@@ -42,6 +42,8 @@ pub enum Manifest {
     User(Box<KafkaUser>),
     /// Another cluster to follow.
     Mirror(Box<KafkaMirror>),
+    /// A schema to register; the registry keeps it, and no file does.
+    Schema(Box<KafkaSchema>),
     /// What others refer to; it is not kept. All of it is in `data`.
     Secret(Box<Secret>),
 }
@@ -148,9 +150,15 @@ impl Document<'_> {
                 self.check_mirror(file, &mirror)?;
                 Manifest::Mirror(Box::new(mirror))
             }
+            "KafkaSchema" => {
+                let schema: KafkaSchema = self.object(file, value)?;
+                self.no_unknown_fields(file, value, &schema)?;
+                self.check_schema(file, &schema)?;
+                Manifest::Schema(Box::new(schema))
+            }
             other => {
                 let message = format!(
-                    "'{other}' is not taken here; allowed: KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, Secret"
+                    "'{other}' is not taken here; allowed: KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, KafkaSchema, Secret"
                 );
                 return Err(self.wrong(file, &["kind"], &message));
             }
@@ -283,6 +291,22 @@ impl Document<'_> {
         Ok(())
     }
 
+    fn check_schema(&self, file: &Path, schema: &KafkaSchema) -> Result<(), ManifestError> {
+        self.check_name(file, schema.metadata.name.as_deref())?;
+        let (field, message) = match (&schema.spec.topic, &schema.spec.subject, schema.spec.part) {
+            (Some(_), Some(_), _) => {
+                ("subject", "spec.topic gives the subject already; leave one of them out".to_owned())
+            }
+            (None, _, Some(_)) => ("part", "it needs spec.topic".to_owned()),
+            (Some(topic), None, _) => match names::check_topic_name(topic) {
+                Ok(()) => return Ok(()),
+                Err(error) => ("topic", error.to_string()),
+            },
+            (None, _, None) => return Ok(()),
+        };
+        Err(self.wrong(file, &["spec", field], &message))
+    }
+
     fn check_shared_quotas(&self, file: &Path, shared: &SharedQuotas) -> Result<(), ManifestError> {
         self.check_quotas(file, &["spec", "quotas", "users"], shared.users.as_ref())?;
         for (field, clients) in [("clients", &shared.clients), ("clientsOfUsers", &shared.clients_of_users)] {
@@ -384,6 +408,17 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
         "KafkaUser" => {
             &["cluster", "userName", "authentication", "authorization", "quotas", "quotasByClient"]
         }
+        "KafkaSchema" => &[
+            "cluster",
+            "topic",
+            "part",
+            "subject",
+            "type",
+            "schema",
+            "references",
+            "compatibility",
+            "normalize",
+        ],
         "KafkaMirror" => &[
             "cluster",
             "source",
@@ -404,6 +439,7 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
             "authorization",
             "quotas",
             "zookeeper",
+            "schemaRegistry",
             "resources",
             "pod",
             "image",

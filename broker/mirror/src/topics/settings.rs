@@ -37,9 +37,10 @@ pub struct Defaults<'a> {
     pub replicas: usize,
 }
 
-/// Whether a setting names brokers or the storage of one cluster, and so means nothing in the other.
+/// Whether a setting names brokers, the storage or the schema registry of one cluster, and so means nothing in the other.
 fn is_of_one_cluster(name: &str) -> bool {
     name.ends_with(".throttled.replicas")
+        || name.starts_with("confluent.")
         || name.starts_with("remote.")
         || name.starts_with("local.retention.")
 }

@@ -206,6 +206,7 @@ fn settings_that_hold_there_hold_here() {
         ("message.timestamp.difference.max.ms", "9223372036854775807", false),
         ("message.format.version", "1.1", false),
         ("confluent.placement", "x", true),
+        ("confluent.value.schema.validation", "true", true),
         ("segment.bytes", "100", false),
         ("leader.replication.throttled.replicas", "0:7", true),
     ];
@@ -224,7 +225,10 @@ fn settings_that_hold_there_hold_here() {
         ("segment.ms", None),
     ];
     assert_eq!(changes.iter().map(|(name, value)| (&**name, value.as_deref())).collect::<Vec<_>>(), wanted);
-    assert_eq!(lacking, ["confluent.placement=x", "segment.bytes=100"]);
+    assert_eq!(
+        lacking,
+        ["confluent.placement=x", "confluent.value.schema.validation=true", "segment.bytes=100"]
+    );
     let back = [("cleanup.policy".to_owned(), None), ("segment.ms".to_owned(), Some("1".to_owned()))];
     assert_eq!(theirs.changes_there(&ours), back.into());
 }

@@ -128,13 +128,18 @@ pub fn with_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> Servi
     }
 }
 
-/// The ports of Kafka clients: one, or one a listener. Those have numbers for targets, for the pods know nothing of them.
+/// The ports of Kafka clients: one, or one a listener. Those have numbers for targets, for the pods know nothing of them. The
+/// registry's has a name, so that during a roll it leads only to pods that serve it.
 fn client_ports(cluster: &Resolved) -> impl Iterator<Item = ServicePort> + use<> {
     let ports = match &cluster.spec.listeners {
         None => vec![port("kafka", names::KAFKA_PORT)],
         Some(listeners) => listeners.iter().map(|one| listener_port(&one.name, one.port, one.port)).collect(),
     };
-    ports.into_iter()
+    let registry = cluster.spec.schema_registry.as_ref().map(|registry| ServicePort {
+        name: Some("tcp-schema-registry".to_owned()),
+        ..port("schemas", registry.port)
+    });
+    ports.into_iter().chain(registry)
 }
 
 /// A port that leads to a listener. The beginning of its name tells service meshes what it carries.

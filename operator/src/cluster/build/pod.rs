@@ -198,13 +198,19 @@ fn environment(cluster: &Resolved, pool: &Pool) -> Vec<EnvVar> {
     if cluster.spec.zookeeper.is_some() {
         all.push(fixed("MILENA_ZOOKEEPER_LISTEN", format!("0.0.0.0:{}", names::ZOOKEEPER_PORT)));
     }
+    if let Some(registry) = &cluster.spec.schema_registry {
+        all.push(fixed("MILENA_SCHEMAS_LISTEN", format!("0.0.0.0:{}", registry.port)));
+        all.extend(registry.listener.clone().map(|name| fixed("MILENA_SCHEMAS_LISTENER", name)));
+    }
     all.extend(object_storage::variables(&cluster.spec).map(|(name, value)| fixed(name, value)));
     all
 }
 
 fn ports(cluster: &Resolved) -> Vec<ContainerPort> {
     let zookeeper = cluster.spec.zookeeper.as_ref().map(|_| port("zookeeper", names::ZOOKEEPER_PORT));
-    [port("kafka", names::KAFKA_PORT), port("http", names::HTTP_PORT)].into_iter().chain(zookeeper).collect()
+    let schemas = cluster.spec.schema_registry.as_ref().map(|registry| port("schemas", registry.port));
+    let always = [port("kafka", names::KAFKA_PORT), port("http", names::HTTP_PORT)];
+    always.into_iter().chain(zookeeper).chain(schemas).collect()
 }
 
 fn port(name: &str, number: u16) -> ContainerPort {

@@ -1,0 +1,37 @@
+//! `spec.schemaRegistry` of a KafkaCluster.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::names;
+
+/// The brokers' schema registry.
+// Atomic for the sake of `{}`, as `spec.zookeeper` is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(extend("x-kubernetes-map-type" = "atomic"))]
+pub struct SchemaRegistry {
+    /// Its port.
+    #[serde(default = "usual_port")]
+    #[schemars(range(min = 1024, max = 65535))]
+    pub port: u16,
+    /// The listener whose encryption and login alone the registry takes. Left out: those of any listener.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 11))]
+    pub listener: Option<String>,
+}
+
+impl super::KafkaClusterSpec {
+    /// Where clients reach the registry of the cluster of that name, if it has one: by TLS where it can be had.
+    #[must_use]
+    pub fn schema_registry_url(&self, name: &str, namespace: &str) -> Option<String> {
+        let SchemaRegistry { port, listener } = self.schema_registry.as_ref()?;
+        let mut listeners = self.listeners.iter().flatten();
+        let has_tls = listeners.any(|one| one.tls && listener.as_ref().is_none_or(|name| *name == one.name));
+        let scheme = if has_tls { "https" } else { "http" };
+        Some(format!("{scheme}://{}.{namespace}.svc:{port}", names::bootstrap_service(name)))
+    }
+}
+
+fn usual_port() -> u16 {
+    names::SCHEMAS_PORT
+}

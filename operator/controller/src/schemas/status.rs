@@ -1,0 +1,63 @@
+//! What people see of a KafkaSchema.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use milena_crds::schema::Compatibility;
+use milena_crds::{KafkaSchema, KafkaSchemaStatus};
+
+use super::Outcome;
+
+const READY: &str = "Ready";
+const WAITING: &str = "WaitingForRegistry";
+/// Reasons that are the registry's verdict on a spec: they hold while it is away.
+const VERDICTS: [&str; 3] = [READY, "Incompatible", "InvalidSchema"];
+/// Most characters of a message: the registry may quote whole schemas.
+const MAX_MESSAGE: usize = 4000;
+
+/// The status after an outcome; `compatibility` is what the object has set for its subject.
+#[must_use]
+pub fn status(
+    object: &KafkaSchema,
+    outcome: &Outcome,
+    compatibility: Option<Compatibility>,
+    now: Time,
+) -> KafkaSchemaStatus {
+    let (subject, generation) = (object.subject(), object.metadata.generation);
+    let mut status = object.status.clone().unwrap_or_default();
+    let before = status.conditions.iter().find(|one| one.type_ == READY).cloned();
+    if status.subject.as_ref() != Some(&subject) {
+        (status.id, status.version) = (None, None);
+    }
+    status.compatibility = compatibility;
+    let is_judged =
+        |one: &Condition| one.observed_generation == generation && VERDICTS.contains(&one.reason.as_str());
+    let (value, reason, message) = match outcome {
+        Outcome::Registered { id, version, .. } => {
+            (status.id, status.version) = (Some(*id), Some(*version));
+            (
+                "True",
+                READY,
+                format!("the schema is version {version} of the subject {subject}, with the id {id}"),
+            )
+        }
+        Outcome::Refused { reason, message } => ("False", *reason, shorten(message)),
+        Outcome::Unanswered(_) if before.as_ref().is_some_and(is_judged) => return status,
+        Outcome::Unanswered(why) => ("False", WAITING, shorten(why)),
+    };
+    let since = before.filter(|before| before.status == value).map(|before| before.last_transition_time);
+    status.conditions = vec![Condition {
+        type_: READY.to_owned(),
+        status: value.to_owned(),
+        reason: reason.to_owned(),
+        message,
+        observed_generation: generation,
+        last_transition_time: since.unwrap_or(now),
+    }];
+    KafkaSchemaStatus { observed_generation: generation, subject: Some(subject), ..status }
+}
+
+fn shorten(message: &str) -> String {
+    let mut characters = message.chars();
+    let mut short: String = characters.by_ref().take(MAX_MESSAGE).collect();
+    short.extend(characters.next().map(|_| '…'));
+    short
+}

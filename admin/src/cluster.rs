@@ -14,7 +14,7 @@ use kafka_protocol::{
 };
 use tokio::time::sleep;
 
-use crate::{Config, Endpoint, Error, Result, connection::Connection, tls::Encryption};
+use crate::{Config, Endpoint, Error, Result, connection::Connection, schemas::Registry, tls::Encryption};
 
 /// Before a request is sent again.
 const REQUEST_RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
@@ -30,6 +30,7 @@ struct ClusterState {
     config: Config,
     encryption: Option<Encryption>,
     known: Mutex<KnownBrokers>,
+    registry: tokio::sync::Mutex<Option<Registry>>,
 }
 
 /// What is known of the cluster.
@@ -62,7 +63,8 @@ impl Cluster {
     /// None does: the error is that of the first address.
     pub async fn connect(config: Config) -> Result<Cluster> {
         let encryption = config.tls.as_ref().map(Encryption::new).transpose()?;
-        let cluster = Cluster(Arc::new(ClusterState { config, encryption, known: Mutex::default() }));
+        let (known, registry) = Default::default();
+        let cluster = Cluster(Arc::new(ClusterState { config, encryption, known, registry }));
         cluster.entrance().await?;
         Ok(cluster)
     }
@@ -71,6 +73,20 @@ impl Cluster {
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.0.config
+    }
+
+    pub(crate) fn encryption(&self) -> Option<Encryption> {
+        self.0.encryption.clone()
+    }
+
+    /// Its schema registry, once that was found.
+    pub(crate) fn registry_slot(&self) -> &tokio::sync::Mutex<Option<Registry>> {
+        &self.0.registry
+    }
+
+    /// Where the broker is that is asked where any will do.
+    pub(crate) fn entrance_endpoint(&self) -> Option<Endpoint> {
+        self.known(|known| known.entrance.clone())
     }
 
     /// Asks any broker.

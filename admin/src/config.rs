@@ -3,12 +3,14 @@
 mod issuer;
 mod jaas;
 mod properties;
+mod registry;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 pub use issuer::Issuer;
 pub use jaas::options as jaas_options;
 pub use properties::Properties;
+pub(crate) use registry::{RegistrySettings, RegistryUrl};
 
 use crate::{Dial, Endpoint, Error, Result, Tcp};
 
@@ -34,6 +36,8 @@ pub struct Config {
     pub patience: Duration,
     /// What makes connections.
     pub dial: Arc<dyn Dial>,
+    /// The settings that it was made of. Those of a schema registry are read only once one is needed.
+    pub properties: Arc<Properties>,
 }
 
 /// TLS to brokers.
@@ -126,7 +130,14 @@ impl Config {
             answer: Duration::from_secs(60),
             patience: Duration::from_secs(30),
             dial: Arc::new(Tcp),
+            properties: Arc::default(),
         }
+    }
+
+    /// Whether the settings name a schema registry.
+    #[must_use]
+    pub fn names_registry(&self) -> bool {
+        self.properties.get(registry::REGISTRY_URL).is_some_and(|url| !url.trim().is_empty())
     }
 
     /// By Kafka's own settings, `bootstrap.servers` among them.
@@ -139,7 +150,7 @@ impl Config {
             return Err(Error::Setting(text.to_owned()));
         }
         let addresses = properties.get("bootstrap.servers").unwrap_or_default();
-        let mut config = Config::new("");
+        let mut config = Config { properties: Arc::new(properties.clone()), ..Config::new("") };
         config.bootstrap = addresses
             .split(',')
             .map(str::trim)

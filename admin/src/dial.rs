@@ -39,6 +39,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 pub trait Dial: Send + Sync {
     /// A new connection to that broker. TLS and authentication come on top of it.
     fn dial<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>>;
+
+    /// The same to a schema registry, which has a port of its own beside that broker.
+    fn dial_registry<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        self.dial(endpoint)
+    }
 }
 
 /// Over the network, as every client of Kafka does.

@@ -53,6 +53,16 @@ pub enum Error {
         /// Name of the API.
         api: String,
     },
+    /// A schema registry refuses it.
+    #[error("the schema registry refuses it: {message}")]
+    Registry {
+        /// The status of HTTP.
+        status: u16,
+        /// The registry's own, finer one.
+        code: Option<i64>,
+        /// What it says.
+        message: String,
+    },
     /// A setting of the client that makes no sense.
     #[error("{0}")]
     Setting(String),

@@ -36,6 +36,7 @@ mod record;
 mod rights;
 mod sasl;
 mod scan;
+pub mod schemas;
 mod settings;
 mod tls;
 mod topics;

@@ -52,7 +52,7 @@ impl Record {
     }
 }
 
-fn put_bytes<M: serde::ser::SerializeMap>(
+pub(crate) fn put_bytes<M: serde::ser::SerializeMap>(
     map: &mut M,
     names: (&'static str, &'static str),
     bytes: Option<&Bytes>,

@@ -8,6 +8,7 @@ use std::fs;
 use bytes::Bytes;
 
 use crate::config::Sasl;
+pub use issuer::request_token;
 use scram::Scram;
 pub use scram::salted;
 
@@ -41,7 +42,7 @@ impl Proof {
                 Proof::Scram(Box::new(Scram::new(username, password, *sha512)?))
             }
             Sasl::Token(token) => bearer(token, &[]),
-            Sasl::Issuer(issuer) => bearer(&issuer::request_token(issuer).await?, &issuer.extensions),
+            Sasl::Issuer(issuer) => bearer(&request_token(issuer).await?, &issuer.extensions),
             Sasl::TokenFile(path) => match fs::read_to_string(path) {
                 Ok(token) => bearer(&token, &[]),
                 Err(error) => return Err(format!("the token in {path} cannot be read: {error}")),

@@ -216,9 +216,10 @@ impl Cluster {
     }
 
     /// The lists that a broker of Milena gives as JSON in a read-only setting, by the resources' names. Other brokers give none.
+    /// Without `broker` any is asked.
     pub(crate) async fn json_lists<T: DeserializeOwned>(
         &self,
-        broker: i32,
+        broker: impl Into<Option<i32>>,
         resources: Vec<Resource>,
         setting: &'static str,
     ) -> Result<BTreeMap<String, Vec<T>>> {
@@ -231,8 +232,12 @@ impl Cluster {
         let request =
             DescribeConfigsRequest::default().with_resources(resources.into_iter().map(wanted).collect());
         let mut lists = BTreeMap::new();
-        for result in self.ask(broker, &request, i16::MAX).await?.results {
-            Error::check(result.error_code, result.error_message.as_deref(), || format!("broker {broker}"))?;
+        let (connection, asked) = match broker.into() {
+            Some(broker) => (self.broker(broker).await?, Resource::Broker(broker)),
+            None => (self.entrance().await?, Resource::Brokers),
+        };
+        for result in connection.ask(&request, i16::MAX).await?.results {
+            Error::check(result.error_code, result.error_message.as_deref(), || asked.to_string())?;
             let config = result.configs.into_iter().find(|config| config.name.as_str() == setting);
             let Some(json) = config.and_then(|config| config.value) else { continue };
             let list = serde_json::from_str(&json)

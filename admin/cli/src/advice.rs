@@ -7,6 +7,24 @@ use crate::output::escape::shell_word;
 /// What to do about an error, where something can be said.
 pub fn on(error: &Error) -> Option<String> {
     let text = match error {
+        Error::Unreachable { address, reason } | Error::Lost { address, reason }
+            if address.starts_with("the schema registry") =>
+        {
+            match reason.contains("UnknownIssuer") {
+                true => {
+                    "-X schema.registry.ssl.truststore.location=FILE names its authority's certificate, in PEM."
+                }
+                false => {
+                    "-X schema.registry.url=http://HOST:PORT, or https://…, says where it is as seen from here."
+                }
+            }
+        }
+        Error::Registry { status: 401, .. } => {
+            "Its login is a setting: -X basic.auth.user.info=NAME:PASSWORD or -X bearer.auth.token=…; -X basic.auth.credentials.source=SASL_INHERIT sends that of the brokers."
+        }
+        Error::Missing(what) if what == "schema registry" => {
+            "-X schema.registry.url=http://HOST:8081 names one. A KafkaCluster has its own with `schemaRegistry: {}`, a broker on a laptop where port 8081 or that of --schemas-listen is free."
+        }
         Error::Unreachable { address, reason } => unreachable(address, reason),
         Error::Lost { reason, .. } if reason.contains("closes the connection") => CLOSED_PORT_ADVICE,
         Error::Login { reason, .. } if reason.contains("UNSUPPORTED_SASL_MECHANISM") => {
@@ -30,6 +48,11 @@ pub fn on(error: &Error) -> Option<String> {
                 ("topic" | "group" | "user", _) => {
                     Some(format!("`milena {kind}s` lists those that you may see."))
                 }
+                ("subject", _) => Some("`milena schemas` lists those that you may see.".to_owned()),
+                ("version", _) => Some(format!(
+                    "`milena schemas describe {}` lists them.",
+                    shell_word(name.split_once(" of subject ")?.1)
+                )),
                 ("broker", _) => Some("`milena brokers` lists them.".to_owned()),
                 _ => None,
             };
@@ -106,6 +129,9 @@ fn refused(what: &str, error: &Kafka) -> Option<String> {
         "TOPIC_AUTHORIZATION_FAILED" | "GROUP_AUTHORIZATION_FAILED" => format!(
             "An administrator can grant it: `milena rights allow User:YOU RIGHT {place}`, where RIGHT is what you were about to do: read, write, create, alter, delete, …"
         ),
+        "INVALID_RECORD" if error.message.as_ref().is_some_and(|it| it.to_lowercase().contains("schema")) => {
+            format!("`milena schemas '{}-*'` lists its subjects; without --raw, JSON is written by their schemas.", name.trim_matches('\''))
+        }
         "CLUSTER_AUTHORIZATION_FAILED" => "This takes a right on the cluster itself, which an administrator grants with `milena rights allow`.".to_owned(),
         "INVALID_CONFIG" if what.starts_with("log levels") => "`milena log-levels` lists the modules.".to_owned(),
         "TOPIC_ALREADY_EXISTS" => "`milena topics alter` changes a topic that exists.".to_owned(),

@@ -11,7 +11,7 @@ use clap::{
 use milena_admin::{GroupWatch, units};
 
 use crate::commands::{
-    backup, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, quotas, rights,
+    backup, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, quotas, rights, schemas,
     settings, topics, users,
 };
 
@@ -89,6 +89,13 @@ pub struct Connect {
     pub properties: Vec<(String, String)>,
 }
 
+impl Connect {
+    /// Whether it names a KafkaCluster.
+    pub fn names_object(&self) -> bool {
+        self.cluster.is_some() || self.namespace.is_some()
+    }
+}
+
 /// How answers are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Output {
@@ -127,6 +134,9 @@ pub enum Command {
     /// Write records to a topic, from standard input or files
     #[command(after_help = produce::EXAMPLES)]
     Produce(produce::Args),
+    /// List, compare, check and register schemas in the cluster's registry, or in another one
+    #[command(visible_alias = "schema", aliases = ["subjects", "subject"], after_help = schemas::EXAMPLES)]
+    Schemas(schemas::Args),
     /// List and describe groups of consumers, with their lag; reset and delete them
     #[command(visible_alias = "group", after_help = groups::EXAMPLES)]
     Groups(groups::Args),

@@ -13,6 +13,7 @@ pub mod mirror;
 pub mod produce;
 pub mod quotas;
 pub mod rights;
+pub mod schemas;
 pub mod settings;
 pub mod topics;
 pub mod transactions;
@@ -47,11 +48,15 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
     if let Command::Backup(args) = args.command {
         return backup::run(args, out).await;
     }
+    if let Command::Schemas(schemas) = args.command {
+        return schemas::run(schemas, &args.connect, out).await;
+    }
     let cluster = connect(&args.connect).await?;
+    let names_registry = args.connect.properties.iter().any(|(name, _)| name == "schema.registry.url");
     match args.command {
         Command::Topics(args) => topics::run(args, &cluster, out).await,
         Command::Consume(args) => consume::run(args, &cluster, out).await,
-        Command::Produce(args) => produce::run(args, &cluster, out).await,
+        Command::Produce(args) => produce::run(args, &cluster, names_registry, out).await,
         Command::Groups(args) => groups::run(args, &cluster, out).await,
         Command::Brokers => brokers::run(&cluster, out).await,
         Command::Health(args) => health::run(args, &cluster, out).await,
@@ -64,7 +69,9 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
         Command::Transactions => transactions::run(&cluster, out).await,
         Command::Clients => clients::run(&cluster, out).await,
         Command::Mirror(args) => mirror::run(args, &cluster, out).await,
-        Command::Backup(_) | Command::Convert(_) | Command::Completions { .. } => Ok(()),
+        Command::Backup(_) | Command::Convert(_) | Command::Schemas(_) | Command::Completions { .. } => {
+            Ok(())
+        }
     }
 }
 

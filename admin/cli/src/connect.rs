@@ -4,9 +4,10 @@ use std::{
     env,
     io::{self, IsTerminal as _},
     path::PathBuf,
+    sync::Arc,
 };
 
-use milena_admin::{Cluster, Config, Error, Properties};
+use milena_admin::{Cluster, Config, Error, Properties, schemas::Registry};
 
 use crate::{Stop, args::Connect, kubernetes, output::escape};
 
@@ -19,6 +20,19 @@ pub const NO_BROKER_ADVICE: &str =
 
 /// Connects to the cluster that the command line, the environment or the machine means.
 pub async fn connect(args: &Connect) -> Result<Cluster, Stop> {
+    connect_by(args, read_properties(args)?).await
+}
+
+/// The registry that the settings name, whatever they say of brokers.
+pub fn named_registry(properties: &Properties) -> Result<Option<Registry>, Stop> {
+    let config = Config::from_properties(properties);
+    let config =
+        config.unwrap_or_else(|_| Config { properties: Arc::new(properties.clone()), ..Config::new("") });
+    Ok(Registry::named_by(&config)?)
+}
+
+/// The client settings of the file, the environment and the command line.
+pub fn read_properties(args: &Connect) -> Result<Properties, Stop> {
     let said = |name| env::var_os(name).filter(|value| !value.is_empty());
     let file = args.command_config.clone().or_else(|| said("MILENA_COMMAND_CONFIG").map(PathBuf::from));
     let mut properties = match file {
@@ -35,7 +49,7 @@ pub async fn connect(args: &Connect) -> Result<Cluster, Stop> {
             escape::line(&unknown.join(", "))
         );
     }
-    let by_name = args.cluster.is_some() || args.namespace.is_some();
+    let by_name = args.names_object();
     // What stands on the command line outranks the environment: a topic is deleted where somebody said.
     match &args.bootstrap_server {
         Some(_) if by_name => {
@@ -50,6 +64,12 @@ pub async fn connect(args: &Connect) -> Result<Cluster, Stop> {
             }
         }
     }
+    Ok(properties)
+}
+
+/// Connects with these settings.
+pub async fn connect_by(args: &Connect, properties: Properties) -> Result<Cluster, Stop> {
+    let by_name = args.names_object();
     if !by_name && properties.get("bootstrap.servers").is_some() {
         return Ok(Cluster::connect(Config::from_properties(&properties)?).await?);
     }

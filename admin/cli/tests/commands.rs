@@ -5,6 +5,8 @@
 mod completions;
 #[path = "commands/daily.rs"]
 mod daily;
+#[path = "commands/schemas.rs"]
+mod schemas;
 #[path = "../../tests/support/mod.rs"]
 mod support;
 

@@ -106,7 +106,7 @@ export function alterSetting(topic, { name, value, meaning, documentation }) {
   });
 }
 
-export function produce(topic, partitions) {
+export function produce(topic, partitions, session) {
   const every = [["", "By its key"], ...Array.from({ length: partitions }, (_, index) => [String(index), String(index)])];
   const fields = [
     field("Partition", choice("partition", every, "")),
@@ -114,14 +114,16 @@ export function produce(topic, partitions) {
     field("Value", area("value", 6)),
     field("Write it", choice("empty", [["", "with this value"], ["1", "without one, which deletes the key where logs are compacted"]], "")),
     field("Headers", area("headers", 2, { placeholder: "name: value" }), "One a line"),
+    session.schemas && field("Schemas", choice("raw", [["", "JSON by the topic's latest schemas, where it has any"], ["1", "none: as it is typed"]], "")),
   ];
-  ask(`Produce to ${topic}`, "Produce", fields, async ({ partition, key, value, empty, headers }) => {
+  ask(`Produce to ${topic}`, "Produce", fields, async ({ partition, key, value, empty, headers, raw }) => {
     const place = await post("records", {
       topic,
       partition: partition === "" ? null : Number(partition),
       key: key || null,
       value: empty ? null : value,
       headers: pairs(headers, ":"),
+      raw: Boolean(raw),
     });
     return `Written to partition ${place.partition} at offset ${place.offset}.`;
   });

@@ -12,11 +12,16 @@ export async function jsonLines(topic, records) {
 
 /// The same for a spreadsheet, which needs the mark at the beginning to read UTF-8.
 export async function csv(topic, records) {
-  const data = (owner, name) => (owner[`${name}Base64`] === undefined ? owner[name] : `base64:${owner[`${name}Base64`]}`);
+  const data = (owner, name) => {
+    if (owner[`${name}Schema`] !== undefined) return typeof owner[name] === "string" ? owner[name] : JSON.stringify(owner[name]);
+    return owner[`${name}Base64`] === undefined ? owner[name] : `base64:${owner[`${name}Base64`]}`;
+  };
+  // Numbers of decoded values keep their digits, where the browser can.
+  const exact = (_, value, read) => (typeof value === "number" && !Number.isSafeInteger(value) && JSON.rawJSON ? JSON.rawJSON(read.source) : value);
   const rows = (await jsonLines(topic, records)).trimEnd().split("\n").map((text) => {
-    const record = JSON.parse(text);
+    const record = JSON.parse(text, exact);
     const headers = record.headers.map((header) => `${header.key}=${data(header, "value") ?? ""}`).join("\n");
-    const texts = [new Date(record.timestamp ?? NaN).toJSON(), data(record, "key"), data(record, "value"), headers];
+    const texts = [new Date(Number(record.timestamp?.rawJSON ?? record.timestamp ?? NaN)).toJSON(), data(record, "key"), data(record, "value"), headers];
     return [record.partition, record.offset, ...texts.map(csvCell)].join(",");
   });
   return `\ufeff${["partition,offset,time,key,value,headers", ...rows].join("\r\n")}\r\n`;

@@ -12,6 +12,7 @@ import { groups } from "./groups.js";
 import { mirrors } from "./mirrors.js";
 import { overview } from "./overview.js";
 import { records } from "./records.js";
+import { subject, subjects } from "./schemas.js";
 import { topic } from "./topic.js";
 import { topics } from "./topics.js";
 import { linkBack, rememberVisit, resumeVisit, withoutQuery } from "./visits.js";
@@ -30,6 +31,7 @@ function view({ path }) {
   const [room, name, part] = path;
   if (room === "topics" && name !== undefined) return part === undefined || part === "records" ? records : topic;
   if (room === "groups" && name !== undefined) return group;
+  if (room === "schemas") return name === undefined ? subjects : subject;
   return new Map(Object.entries({ topics, groups, clients, mirrors })).get(room) ?? overview;
 }
 
@@ -78,7 +80,7 @@ function render(wanted, place, told, address) {
   name(wanted, place);
   for (const link of document.querySelectorAll("header nav a")) {
     const room = link.dataset.view;
-    if (room === "mirrors") link.hidden = !session.mirrors && place.path[0] !== room;
+    if (room === "mirrors" || room === "schemas") link.hidden = !session[room] && place.path[0] !== room;
     if (room === (place.path[0] ?? "overview")) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
     // From within a list its own link leads to its beginning.

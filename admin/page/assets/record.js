@@ -7,6 +7,7 @@ import { TIME_ZONE, bytes, hex, json, line, lines, raw, time } from "./format.js
 import { h } from "./dom.js";
 import { link } from "./place.js";
 import { withNotice } from "./parts.js";
+import { formatName } from "./schemas.js";
 
 export function linkToRecord(topic, partition, offset) {
   return link(["topics", topic], { open: placeOf({ partition, offset }), partition, from: "offset", at: offset });
@@ -36,16 +37,16 @@ function whole(data, format) {
 export function detail(record, topic, query, session) {
   if (!record) return null;
   if (record.error) return h("p", { class: "bad" }, record.error);
-  const { partition, offset, key, value, headers, timestamp } = record;
+  const { partition, offset, key, value, headers, timestamp, schemas } = record;
   const button = (name, onclick) => h("button", { type: "button", class: "small", onclick }, name);
-  const content = (part) => blob("bytes", { topic, partition, offset, part });
+  const content = (part, decoded) => blob("bytes", { topic, partition, offset, part, decoded });
   const actions = (data, part) => [
-    data.text !== undefined && button(`Copy ${part}`, withNotice(async () => copyText(data.cut ? await (await content(part)).text() : data.text))),
+    data.text !== undefined && button(`Copy ${part}`, withNotice(async () => copyText(data.cut ? await (await content(part, schemas[part]?.format)).text() : data.text))),
     button("Save", withNotice(async () => saveFile(`${topic}-${partition}-${offset}.${part}`, await content(part)))),
   ];
-  const part = (name, data) => [
-    h("dt", null, name, data && h("small", null, bytes(data.size), data.cut ? ", the beginning is shown" : "")),
-    h("dd", null, whole(data, query.as), data?.size > 0 && h("div", { class: "actions" }, actions(data, name.toLowerCase()))),
+  const part = (name, data, id = name.toLowerCase()) => [
+    h("dt", null, name, data && h("small", null, bytes(schemas[id]?.size ?? data.size), data.cut ? ", the beginning is shown" : "")),
+    h("dd", null, whole(data, query.as), data?.size > 0 && h("div", { class: "actions" }, actions(data, id), schemaNote(schemas[id], `${topic}-${id}`))),
   ];
   return h(
     "dl",
@@ -63,6 +64,15 @@ export function detail(record, topic, query, session) {
     part("Value", value),
     headers.length > 0 && [h("dt", null, "Headers"), h("dd", null, h("table", { "aria-label": "Headers" }, headers.map((header) => headerRow(header, query.as))))],
   );
+}
+
+/// By which schema a key or value is shown, or why it is not.
+function schemaNote(schema, subject) {
+  if (!schema) return null;
+  const { id, format, trouble } = schema;
+  if (trouble) return h("small", { class: "warn" }, `Shown as it is: ${line(trouble)}`);
+  const text = `${formatName(format)}, schema ${id}`;
+  return typeof id === "number" ? h("a", { href: link(["schemas"], { id, subject }) }, text) : h("small", null, text);
 }
 
 function headerRow({ name, value }, format) {

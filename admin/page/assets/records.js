@@ -36,18 +36,20 @@ export const records = {
   async load({ path, query }, signal) {
     const { open, as, live, seen, ...asked } = query;
     const topic = path[1];
+    // Bytes are those that were written, not those of what a schema makes of them.
+    const raw = as === "bytes" ? 1 : null;
     const [partition, offset] = (open ?? "").split(":");
     const [list, look] = [JSON.stringify([topic, asked]), JSON.stringify([open, as])];
     const isHeld = () => Boolean(live) && known?.list === list && (Boolean(open) || isAimedAt());
-    const stays = isHeld() || (known?.list === list && known.look !== look);
+    const stays = known?.raw === raw && (isHeld() || (known.list === list && known.look !== look));
     const [found, one] = await Promise.all([
-      stays ? known.found : get("records", { topic, ...asked }, signal),
-      open ? get("record", { topic, partition, offset }, signal).catch((error) => ({ error: error.message })) : null,
+      stays ? known.found : get("records", { topic, ...asked, raw }, signal),
+      open ? get("record", { topic, partition, offset, raw }, signal).catch((error) => ({ error: error.message })) : null,
     ]);
     signal.throwIfAborted();
     // The mouse may have come while the broker was asked.
-    const held = isHeld();
-    known = { list, look, found: held ? known.found : found };
+    const held = isHeld() && known.raw === raw;
+    known = { list, look, raw, found: held ? known.found : found };
     return { ...known.found, open: one, held };
   },
 
@@ -87,7 +89,7 @@ function tools({ partitions }, topic, query, session) {
     field("Values", choice("as", VALUE_FORMATS, query.as ?? "", { onchange: (event) => go(changed({ as: event.target.value })) })),
     h("button", { key: "show" }, "Show"),
     from === "newest" && h("a", { class: "button", key: "follow", href: changed({ live: query.live ? null : 1, past: null, seen: null }), "aria-pressed": query.live ? "true" : "false" }, query.live ? "Stop" : "Follow"),
-    changeButton(session, "Produce", () => produce(topic, partitions)),
+    changeButton(session, "Produce", () => produce(topic, partitions, session)),
   );
 }
 

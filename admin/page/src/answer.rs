@@ -54,7 +54,9 @@ impl From<Error> for Refusal {
             Error::Login { .. } => StatusCode::UNAUTHORIZED,
             Error::Refused { .. } if is_forbidden => StatusCode::FORBIDDEN,
             Error::Refused { .. } | Error::Setting(_) => StatusCode::BAD_REQUEST,
-            Error::Missing(_) => StatusCode::NOT_FOUND,
+            // Not 401, which would log the person out of a cluster that has let them in.
+            Error::Registry { status: 401 | 403, .. } => StatusCode::FORBIDDEN,
+            Error::Missing(_) | Error::Registry { status: 404, .. } => StatusCode::NOT_FOUND,
             _ => StatusCode::BAD_GATEWAY,
         };
         Refusal::new(status, error.to_string())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use milena_admin::{
     Destination, Header, NewRecord, NewTopic, Options, Place, Resource, Writer, parse_limit,
+    schemas::{Encoder, Part, SchemaChoice},
     units::plain_value,
 };
 use serde::Deserialize;
@@ -58,6 +59,9 @@ struct Produce {
     key: Option<String>,
     value: Option<String>,
     headers: Vec<(String, String)>,
+    /// Whether key and value are written as they are, whatever schemas the topic has.
+    #[serde(default)]
+    raw: bool,
 }
 
 #[derive(Deserialize)]
@@ -180,13 +184,22 @@ async fn change_setting(session: &Session, asked: ChangeSetting) -> Answer {
 
 async fn produce(session: &Session, asked: Produce) -> Answer {
     let header = |(key, value): (String, String)| Header { key, value: Some(value.into()) };
-    let record = NewRecord {
+    let mut record = NewRecord {
         partition: asked.partition,
         timestamp: None,
         key: asked.key.map(Into::into),
         value: asked.value.map(Into::into),
         headers: asked.headers.into_iter().map(header).collect(),
     };
+    let cluster = session.cluster().await?;
+    for (part, typed) in [(Part::Key, &mut record.key), (Part::Value, &mut record.value)] {
+        let Some(typed) = typed.as_mut().filter(|_| !asked.raw) else { continue };
+        if let Some(encoder) = Encoder::find(cluster, &asked.topic, part, &SchemaChoice::OfTopic).await? {
+            *typed = encoder
+                .encode(typed, None)
+                .map_err(|why| Refusal::wrong(format!("The {} {why}", part.name())))?;
+        }
+    }
     write_record(session, &asked.topic, &record).await
 }
 

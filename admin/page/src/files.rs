@@ -47,6 +47,7 @@ const FILES: &[(&str, &str, &[u8])] = &[
     file!("place.js", SCRIPT),
     file!("record.js", SCRIPT),
     file!("records.js", SCRIPT),
+    file!("schemas.js", SCRIPT),
     file!("tasks.js", SCRIPT),
     file!("topic.js", SCRIPT),
     file!("topics.js", SCRIPT),

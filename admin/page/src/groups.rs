@@ -42,7 +42,8 @@ impl GroupRow<'_> {
     }
 }
 
-async fn lags(session: &Session) -> Result<Arc<Lags>> {
+/// All groups, as they stood a moment ago.
+pub async fn lags(session: &Session) -> Result<Arc<Lags>> {
     session.lags.get(|| ask_lags(session)).await
 }
 

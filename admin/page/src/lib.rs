@@ -17,6 +17,7 @@ mod overview;
 mod rates;
 mod records;
 mod routes;
+mod schemas;
 mod sessions;
 mod topic;
 mod topics;

@@ -10,7 +10,10 @@ use hyper::{
     StatusCode,
     header::{CONTENT_DISPOSITION, HeaderValue},
 };
-use milena_admin::{Cluster, Error, Place, Record, Result, Span, Topic};
+use milena_admin::{
+    Cluster, Error, Place, Record, Result, Span, Topic,
+    schemas::{DecodedRecord, Decoder, Part},
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -33,6 +36,8 @@ const OPENED_VALUE_BYTES: usize = 256 << 10;
 const SEARCHED_RECORDS: usize = 50_000;
 /// The same in bytes of keys and values.
 const SEARCHED_BYTES: usize = 64 << 20;
+/// So often the same records are read at most: again each time that their schemas had to be asked for.
+const MAX_READINGS: usize = 3;
 
 #[derive(Serialize)]
 struct RecordRow {
@@ -74,23 +79,42 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     let past: Past = call.get("past").unwrap_or_default().parse()?;
     let mut walk = begin(cluster, &topic, call, &past).await?;
     let (mut searched, mut bytes) = (0, 0);
+    let mut decoder = decoder_for(cluster, call);
     while searched < SEARCHED_RECORDS && bytes < SEARCHED_BYTES {
         let spans = walk.next(count);
         if spans.is_empty() {
             break;
         }
-        let see = |record: Record| {
+        let mut seen = Vec::new();
+        for reading in 1..=MAX_READINGS {
+            seen.clear();
+            let see = |record: Record| {
+                let decoded = decoder.as_mut().and_then(|decoder| decoder.decode_known(&record).readable());
+                let shown = decoded.as_ref().unwrap_or(&record);
+                let place = (record.partition, record.offset, record.timestamp.unwrap_or(-1));
+                seen.push((place, size(shown), filter.takes(shown).then(|| RecordRow::new(shown))));
+            };
+            cluster.scan(&topic, spans.clone(), see).await?;
+            let Some(decoder) = decoder.as_mut().filter(|_| reading < MAX_READINGS) else { break };
+            if !decoder.fetch_wanted().await {
+                break;
+            }
+        }
+        for (place, size, row) in seen {
             searched += 1;
-            bytes += size(&record);
-            let place = (record.partition, record.offset, record.timestamp.unwrap_or(-1));
-            walk.see(place, filter.takes(&record).then(|| RecordRow::new(&record)));
-        };
-        cluster.scan(&topic, spans, see).await?;
+            bytes += size;
+            walk.see(place, row);
+        }
     }
     let reached = walk.reached();
     let (found, past) = walk.end(count, past);
     let records = found.into_iter().map(|found: Found<RecordRow>| found.what).collect();
     answer::json(&Records { partitions, records, searched, reached, more: past.map(|past| past.to_string()) })
+}
+
+/// None where the person wants records as they are.
+fn decoder_for(cluster: &Cluster, call: &Call) -> Option<Decoder> {
+    call.get("topic").filter(|_| call.get("raw").is_none()).map(|topic| Decoder::new(cluster, topic))
 }
 
 /// Where each partition is to be read from, and in which direction.
@@ -181,23 +205,42 @@ async fn read(cluster: &Cluster, topic: &str, partition: i32, offset: i64) -> Re
     Ok(found)
 }
 
+async fn decode<'a>(session: &Session, call: &Call, record: &'a Record) -> Result<DecodedRecord<'a>> {
+    Ok(match decoder_for(session.cluster().await?, call) {
+        Some(mut decoder) => decoder.decode(record).await,
+        None => DecodedRecord::raw(record),
+    })
+}
+
 /// Answers `/api/record`: one record in full.
 pub async fn one(session: &Session, call: &Call) -> Answer {
     let record = find(session, call).await?;
+    let decoded = decode(session, call, &record).await?;
+    let readable = decoded.readable();
+    let shown = readable.as_ref().unwrap_or(&record);
+    let schema = |part, bytes: &Option<Bytes>| match decoded.decoded(part) {
+        Some(it) => json!({ "id": it.schema, "format": it.format, "size": bytes.as_ref().map(Bytes::len) }),
+        None => json!(decoded.trouble(part).map(|trouble| json!({ "trouble": trouble }))),
+    };
     let header = |header: &milena_admin::Header| json!({ "name": header.key, "value": Data::new(header.value.as_ref(), usize::MAX) });
     answer::json(&json!({
         "partition": record.partition,
         "offset": record.offset,
         "timestamp": record.timestamp,
-        "key": Data::new(record.key.as_ref(), OPENED_VALUE_BYTES),
-        "value": Data::new(record.value.as_ref(), OPENED_VALUE_BYTES),
+        "key": Data::new(shown.key.as_ref(), OPENED_VALUE_BYTES),
+        "value": Data::new(shown.value.as_ref(), OPENED_VALUE_BYTES),
+        "schemas": { "key": schema(Part::Key, &record.key), "value": schema(Part::Value, &record.value) },
         "headers": record.headers.iter().map(header).collect::<Vec<_>>(),
     }))
 }
 
-/// Answers `/api/bytes`: the key or value of a record as it is, to be saved.
+/// Answers `/api/bytes`: the key or value of a record as it is, to be saved; with `decoded` as it is shown.
 pub async fn bytes(session: &Session, call: &Call) -> Answer {
-    let record = find(session, call).await?;
+    let mut record = find(session, call).await?;
+    if call.get("decoded").is_some() {
+        let readable = decode(session, call, &record).await?.readable();
+        record = readable.unwrap_or(record);
+    }
     let part = if call.get("part") == Some("key") { record.key } else { record.value };
     let mut response = answer::respond(StatusCode::OK, "application/octet-stream", part.unwrap_or_default());
     response.headers_mut().insert(CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));

@@ -8,7 +8,7 @@ use crate::{
     Page,
     answer::{self, Answer, Refusal},
     call::Call,
-    changes, clients, groups, guard, overview, records, topic, topics,
+    changes, clients, groups, guard, overview, records, schemas, topic, topics,
 };
 
 /// Answers one request. Boxed, because the compiler cannot show of the bare future that it may change threads.
@@ -37,8 +37,9 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
     match route {
         "session" => {
             // A login that fails does so here.
-            session.cluster().await?;
+            let has_schemas = session.cluster().await?.serves_registry().await;
             answer::json(&json!({
+                "schemas": has_schemas,
                 "login": page.host.login_ways(),
                 "changes": page.host.allows_changes(),
                 "mirrors": page.host.has_mirrors(),
@@ -58,6 +59,9 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
         "quotas" => clients::quotas(session).await,
         "mirrors" => answer::json(&json!({ "mirrors": session.cluster().await?.mirrors().await? })),
         "export" => records::export(session, &call, page.host.memory_bytes()).await,
+        "subjects" => schemas::subjects(session, &call).await,
+        "subject" => schemas::one(session, &call).await,
+        "schema" => schemas::by_id(session, &call).await,
         "topic" => topic::partitions(session, &call).await,
         "settings" => topic::settings(session, &call).await,
         "readers" => groups::readers(session, &call).await,

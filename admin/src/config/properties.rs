@@ -24,7 +24,7 @@ const PROPERTY_SYNONYMS: &[(&str, &str)] = &[
     ("ssl.key.pem", "ssl.keystore.key"),
 ];
 
-/// The names that Kafka's clients and librdkafka know.
+/// The names that Kafka's clients, librdkafka and clients of schema registries know.
 const KNOWN_PROPERTIES: &str = include_str!("names.txt");
 /// What begins so has names that users choose.
 const FREE_PROPERTY_PREFIXES: [&str; 2] = ["config.providers.", "metrics.context."];
@@ -127,10 +127,23 @@ impl Properties {
     /// Names that no client of Kafka knows: typing errors, or settings of something else.
     pub fn unknown(&self) -> impl Iterator<Item = &str> {
         let is_known = |name: &str| {
+            // Those of a schema registry may have this before them.
+            let name = name.strip_prefix("schema.registry.").filter(|rest| *rest != "url").unwrap_or(name);
             KNOWN_PROPERTIES.split_ascii_whitespace().any(|known| known == name)
                 || FREE_PROPERTY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         };
         self.0.keys().map(String::as_str).filter(move |name| !is_known(name))
+    }
+
+    /// Those whose names begin so, without that beginning.
+    pub(super) fn below(&self, prefix: &str) -> Properties {
+        let mut below = Properties::default();
+        for (name, value) in &self.0 {
+            if let Some(name) = name.strip_prefix(prefix) {
+                below.set(name, value);
+            }
+        }
+        below
     }
 
     /// Whether something is switched off.

@@ -16,7 +16,7 @@ pub struct RecordPreview {
     pub offset: i64,
     /// Its time, in milliseconds since 1970.
     pub timestamp: Option<i64>,
-    /// Its key, with `\xff` for bytes that are no text.
+    /// Its key, decoded where it names a schema, and with `\xff` for bytes that are no text.
     pub key: Option<String>,
     /// Its value, likewise.
     pub value: Option<String>,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{GroupDetails, Progress, RecordPreview, waiting::LagFacts};
-use crate::{Cluster, Place, Resource, Result, Span, Topic, Transaction};
+use crate::{Cluster, Place, Record, Resource, Result, Span, Topic, Transaction, schemas::Decoder};
 
 /// The setting of a group by which Milena tells when the group got to each of its offsets.
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
@@ -148,13 +148,25 @@ impl GroupWatch {
 
     /// Looks among committed records, and where there is none, behind the beginning of an open transaction.
     async fn read_next_records(&mut self, cluster: &Cluster, topic: &Topic, mut left: Vec<Unread>) {
+        let mut decoder = Decoder::new(cluster, &topic.name);
         for is_stable in [true, false] {
-            let spans = left.iter().map(|unread| unread.part(is_stable)).collect();
+            let spans: Vec<Span> = left.iter().map(|unread| unread.part(is_stable)).collect();
             let mut found = HashMap::new();
-            let keep = |span: Span, record: &crate::Record| {
-                found.insert((span.partition, span.from), RecordPreview::of(record));
-            };
-            let has_failed = cluster.first_records(topic, spans, is_stable, keep).await.is_err();
+            let mut has_failed = false;
+            // Once more where schemas had to be asked for: the records themselves are too large to be kept.
+            for is_first in [true, false] {
+                let keep = |span: Span, record: &Record| {
+                    let readable = decoder.decode_known(record).readable();
+                    found.insert(
+                        (span.partition, span.from),
+                        RecordPreview::of(readable.as_ref().unwrap_or(record)),
+                    );
+                };
+                has_failed = cluster.first_records(topic, spans.clone(), is_stable, keep).await.is_err();
+                if !is_first || !decoder.fetch_wanted().await {
+                    break;
+                }
+            }
             left.retain(|unread| {
                 let span = unread.part(is_stable);
                 let record = found.get(&(span.partition, span.from)).cloned();

@@ -90,7 +90,7 @@ fn program() -> PathBuf {
 }
 
 /// The first of so many free ports in a row, below those that the system gives to outgoing connections.
-fn free_ports(count: u16) -> u16 {
+pub fn free_ports(count: u16) -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let base = 21_000 + u16::try_from(std::process::id() % 600).unwrap() * 16;
     let free = |port: &u16| (*port..*port + count).all(is_free);

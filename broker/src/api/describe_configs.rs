@@ -6,6 +6,7 @@ mod json_list;
 mod mirrors;
 mod offsets_reached;
 mod peer_cluster;
+mod schemas;
 mod share_partitions;
 
 use std::borrow::Cow;
@@ -68,6 +69,8 @@ pub async fn handle(
             connections::describe(call, &resource).await
         } else if mirrors::is_asked(&resource) {
             mirrors::describe(call, &resource).await
+        } else if schemas::is_asked(&resource) {
+            Ok(schemas::describe(call))
         } else if share_partitions::is_asked(&resource) {
             share_partitions::describe(call, queues, &resource).await
         } else if offsets_reached::is_asked(&resource) {
@@ -184,7 +187,7 @@ pub fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ResponseError::InvalidRequest, message))
 }
 
-/// Every topic setting, for a topic with these settings of its own and partitions in these states.
+/// Every topic setting that Kafka has or the topic sets, for a topic with these settings of its own and partitions in these states.
 pub fn topic_settings(
     broker: &BrokerConfig,
     own: &Config,
@@ -195,6 +198,7 @@ pub fn topic_settings(
     let min_in_sync = partitions.iter().flatten().map(|state| min_in_sync.of(state)).min();
     TOPIC_SETTINGS
         .iter()
+        .filter(|setting| !setting.is_internal || own.contains_key(setting.name))
         .map(|setting| {
             let min_in_sync = min_in_sync.filter(|_| setting.name == "min.insync.replicas");
             let value = match min_in_sync {

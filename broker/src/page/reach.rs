@@ -70,39 +70,46 @@ pub struct SameCluster {
 }
 
 impl SameCluster {
-    /// By the certificate of now: it is renewed while people look.
-    fn config(&self) -> io::Result<ClientConfig> {
+    /// By the certificate of now: it is renewed while people look. The schema registry shows that of any listener.
+    fn config(&self, is_registry: bool) -> io::Result<ClientConfig> {
         let broker = self.broker.upgrade().ok_or(io::ErrorKind::NotConnected)?;
         let wanted = broker.control.listeners(broker.id).borrow().clone();
         let served = wanted.served.as_ref().map(|served| served.listeners.as_slice()).unwrap_or_default();
-        let listener = served.iter().find(|listener| listener.name == self.listener);
-        let tls = listener.and_then(|listener| listener.tls.as_ref()).ok_or(io::ErrorKind::NotConnected)?;
-        let shown = read_certificates(tls.certificate.as_bytes()).map_err(io::Error::other)?;
-        let known = shown.into_iter().next().ok_or(io::ErrorKind::InvalidData)?;
+        let mut certificates = Vec::new();
+        for listener in served.iter().filter(|listener| is_registry || listener.name == self.listener) {
+            let Some(tls) = &listener.tls else { continue };
+            let shown = read_certificates(tls.certificate.as_bytes()).map_err(io::Error::other)?;
+            certificates.extend(shown.into_iter().next());
+        }
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
-        let verifier = Arc::new(Known { certificate: known, provider: provider() });
+        let verifier = Arc::new(Known { certificates, provider: provider() });
         Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+    }
+
+    async fn connect(&self, endpoint: &Endpoint, is_registry: bool) -> io::Result<Box<dyn Stream>> {
+        let config = Arc::new(self.config(is_registry)?);
+        let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other)?;
+        let tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
+        tcp.set_nodelay(true)?;
+        Ok(Box::new(TlsConnector::from(config).connect(name, tcp).await?))
     }
 }
 
 impl Dial for SameCluster {
     fn dial<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
-        Box::pin(async move {
-            let config = Arc::new(self.config()?);
-            let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other)?;
-            let tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
-            tcp.set_nodelay(true)?;
-            let stream = TlsConnector::from(config).connect(name, tcp).await?;
-            Ok(Box::new(stream) as Box<dyn Stream>)
-        })
+        Box::pin(self.connect(endpoint, false))
+    }
+
+    fn dial_registry<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(self.connect(endpoint, true))
     }
 }
 
-/// Believes one certificate, whoever issued it, and has the other end prove that it has the key to it.
+/// Believes these certificates, whoever issued them, and has the other end prove that it has the key.
 #[derive(Debug)]
 struct Known {
-    certificate: CertificateDer<'static>,
+    certificates: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -115,7 +122,7 @@ impl ServerCertVerifier for Known {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match *shown == self.certificate {
+        match self.certificates.iter().any(|known| known.as_ref() == shown.as_ref()) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
         }

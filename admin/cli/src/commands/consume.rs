@@ -4,7 +4,10 @@ mod source;
 
 use std::io::{self, IsTerminal as _, Write as _};
 
-use milena_admin::{Cluster, Query, Record, Start};
+use milena_admin::{
+    Cluster, Query, Record, Start,
+    schemas::{DecodedRecord, Decoder, Part},
+};
 use regex_lite::Regex;
 use serde::Serialize;
 
@@ -34,7 +37,13 @@ Examples:
   milena consume orders --template '{time} {key}: {value.customer.name}\\n'
 
 A template has {topic}, {partition}, {offset}, {timestamp}, {time}, {zone}, {key}, {value}, {headers}
-and {header.NAME}; {value.PATH} and {key.PATH} are fields of JSON. Filters are regular expressions.";
+and {header.NAME}; {value.PATH} and {key.PATH} are fields of JSON. Filters are regular expressions.
+
+Keys and values that name a schema (Avro, JSON Schema, Protobuf) are shown, filtered and taken apart as JSON.
+The schemas are those of the cluster's registry, or of the one in -X schema.registry.url=http://HOST:8081.";
+
+/// So many reasons are told for which records are not decoded.
+const MAX_DECODING_WARNINGS: usize = 5;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -77,11 +86,17 @@ pub struct Args {
     /// Show records of transactions that are open or were aborted, too
     #[arg(long)]
     uncommitted: bool,
+    /// Show keys and values as they are, also where they name a schema
+    #[arg(long)]
+    raw: bool,
 }
 
 /// How records are written, and how many are left to write.
 struct Printer<'a> {
     topics: &'a [String],
+    /// One for each topic; none with `--raw`.
+    decoders: Vec<Decoder>,
+    warnings: Vec<String>,
     filter: Filter,
     template: Option<Template>,
     left: usize,
@@ -97,7 +112,7 @@ struct Printer<'a> {
 struct OfTopic<'a> {
     topic: &'a str,
     #[serde(flatten)]
-    record: &'a Record,
+    record: &'a DecodedRecord<'a>,
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
@@ -114,6 +129,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let filter = Filter { key: args.key, value: args.value, headers: args.header };
     let mut printer = Printer {
         topics: &topics,
+        decoders: topics.iter().filter(|_| !args.raw).map(|topic| Decoder::new(cluster, topic)).collect(),
+        warnings: Vec::new(),
         // On a terminal the records themselves show that it goes on.
         progress: Progress::new(!out.is_terminal() || !filter.is_empty()),
         filter,
@@ -126,7 +143,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let mut source = match args.tail {
         Some(tail) => {
             let (newest, source) = RecordSource::behind_newest(cluster, queries, tail).await?;
-            printer.print(&newest, out)?;
+            printer.print(&newest, out).await?;
             source
         }
         None => {
@@ -141,7 +158,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             () = out.closed() => return Err(Stop::Quietly),
         };
         match next {
-            Some(records) => printer.print(&records, out)?,
+            Some(records) => printer.print(&records, out).await?,
             None => break,
         }
     }
@@ -182,9 +199,41 @@ fn nothing(seen: usize, oldest: Option<i64>, start: Start, before: Option<i64>) 
 }
 
 impl Printer<'_> {
-    fn print(&mut self, records: &[(usize, Record)], out: &mut Out) -> Done {
-        for (place, record) in records.iter().filter(|(_, record)| self.filter.passes(record)).take(self.left)
-        {
+    /// A record by its schemas. What keeps it from being read so is told, once for each reason.
+    async fn decode<'r>(&mut self, place: usize, record: &'r Record) -> DecodedRecord<'r> {
+        let Some(decoder) = self.decoders.get_mut(place) else { return DecodedRecord::raw(record) };
+        let decoded = decoder.decode(record).await;
+        for part in [Part::Key, Part::Value] {
+            let may_need_registry =
+                part == Part::Value && decoder.lacks_registry() && self.warnings.is_empty();
+            let hint = may_need_registry && part.schema_of(record).is_some() && io::stderr().is_terminal();
+            let hint =
+                hint.then_some("it seems to name a schema: -X schema.registry.url=… says where that is");
+            let Some(why) = decoded.trouble(part).or(hint) else { continue };
+            if self.warnings.len() < MAX_DECODING_WARNINGS && !self.warnings.iter().any(|told| told == why) {
+                let Record { partition, offset, .. } = record;
+                eprintln!(
+                    "warning: the {} at {partition}:{offset} is shown as it is: {}",
+                    part.name(),
+                    escape::line(why)
+                );
+                self.warnings.push(why.to_owned());
+            }
+        }
+        decoded
+    }
+
+    async fn print(&mut self, records: &[(usize, Record)], out: &mut Out) -> Done {
+        for (place, record) in records {
+            if self.left == 0 {
+                break;
+            }
+            let decoded = &self.decode(*place, record).await;
+            let readable = decoded.readable();
+            let record = readable.as_ref().unwrap_or(record);
+            if !self.filter.passes(record) {
+                continue;
+            }
             self.left -= 1;
             self.shown += 1;
             let topic = self.topics.get(*place).map(String::as_str).unwrap_or_default();
@@ -195,15 +244,18 @@ impl Printer<'_> {
                     template.write(out, topic, record, people)?;
                 }
                 (None, Output::Json) if among_others.is_some() => {
-                    out.json_line(&OfTopic { topic, record })?
+                    out.json_line(&OfTopic { topic, record: decoded })?
                 }
-                (None, Output::Json) => out.json_line(record)?,
+                (None, Output::Json) => out.json_line(decoded)?,
                 (None, Output::Yaml) => {
                     out.write_all(b"---\n")?;
-                    match among_others {
-                        Some(topic) => out.value(&OfTopic { topic, record })?,
-                        None => out.value(record)?,
-                    }
+                    let json = match among_others {
+                        Some(topic) => serde_json::to_string(&OfTopic { topic, record: decoded }),
+                        None => serde_json::to_string(decoded),
+                    };
+                    // By way of JSON, which decoded parts are.
+                    let yaml = json.and_then(|json| serde_json::from_str::<serde_yaml::Value>(&json));
+                    out.value(&yaml.map_err(Stop::because)?)?
                 }
                 (None, Output::Table | Output::Wide) => write_line(out, among_others, record)?,
                 (None, Output::Name) => {

@@ -1,5 +1,7 @@
 //! `milena produce`
 
+mod encoding;
+
 use std::{
     fs,
     io::{self, IsTerminal as _},
@@ -13,9 +15,13 @@ use milena_records::Compression;
 use crate::{
     Done, Stop,
     args::{Output, pair},
-    input::{json_line, lines},
+    input::{
+        json_line::{self, Line},
+        lines,
+    },
     output::{Out, Progress, Table, count},
 };
+use encoding::{Encoding, SchemaArgs};
 
 pub const EXAMPLES: &str = "\
 Examples:
@@ -27,7 +33,10 @@ Examples:
   milena produce images --whole a.png b.png          each file is one value
 
 A line of --json can have key, value, headers, partition and timestamp. Text is taken as it is and other JSON
-as it is written; null is null, and bytes that are no text are base64 in keyBase64 and valueBase64.";
+as it is written; null is null, and bytes that are no text are base64 in keyBase64 and valueBase64.
+
+Where the schema registry has the subject TOPIC-value or TOPIC-key, that part is JSON, and is written by the
+subject's latest schema: Avro, JSON Schema or Protobuf. -X schema.registry.url=… names another registry.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -63,34 +72,44 @@ pub struct Args {
     /// Be content once the leader alone has a record
     #[arg(long)]
     leader_only: bool,
+    #[command(flatten)]
+    schemas: SchemaArgs,
 }
 
 fn codec(name: &str) -> Result<Compression, String> {
     Compression::from_name(name).ok_or_else(|| "none, gzip, snappy, lz4 or zstd is expected".to_owned())
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+/// `names_registry`: whether the command line names a schema registry.
+pub async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut Out) -> Done {
     let options = Options { leader_only: args.leader_only, codec: args.compression.into() };
     let mut writer = Writer::new(cluster, &args.topic, options).await.map_err(|error| match error {
         Error::Missing(_) => Stop::advise(error, format!("`milena topics create {}` makes it.", args.topic)),
         error => error.into(),
     })?;
     let mut written = Vec::new();
+    let mut encoding = Encoding::new(&args.schemas, cluster, &args.topic, names_registry);
     if args.whole {
         for file in &args.files {
             let value =
                 fs::read(file).map_err(|error| Stop::because(format!("{}: {error}", file.display())))?;
-            writer.add(&args.record(None, Some(value.into()))).await?;
+            let record = encoding.encode(args.record(None, Some(value.into()))).await;
+            writer.add(&record.map_err(|stop| stop.about(file.display()))?).await?;
         }
         written.extend(writer.flush().await?);
     } else {
-        args.write_lines(&mut writer, &mut written).await?;
+        args.write_lines(&mut encoding, &mut writer, &mut written).await?;
     }
     report(&args.topic, &written, out)
 }
 
 impl Args {
-    async fn write_lines(&self, writer: &mut Writer, written: &mut Vec<Written>) -> Done {
+    async fn write_lines(
+        &self,
+        encoding: &mut Encoding<'_>,
+        writer: &mut Writer,
+        written: &mut Vec<Written>,
+    ) -> Done {
         if self.files.is_empty() && io::stdin().is_terminal() {
             eprintln!("Each line becomes a record. Ctrl-D ends.");
         }
@@ -101,7 +120,10 @@ impl Args {
             number += 1;
             let record = match line {
                 Ok(line) if self.json && line.trim_ascii().is_empty() => Ok(None),
-                Ok(line) => self.parse(&line).map(Some).map_err(|error| Stop::because(error).at_line(number)),
+                Ok(line) => match self.parse(&line) {
+                    Ok(line) => encoding.encode(line).await.map(Some).map_err(|stop| stop.at_line(number)),
+                    Err(error) => Err(Stop::because(error).at_line(number)),
+                },
                 Err(error) => Err(error.into()),
             };
             match record {
@@ -135,14 +157,15 @@ impl Args {
         }
     }
 
-    fn parse(&self, line: &[u8]) -> Result<NewRecord, String> {
+    fn parse(&self, line: &[u8]) -> Result<Line, String> {
         if self.json {
             let text = str::from_utf8(line).map_err(|_| "JSON is UTF-8".to_owned())?;
-            let mut record = json_line::parse(text)?;
+            let mut line = json_line::parse(text)?;
+            let record = &mut line.record;
             record.partition = self.partition.or(record.partition.filter(|_| !self.by_key));
-            record.key = record.key.or_else(|| self.key.clone().map(Bytes::from));
+            record.key = record.key.take().or_else(|| self.key.clone().map(Bytes::from));
             record.headers.extend(self.headers());
-            return Ok(record);
+            return Ok(line);
         }
         let Some(separator) = &self.key_separator else {
             return Ok(self.record(None, Some(Bytes::copy_from_slice(line))));
@@ -156,14 +179,14 @@ impl Args {
         Ok(self.record(Some(Bytes::copy_from_slice(key)), Some(Bytes::copy_from_slice(value))))
     }
 
-    fn record(&self, key: Option<Bytes>, value: Option<Bytes>) -> NewRecord {
-        NewRecord {
+    fn record(&self, key: Option<Bytes>, value: Option<Bytes>) -> Line {
+        Line::from(NewRecord {
             partition: self.partition,
             timestamp: None,
             key: key.or_else(|| self.key.clone().map(Bytes::from)),
             value,
             headers: self.headers().collect(),
-        }
+        })
     }
 
     fn headers(&self) -> impl Iterator<Item = Header> {

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 /// The fields that a line may have. Text is taken as it is; any other JSON as it is written.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Line<'a> {
+struct LineFields<'a> {
     #[serde(default)]
     partition: Option<i32>,
     #[serde(default, borrow)]
@@ -22,9 +22,13 @@ struct Line<'a> {
     #[serde(default)]
     key_base64: Option<String>,
     #[serde(default, borrow)]
+    key_schema: Option<&'a RawValue>,
+    #[serde(default, borrow)]
     value: Option<&'a RawValue>,
     #[serde(default)]
     value_base64: Option<String>,
+    #[serde(default, borrow)]
+    value_schema: Option<&'a RawValue>,
     #[serde(default, borrow)]
     headers: Option<&'a RawValue>,
     /// What a record had where it was read.
@@ -44,27 +48,70 @@ struct HeaderLine<'a> {
     value_base64: Option<String>,
 }
 
+/// A record as it is given, before schemas count.
+#[derive(Debug)]
+pub struct Line {
+    pub record: NewRecord,
+    pub key: Given,
+    pub value: Given,
+}
+
+/// How a key or value is given.
+#[derive(Debug, PartialEq)]
+pub enum Given {
+    /// As text or JSON; with the id of its schema, where the line has one.
+    Text(Option<i32>),
+    /// In base64.
+    Bytes,
+    /// As `milena consume` writes what it has decoded: the record has the bytes, and this is what stands beside them.
+    Both { text: Option<Bytes>, schema: Option<i32> },
+}
+
+impl From<NewRecord> for Line {
+    fn from(record: NewRecord) -> Line {
+        Line { record, key: Given::Text(None), value: Given::Text(None) }
+    }
+}
+
+impl Given {
+    fn read(json: Option<&RawValue>, has_base64: bool, schema: Option<&RawValue>) -> Result<Given, String> {
+        let id = match schema.map(RawValue::get) {
+            // A GUID, which a header of the record has, too.
+            Some(guid) if has_base64 && guid.starts_with('"') => None,
+            id => id.map(str::parse).transpose().map_err(|_| "keySchema and valueSchema are ids: numbers")?,
+        };
+        Ok(match (has_base64, schema) {
+            (false, _) => Given::Text(id),
+            (true, None) => Given::Bytes,
+            (true, Some(_)) => Given::Both { text: bytes(json, None, "")?, schema: id },
+        })
+    }
+}
+
 /// The record that a line describes.
 ///
 /// # Errors
 /// Why it describes none.
-pub fn parse(line: &str) -> Result<NewRecord, String> {
+pub fn parse(line: &str) -> Result<Line, String> {
     // serde would take a list for the fields in their order.
     if !line.trim_start().starts_with('{') {
         return Err("a record is expected, like {\"key\": \"a\", \"value\": \"b\"}".to_owned());
     }
-    let line: Line<'_> = serde_json::from_str(line).map_err(|error| match error.is_eof() {
+    let line: LineFields<'_> = serde_json::from_str(line).map_err(|error| match error.is_eof() {
         true => "it ends within a record, which has to be on one line: `jq -c .` writes it so".to_owned(),
         // Which line that is, its reader knows.
         false => error.to_string().replace("at line 1 column", "at column"),
     })?;
-    Ok(NewRecord {
+    let key = Given::read(line.key, line.key_base64.is_some(), line.key_schema)?;
+    let value = Given::read(line.value, line.value_base64.is_some(), line.value_schema)?;
+    let record = NewRecord {
         partition: line.partition,
         timestamp: line.timestamp.and_then(given).map(timestamp).transpose()?,
         key: bytes(line.key, line.key_base64, "keyBase64")?,
         value: bytes(line.value, line.value_base64, "valueBase64")?,
         headers: line.headers.and_then(given).map(headers).transpose()?.unwrap_or_default(),
-    })
+    };
+    Ok(Line { record, key, value })
 }
 
 /// `null` is nothing.
@@ -128,7 +175,8 @@ mod tests {
         let record = parse(
             r#"{"key": "k\n", "value": {"b": 1.0, "a": [] }, "headers": {"h": "x", "n": null}, "partition": 2, "timestamp": "1970-01-01T00:00:01Z"}"#,
         )
-        .unwrap();
+        .unwrap()
+        .record;
         assert_eq!(text(record.key.as_ref()), Some("k\n"));
         assert_eq!(
             text(record.value.as_ref()),
@@ -137,11 +185,12 @@ mod tests {
         );
         assert_eq!((record.partition, record.timestamp), (Some(2), Some(1_000)));
         assert_eq!((record.headers.len(), &record.headers[1].value), (2, &None));
-        assert_eq!(parse("{}").unwrap(), NewRecord::default());
+        assert_eq!(parse("{}").unwrap().record, NewRecord::default());
         for (line, says) in [
             (r#"{"valu": 1}"#, "valu"),
             (r#"{"valueBase64": "!"}"#, "valueBase64"),
             (r#"{"timestamp": "soon"}"#, "2026-03-01"),
+            (r#"{"valueSchema": "orders-value"}"#, "are ids"),
             ("hello", "expected"),
             ("[]", "a record is expected"),
             ("[2, null, \"key\"]", "a record is expected"),
@@ -165,7 +214,7 @@ mod tests {
             let headers = headers.into_iter().map(|(key, value)| Header { key, value: value.map(Bytes::from) }).collect();
             let (key, value) = (key.map(Bytes::from), value.map(Bytes::from));
             let record = Record { partition, offset: 7, timestamp: Some(timestamp), key, value, headers };
-            let again = parse(&serde_json::to_string(&record).unwrap()).unwrap();
+            let again = parse(&serde_json::to_string(&record).unwrap()).unwrap().record;
             let Record { partition, timestamp, key, value, headers, .. } = record;
             prop_assert_eq!(again, NewRecord { partition: Some(partition), timestamp, key, value, headers });
         }

@@ -41,10 +41,10 @@ impl Forward {
         Forward { client, namespace: namespace.to_owned(), pods, port }
     }
 
-    async fn open(&self, broker: i32) -> io::Result<DuplexStream> {
-        let pod = self.pods.name_of(broker);
-        let path =
-            format!("/api/v1/namespaces/{}/pods/{pod}/portforward?ports={}", self.namespace, self.port);
+    async fn open(&self, endpoint: &Endpoint, port: u16) -> io::Result<Box<dyn Stream>> {
+        let unknown = || io::Error::other("it is not known which broker that is");
+        let pod = self.pods.name_of(endpoint.broker.ok_or_else(unknown)?);
+        let path = format!("/api/v1/namespaces/{}/pods/{pod}/portforward?ports={port}", self.namespace);
         let mut key = [0; 16];
         SystemRandom::new()
             .fill(&mut key)
@@ -73,17 +73,17 @@ impl Forward {
         let socket = WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Client, None).await;
         let (here, there) = tokio::io::duplex(FORWARD_BUFFER_BYTES);
         tokio::spawn(carry(socket, there, pod));
-        Ok(here)
+        Ok(Box::new(here))
     }
 }
 
 impl Dial for Forward {
     fn dial<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
-        Box::pin(async move {
-            let unknown = || io::Error::other("it is not known which broker that is");
-            let stream = self.open(endpoint.broker.ok_or_else(unknown)?).await?;
-            Ok(Box::new(stream) as Box<dyn Stream>)
-        })
+        Box::pin(self.open(endpoint, self.port))
+    }
+
+    fn dial_registry<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(self.open(endpoint, endpoint.port))
     }
 }
 

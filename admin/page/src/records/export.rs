@@ -6,8 +6,9 @@ use hyper::{
     StatusCode,
     header::{CACHE_CONTROL, HeaderValue},
 };
-use milena_admin::{Record, Span};
+use milena_admin::{Record, Span, schemas::Decoder};
 
+use super::MAX_READINGS;
 use crate::{
     answer::{self, Answer, Refusal},
     call::Call,
@@ -31,15 +32,22 @@ pub async fn export(session: &Session, call: &Call, memory_bytes: usize) -> Answ
     let cluster = session.cluster().await?;
     let topic = cluster.topic(call.need("topic")?).await?;
     let (mut lines, mut bytes) = (HashMap::new(), 0);
-    let keep = |span: Span, record: &Record| {
-        if bytes <= most
-            && let Ok(line) = serde_json::to_vec(record)
-        {
-            bytes += line.len();
-            lines.insert((span.partition, span.from), line);
+    let mut decoder = Decoder::new(cluster, &topic.name);
+    for reading in 1..=MAX_READINGS {
+        bytes = 0;
+        let keep = |span: Span, record: &Record| {
+            if bytes <= most
+                && let Ok(line) = serde_json::to_vec(&decoder.decode_known(record))
+            {
+                bytes += line.len();
+                lines.insert((span.partition, span.from), line);
+            }
+        };
+        cluster.first_records(&topic, spans.clone(), true, keep).await?;
+        if reading == MAX_READINGS || !decoder.fetch_wanted().await {
+            break;
         }
-    };
-    cluster.first_records(&topic, spans.clone(), true, keep).await?;
+    }
     if bytes > most {
         let text = format!(
             "these records have more than {} MiB: `milena consume -o json` exports any amount",

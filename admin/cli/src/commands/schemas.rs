@@ -1,0 +1,285 @@
+//! `milena schemas`
+
+mod check;
+mod describe;
+mod files;
+
+use std::{io::Write as _, path::PathBuf};
+
+use clap::Subcommand;
+use milena_admin::{
+    Cluster, Error,
+    schemas::{Policy, Registry, Subject},
+};
+use milena_schemas::Level;
+use serde_json::json;
+
+use crate::{
+    Done, Stop,
+    args::{Connect, Leave},
+    connect::{connect_by, named_registry, read_properties},
+    input::{confirm, glob},
+    output::{Cell, Out, Table, escape},
+};
+use files::SchemaOptions;
+pub use files::subject_and_version;
+
+pub const EXAMPLES: &str = "\
+Examples:
+  milena schemas                                     subjects, each by its latest version
+  milena schemas register orders-value order.avsc    the next version, unless it would break readers
+  milena schemas check orders-value order.avsc       whether it would; nothing is changed
+  milena schemas check schemas.yaml                  the same of KafkaSchema objects
+  milena schemas describe orders-value               its versions, and the topics and groups that use them
+  milena schemas diff orders-value                   the last two versions side by side
+  milena schemas show orders-value --version 1
+  milena schemas compatibility orders-value full
+  milena schemas -X schema.registry.url=http://registry:8081
+
+The subject of a topic's values is TOPIC-value, that of its keys TOPIC-key.";
+
+#[derive(Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
+pub struct Args {
+    /// Which subjects, where not all; * stands for anything
+    #[arg(value_name = "SUBJECT")]
+    subjects: Vec<String>,
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Show the versions of a subject, and the topics, groups and schemas that use them
+    #[command(visible_alias = "uses", alias = "versions")]
+    Describe {
+        /// Which subject
+        subject: String,
+    },
+    /// Print a schema
+    Show {
+        /// Its subject
+        #[arg(required_unless_present = "id")]
+        subject: Option<String>,
+        /// Its version; else the latest
+        #[arg(long, value_name = "N", value_parser = version, conflicts_with = "id")]
+        version: Option<i32>,
+        /// Its id, which records carry
+        #[arg(long, value_name = "N")]
+        id: Option<i32>,
+    },
+    /// Show two versions side by side
+    Diff {
+        /// Which subject
+        subject: String,
+        /// Two versions or files; one is compared with the latest version; else the last two
+        #[arg(value_name = "VERSION|FILE", num_args = 0..=2)]
+        sides: Vec<String>,
+    },
+    /// Make a schema the next version of a subject
+    #[command(alias = "create")]
+    Register {
+        /// Which subject
+        subject: String,
+        /// The schema; else standard input
+        #[arg(default_value = "-", hide_default_value = true)]
+        file: PathBuf,
+        #[command(flatten)]
+        options: SchemaOptions,
+    },
+    /// Say whether schemas would be taken, and if not why; change nothing
+    Check(check::Args),
+    /// Show or set which changes a subject takes, or the registry by default
+    Compatibility(PolicyArgs),
+    /// Show or set whether a subject, or the registry, takes changes: READWRITE, READONLY or IMPORT
+    Mode(PolicyArgs),
+    /// Delete subjects, or one version
+    Delete {
+        /// Which subjects; * stands for anything
+        #[arg(required = true, value_name = "SUBJECT")]
+        subjects: Vec<String>,
+        /// This version alone
+        #[arg(long, value_name = "N", value_parser = version)]
+        version: Option<i32>,
+        /// For good: records that carry its id cannot be read any more
+        #[arg(long)]
+        permanent: bool,
+        #[command(flatten)]
+        leave: Leave,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct PolicyArgs {
+    /// Which subject; else the registry
+    subject: Option<String>,
+    /// What it is to be
+    value: Option<String>,
+    /// Put it back: a subject's to the registry's
+    #[arg(long, conflicts_with = "value")]
+    unset: bool,
+}
+
+const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
+
+/// The number of a version, or `latest`, which the registry also calls -1.
+pub fn version(text: &str) -> Result<i32, String> {
+    match text.trim_start_matches(['v', 'V']).parse() {
+        Ok(number @ 1..) => Ok(number),
+        _ if text.eq_ignore_ascii_case("latest") => Ok(-1),
+        _ => Err("a version is a number from 1 on, or latest".to_owned()),
+    }
+}
+
+pub async fn run(args: Args, place: &Connect, out: &mut Out) -> Done {
+    let is_described = matches!(args.action, Some(Action::Describe { .. }));
+    let (registry, cluster) = reach_registry(place, is_described).await?;
+    match args.action {
+        None => list(&registry, &args.subjects, out).await,
+        Some(Action::Describe { subject }) => {
+            describe::describe(&registry, cluster.as_ref(), &subject, out).await
+        }
+        Some(Action::Show { subject, version, id }) => {
+            show(&registry, subject.as_deref(), version, id, out).await
+        }
+        Some(Action::Diff { subject, sides }) => describe::diff(&registry, &subject, &sides, out).await,
+        Some(Action::Register { subject, file, options }) => {
+            let text = options.read_schema(&registry, &file).await?;
+            check::register(&registry, &subject, &text, options.normalize, out).await
+        }
+        Some(Action::Check(args)) => check::run(args, &registry, out).await,
+        Some(Action::Compatibility(args)) => policy(&registry, Policy::Compatibility, args, out).await,
+        Some(Action::Mode(args)) => policy(&registry, Policy::Mode, args, out).await,
+        Some(Action::Delete { subjects, version, permanent, leave }) => {
+            delete(&registry, &subjects, version, permanent, leave, out).await
+        }
+    }
+}
+
+/// The registry, and its cluster. A registry that is named needs none, and gets one only where that is named, too.
+async fn reach_registry(place: &Connect, wants_cluster: bool) -> Result<(Registry, Option<Cluster>), Stop> {
+    let properties = read_properties(place)?;
+    if let Some(registry) = named_registry(&properties)? {
+        let names_cluster = place.names_object() || properties.get("bootstrap.servers").is_some();
+        let cluster =
+            if wants_cluster && names_cluster { Some(connect_by(place, properties).await?) } else { None };
+        return Ok((registry, cluster));
+    }
+    let cluster = connect_by(place, properties).await?;
+    let registry = cluster.registry().await?.ok_or_else(|| Error::Missing("schema registry".to_owned()))?;
+    Ok((registry, Some(cluster)))
+}
+
+/// The subjects that patterns mean, of which each has to mean one.
+async fn select(registry: &Registry, patterns: &[String], deleted: bool) -> Result<Vec<String>, Stop> {
+    let names = registry.subject_names(deleted).await?;
+    let finds_none = |pattern: &&String| !names.iter().any(|name| glob::matches(pattern, name));
+    match patterns.iter().find(finds_none) {
+        Some(pattern) => Err(Error::Missing(format!("subject {pattern}")).into()),
+        None if patterns.is_empty() => Ok(names),
+        None => Ok(glob::select(patterns, &names)),
+    }
+}
+
+async fn list(registry: &Registry, patterns: &[String], out: &mut Out) -> Done {
+    let subjects = registry.subjects(&select(registry, patterns, false).await?).await?;
+    if subjects.is_empty() && out.writes_tables() {
+        eprintln!(
+            "There are no subjects that you may see: `milena schemas register SUBJECT FILE` makes one."
+        );
+        return Ok(());
+    }
+    let table = |subjects: &[Subject], _| {
+        let mut table = Table::new(&["SUBJECT", "TYPE", ">VERSION", ">ID", "COMPATIBILITY"]);
+        for it in subjects {
+            let (name, kind) = (it.subject.as_str().into(), it.schema_type.as_str().into());
+            table.row([name, kind, it.version.into(), it.id.into(), Cell::maybe(it.compatibility.as_ref())]);
+        }
+        table
+    };
+    Ok(out.show(&subjects, |it| it.subject.clone(), table)?)
+}
+
+async fn show(
+    registry: &Registry,
+    subject: Option<&str>,
+    version: Option<i32>,
+    id: Option<i32>,
+    out: &mut Out,
+) -> Done {
+    let (whole, text) = match id {
+        Some(id) => registry.schema_by_id(id, subject).await.map(|text| (json!(text), text))?,
+        None => {
+            registry.version(subject.unwrap_or_default(), version).await.map(|it| (json!(it), it.text))?
+        }
+    };
+    if !out.writes_tables() {
+        return Ok(out.value(&whole)?);
+    }
+    let text = if out.is_terminal() { escape::lines(&text.indented()) } else { text.indented() };
+    Ok(writeln!(out, "{}", text.trim_end())?)
+}
+
+async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut Out) -> Done {
+    let (name, known) = match policy {
+        Policy::Compatibility => ("compatibility", Level::ALL.map(Level::name).to_vec()),
+        Policy::Mode => ("mode", MODES.to_vec()),
+    };
+    let value_of =
+        |typed: &str| known.iter().copied().find(|it| it.eq_ignore_ascii_case(&typed.replace('-', "_")));
+    let (subject, value) = match (args.subject.as_deref(), args.value.as_deref()) {
+        (subject, Some(typed)) => {
+            let wrong =
+                || Stop::advise(format!("{typed} is no {name}"), format!("There are {}.", known.join(", ")));
+            (subject, Some(value_of(typed).ok_or_else(wrong)?))
+        }
+        (Some(typed), None) if !args.unset && value_of(typed).is_some() => (None, value_of(typed)),
+        (subject, None) => (subject, None),
+    };
+    let changes = value.is_some() || args.unset;
+    if changes {
+        registry.set_policy(policy, subject, value).await?;
+    }
+    let now = registry.policy(policy, subject).await?;
+    if let Some(subject) = subject.filter(|_| now.is_inherited && !changes) {
+        // A value with a typing error is not to pass for a subject.
+        registry.version_numbers(subject, true).await?;
+    }
+    if !out.writes_tables() {
+        return Ok(out.value(&now)?);
+    }
+    let whose = subject.map_or_else(|| "the registry".to_owned(), |subject| format!("subject/{subject}"));
+    Ok(out.say(&if changes { format!("{whose} has {name} {}", now.value) } else { now.value })?)
+}
+
+async fn delete(
+    registry: &Registry,
+    patterns: &[String],
+    version: Option<i32>,
+    permanent: bool,
+    leave: Leave,
+    out: &mut Out,
+) -> Done {
+    let mut doomed = Vec::new();
+    for subject in select(registry, patterns, permanent).await? {
+        // By its number: once the latest is soft-deleted, another one is the latest.
+        let number = match version {
+            Some(_) => Some(registry.version(&subject, version).await?.version),
+            None => None,
+        };
+        let part = number.map(|number| format!(" version {number}")).unwrap_or_default();
+        doomed.push((format!("subject/{subject}{part}"), subject, number));
+    }
+    let names: Vec<&str> = doomed.iter().map(|(name, ..)| name.as_str()).collect();
+    let effect = if permanent {
+        "for good? Records of these schemas cannot be read any more."
+    } else {
+        "softly? Records stay readable."
+    };
+    confirm(leave.yes, &format!("Delete {} {effect}", names.join(", ")))?;
+    for (name, subject, number) in doomed {
+        registry.delete(&subject, number, permanent).await.map_err(|error| Stop::from(error).about(&name))?;
+        out.say(&format!("{name} deleted"))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,247 @@
+//! `milena schemas check` and `register`
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use milena_admin::{
+    Error,
+    schemas::{Policy, Registry, SchemaText, SubjectVersion},
+};
+use milena_schemas::{Level, describe_incompatibility, find_incompatibilities};
+use serde::Serialize;
+use serde_json::json;
+
+use super::files::{Candidate, SchemaOptions, read_objects, read_text};
+use crate::{
+    Done, Stop,
+    output::{Out, escape::shell_word},
+};
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// A subject and the file of a schema; or files and folders with KafkaSchema objects. - is standard input
+    #[arg(required = true, value_name = "[SUBJECT] FILE")]
+    words: Vec<String>,
+    #[command(flatten)]
+    options: SchemaOptions,
+}
+
+/// What would become of a schema.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Verdict {
+    subject: String,
+    /// The version that has it already.
+    registered_as: Option<i32>,
+    is_new_subject: bool,
+    is_taken: bool,
+    /// Why not.
+    reasons: Vec<String>,
+}
+
+pub async fn run(args: Args, registry: &Registry, out: &mut Out) -> Done {
+    let mut candidates = match args.words.as_slice() {
+        [subject, file] if is_subject(subject) => {
+            let text = args.options.read_schema(registry, Path::new(file)).await?;
+            vec![Candidate { subject: subject.clone(), text, level: None, normalize: args.options.normalize }]
+        }
+        places => read_places(places)?,
+    };
+    let (mut pending, mut verdicts) = (Vec::new(), Vec::new());
+    while !candidates.is_empty() {
+        // What others refer to comes first.
+        let waits = |it: &Candidate| {
+            it.text
+                .references()
+                .iter()
+                .any(|used| candidates.iter().any(|other| other.subject == used.subject))
+        };
+        let next = candidates.iter().position(|it| !waits(it)).unwrap_or(0);
+        verdicts.push(judge(registry, candidates.remove(next), &mut pending).await?);
+    }
+    if out.writes_tables() {
+        verdicts.iter().try_for_each(|verdict| out.say(&verdict.in_words()))?;
+    } else {
+        out.value(&verdicts)?;
+    }
+    if verdicts.iter().all(|verdict| verdict.is_taken) { Ok(()) } else { Err(Stop::Unwell) }
+}
+
+/// A subject may have the name of a file, as that of a `.proto` which others import, but not that of a manifest.
+fn is_subject(word: &str) -> bool {
+    word != "-" && !is_manifest(Path::new(word)) && !Path::new(word).is_dir()
+}
+
+fn is_manifest(file: &Path) -> bool {
+    let ending = file.extension().and_then(|ending| ending.to_str());
+    matches!(ending, Some("yaml" | "yml")) || (ending == Some("json") && file.exists())
+}
+
+fn read_places(places: &[String]) -> Result<Vec<Candidate>, Stop> {
+    const ADVICE: &str = "A schema alone needs its subject: milena schemas check SUBJECT FILE";
+    let mut candidates = Vec::new();
+    for place in places.iter().map(PathBuf::from) {
+        let mut files: Vec<PathBuf> = match fs::read_dir(&place) {
+            Ok(entries) => {
+                entries.flatten().map(|entry| entry.path()).filter(|file| is_manifest(file)).collect()
+            }
+            Err(_) => vec![place],
+        };
+        files.sort_unstable();
+        for file in files {
+            let objects = read_objects(&read_text(&file)?).map_err(|why| match is_manifest(&file) {
+                true => Stop::because(why),
+                false => Stop::advise(why, ADVICE),
+            });
+            candidates.extend(objects.map_err(|stop| stop.about(file.display()))?);
+        }
+    }
+    if candidates.is_empty() {
+        return Err(Stop::advise(format!("there is no KafkaSchema in {}", places.join(", ")), ADVICE));
+    }
+    Ok(candidates)
+}
+
+/// `pending`: the versions that schemas before this one would become, to which it is added.
+async fn judge(
+    registry: &Registry,
+    mut it: Candidate,
+    pending: &mut Vec<SubjectVersion>,
+) -> Result<Verdict, Stop> {
+    let latest = registry.find_version(&it.subject, None).await?;
+    let mut verdict = Verdict {
+        subject: it.subject.clone(),
+        registered_as: None,
+        is_new_subject: latest.is_none(),
+        is_taken: false,
+        reasons: Vec::new(),
+    };
+    match find_reasons(registry, &mut it, pending, &mut verdict).await {
+        Ok(()) => {}
+        Err(Error::Registry { status: 422, message, .. }) => verdict.reasons.push(message),
+        Err(error @ (Error::Malformed { .. } | Error::Missing(_))) => verdict.reasons.push(error.to_string()),
+        Err(error) => return Err(error.into()),
+    }
+    verdict.is_taken = verdict.reasons.is_empty();
+    if verdict.is_taken && verdict.registered_as.is_none() {
+        let version = latest.map_or(1, |latest| latest.version.saturating_add(1));
+        pending.push(SubjectVersion { subject: it.subject, version, id: 0, guid: None, text: it.text });
+    }
+    Ok(verdict)
+}
+
+async fn find_reasons(
+    registry: &Registry,
+    it: &mut Candidate,
+    pending: &[SubjectVersion],
+    verdict: &mut Verdict,
+) -> milena_admin::Result<()> {
+    let mut waits_for_others = false;
+    for reference in it.text.references.iter_mut().flatten() {
+        let is_meant = |other: &&SubjectVersion| {
+            other.subject == reference.subject && [-1, other.version].contains(&reference.version)
+        };
+        reference.version = match pending.iter().rfind(is_meant) {
+            Some(other) => {
+                waits_for_others = true;
+                other.version
+            }
+            None => registry.version(&reference.subject, Some(reference.version)).await?.version,
+        };
+    }
+    if verdict.is_new_subject {
+        return registry.parse(&it.subject, &it.text, pending).await.map(drop);
+    }
+    if !waits_for_others {
+        verdict.registered_as =
+            registry.look_up(&it.subject, &it.text, it.normalize).await?.map(|it| it.version);
+        if verdict.registered_as.is_some() {
+            return Ok(());
+        }
+    }
+    let level_now = Level::from_name(&registry.policy(Policy::Compatibility, Some(&it.subject)).await?.value);
+    verdict.reasons = match waits_for_others || it.level.is_some_and(|level| Some(level) != level_now) {
+        true => judge_here(registry, it, it.level.or(level_now).unwrap_or_default(), pending).await?,
+        false => registry.incompatibilities(&it.subject, &it.text, it.normalize).await?,
+    };
+    Ok(())
+}
+
+/// For what the registry cannot judge without a change: another level, or references that it does not have yet.
+async fn judge_here(
+    registry: &Registry,
+    it: &Candidate,
+    level: Level,
+    pending: &[SubjectVersion],
+) -> milena_admin::Result<Vec<String>> {
+    let new = registry.parse(&it.subject, &it.text, pending).await?;
+    let numbers = registry.version_numbers(&it.subject, false).await?;
+    let passed_over = if level.is_transitive() { 0 } else { numbers.len().saturating_sub(1) };
+    let mut earlier = Vec::new();
+    for number in numbers.into_iter().skip(passed_over) {
+        let version = registry.version(&it.subject, Some(number)).await?;
+        earlier.push((number, registry.parse(&it.subject, &version.text, &[]).await?));
+    }
+    let earlier: Vec<_> = earlier.iter().map(|(number, schema)| (*number, schema)).collect();
+    Ok(find_incompatibilities(level, &new, &earlier)
+        .iter()
+        .filter_map(|it| describe_incompatibility(it))
+        .collect())
+}
+
+impl Verdict {
+    fn in_words(&self) -> String {
+        let words = match self.registered_as {
+            _ if !self.is_taken => format!("would be refused:{}", listed(&self.reasons)),
+            Some(version) => format!("unchanged: it is version {version}"),
+            None if self.is_new_subject => "is new".to_owned(),
+            None => "is compatible".to_owned(),
+        };
+        format!("subject/{} {words}", self.subject)
+    }
+}
+
+fn listed(reasons: &[String]) -> String {
+    reasons.iter().flat_map(|reason| ["\n  - ", reason]).collect()
+}
+
+pub async fn register(
+    registry: &Registry,
+    subject: &str,
+    text: &SchemaText,
+    normalize: bool,
+    out: &mut Out,
+) -> Done {
+    let about = |error: Error| Stop::from(error).about(format_args!("subject {subject}"));
+    let before = registry.look_up(subject, text, normalize).await.map_err(about)?;
+    let id = match registry.register(subject, text, normalize).await {
+        Ok(id) => id,
+        Err(error @ Error::Registry { status: 409, .. }) => {
+            let reasons = registry.incompatibilities(subject, text, normalize).await.unwrap_or_default();
+            if reasons.is_empty() {
+                return Err(about(error));
+            }
+            return Err(Stop::advise(
+                format!(
+                    "subject {subject} does not take this schema, which would break readers:{}",
+                    listed(&reasons)
+                ),
+                format!(
+                    "`milena schemas compatibility {}` shows and sets which changes it takes.",
+                    shell_word(subject)
+                ),
+            ));
+        }
+        Err(error) => return Err(about(error)),
+    };
+    // Another server of the same registry may not know it yet.
+    let version = registry.look_up(subject, text, normalize).await.ok().flatten().map(|it| it.version);
+    if !out.writes_tables() {
+        return Ok(out.value(&json!({ "subject": subject, "version": version, "id": id }))?);
+    }
+    let version = version.map(|version| format!("version {version}, ")).unwrap_or_default();
+    let done = if before.is_some() { "unchanged" } else { "registered" };
+    Ok(out.say(&format!("subject/{subject} {done}: {version}id {id}"))?)
+}

@@ -1,0 +1,214 @@
+//! Schemas in files: alone, or in KafkaSchema objects.
+
+use std::{
+    fs,
+    io::{self, Read as _},
+    path::Path,
+};
+
+use milena_admin::{
+    Properties,
+    schemas::{Registry, SchemaReference, SchemaText},
+};
+use milena_schemas::{Format, Level};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use crate::Stop;
+
+/// The fields of a KafkaSchema's spec.
+const SPEC_FIELDS: [&str; 9] =
+    ["cluster", "topic", "part", "subject", "type", "schema", "references", "compatibility", "normalize"];
+
+/// What a file of a schema does not say.
+#[derive(Debug, clap::Args)]
+pub struct SchemaOptions {
+    /// avro, json or protobuf; else the file tells
+    #[arg(long = "type", value_name = "TYPE", value_parser = format)]
+    format: Option<Format>,
+    /// A schema that this one uses: what it calls it, and where that is; else the subject's latest version
+    #[arg(long, value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
+    reference: Vec<SchemaReference>,
+    /// Take the schema in its normal form, as serialisers with normalize.schemas=true do
+    #[arg(long)]
+    pub normalize: bool,
+}
+
+/// A schema that is meant for a subject.
+#[derive(Debug, PartialEq)]
+pub struct Candidate {
+    pub subject: String,
+    pub text: SchemaText,
+    /// What the subject gets with it.
+    pub level: Option<Level>,
+    pub normalize: bool,
+}
+
+fn format(text: &str) -> Result<Format, String> {
+    let name = match text.to_ascii_lowercase().as_str() {
+        "proto" => "protobuf",
+        "jsonschema" | "json-schema" | "json_schema" => "json",
+        _ => text,
+    };
+    Format::from_name(name).ok_or_else(|| "avro, json or protobuf is expected".to_owned())
+}
+
+fn reference(text: &str) -> Result<SchemaReference, String> {
+    let (name, place) = text.split_once('=').ok_or("NAME=SUBJECT or NAME=SUBJECT:VERSION is expected")?;
+    let (subject, version) = subject_and_version(place);
+    Ok(SchemaReference { name: name.to_owned(), subject: subject.to_owned(), version: version.unwrap_or(-1) })
+}
+
+/// `SUBJECT` or `SUBJECT:VERSION`.
+pub fn subject_and_version(text: &str) -> (&str, Option<i32>) {
+    let split = text
+        .rsplit_once(':')
+        .and_then(|(subject, version)| Some((subject, Some(super::version(version).ok()?))));
+    split.unwrap_or((text, None))
+}
+
+/// The text of a file; `-` is standard input.
+pub fn read_text(file: &Path) -> Result<String, Stop> {
+    let mut bytes = Vec::new();
+    let read = match file == Path::new("-") {
+        true => io::stdin().read_to_end(&mut bytes).map(|_| bytes),
+        false => fs::read(file),
+    };
+    let bytes = read.map_err(|error| Stop::because(format!("{} cannot be read: {error}", file.display())))?;
+    Ok(Properties::decode(&bytes))
+}
+
+/// The language of a schema, by the ending of its file, else by what only one language has.
+pub fn guess_format(file: &Path, text: &str) -> Format {
+    match file.extension().and_then(|ending| ending.to_str()) {
+        Some("avsc" | "avro") => return Format::Avro,
+        Some("proto") => return Format::Protobuf,
+        _ if !text.trim_start().starts_with(['{', '[', '"']) => return Format::Protobuf,
+        _ => {}
+    }
+    let value: Value = serde_json::from_str(text).unwrap_or_default();
+    let has = |names: &[&str]| names.iter().any(|name| value.get(name).is_some());
+    let is_of_json = has(&["$schema", "$id", "$ref", "properties", "oneOf", "anyOf", "allOf", "title"])
+        || matches!(value.get("type").and_then(Value::as_str), Some("object" | "integer" | "number"));
+    if is_of_json && !has(&["fields", "symbols"]) { Format::Json } else { Format::Avro }
+}
+
+impl SchemaOptions {
+    /// The schema in a file, with the versions that its references have now.
+    pub async fn read_schema(&self, registry: &Registry, file: &Path) -> Result<SchemaText, Stop> {
+        let schema = read_text(file)?;
+        if schema.trim().is_empty() {
+            return Err(Stop::because(format!("{} has no schema: it is empty", file.display())));
+        }
+        if read_objects(&schema).is_ok_and(|objects| !objects.is_empty()) {
+            let advice = "`milena schemas check FILE` checks it, and `kubectl apply -f FILE` registers it.";
+            return Err(Stop::advise(
+                format!("{} has a KafkaSchema, not a schema alone", file.display()),
+                advice,
+            ));
+        }
+        let mut references = self.reference.clone();
+        for reference in &mut references {
+            reference.version = registry.version(&reference.subject, Some(reference.version)).await?.version;
+        }
+        let format = self.format.unwrap_or_else(|| guess_format(file, &schema));
+        Ok(SchemaText { schema_type: format.name().to_owned(), schema, references: Some(references) })
+    }
+}
+
+/// The KafkaSchemas among the objects of a text in YAML or JSON.
+pub fn read_objects(text: &str) -> Result<Vec<Candidate>, String> {
+    let mut candidates = Vec::new();
+    for document in serde_yaml::Deserializer::from_str(text) {
+        let document = serde_yaml::Value::deserialize(document).map_err(|error| error.to_string())?;
+        let items = document.get("items").and_then(serde_yaml::Value::as_sequence);
+        for object in items.map_or(std::slice::from_ref(&document), Vec::as_slice) {
+            if object.get("kind").and_then(serde_yaml::Value::as_str) == Some("KafkaSchema") {
+                let object = serde_json::to_value(object).map_err(|error| error.to_string())?;
+                let name = object.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+                let spec = object.get("spec").unwrap_or(&Value::Null);
+                candidates.push(read_spec(name, spec).map_err(|why| format!("KafkaSchema {name}: {why}"))?);
+            }
+        }
+    }
+    Ok(candidates)
+}
+
+fn read_spec(name: &str, spec: &Value) -> Result<Candidate, String> {
+    let mut fields = spec.as_object().into_iter().flat_map(|fields| fields.keys());
+    if let Some(unknown) = fields.find(|field| !SPEC_FIELDS.contains(&field.as_str())) {
+        return Err(format!("spec.{unknown} is no field; there are {}", SPEC_FIELDS.join(", ")));
+    }
+    let text = |field: &str| spec.get(field).and_then(Value::as_str);
+    let one_of = |field: &str, known: &[&str]| match text(field) {
+        Some(given) if !known.contains(&given) => Err(format!("spec.{field} is one of {}", known.join(", "))),
+        given => Ok(given),
+    };
+    let subject = match (text("subject"), text("topic"), one_of("part", &["key", "value"])?) {
+        (Some(subject), ..) => subject.to_owned(),
+        (None, Some(topic), part) => format!("{topic}-{}", part.unwrap_or("value")),
+        (None, None, _) => name.to_owned(),
+    };
+    let references = spec.get("references").cloned().unwrap_or_default();
+    let schema = SchemaText {
+        schema_type: one_of("type", &Format::ALL.map(Format::name))?
+            .unwrap_or(Format::Avro.name())
+            .to_owned(),
+        schema: text("schema")
+            .ok_or("spec.schema is the schema as text: lines under `schema: |`")?
+            .to_owned(),
+        references: serde_json::from_value(references)
+            .map_err(|error| format!("spec.references: {error}"))?,
+    };
+    Ok(Candidate {
+        subject,
+        text: schema,
+        level: one_of("compatibility", &Level::ALL.map(Level::name))?.and_then(Level::from_name),
+        normalize: spec.get("normalize") == Some(&Value::Bool(true)),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_tells_its_language() {
+        for (file, text, expected) in [
+            ("a.avsc", "{", Format::Avro),
+            ("-", "syntax = \"proto3\";", Format::Protobuf),
+            ("a.json", r#"{"type": "record", "title": "a", "fields": []}"#, Format::Avro),
+            ("a.json", r#"{"type": "object"}"#, Format::Json),
+            ("-", r#"{"$schema": "x", "type": "string"}"#, Format::Json),
+            ("-", r#" "string""#, Format::Avro),
+        ] {
+            assert_eq!(guess_format(Path::new(file), text), expected, "{text}");
+        }
+        assert_eq!(subject_and_version(":.test:a"), (":.test:a", None));
+        assert_eq!(subject_and_version(":.test:a:3"), (":.test:a", Some(3)));
+    }
+
+    #[test]
+    fn objects_are_found_among_others_and_their_mistakes_are_named() {
+        let read = |spec: &str| {
+            read_objects(&format!(
+                "kind: KafkaTopic\n---\n---\nkind: KafkaSchema\nmetadata: {{name: a}}\nspec: {spec}"
+            ))
+        };
+        for (spec, subject) in [
+            ("{schema: s}", "a"),
+            ("{schema: s, topic: t}", "t-value"),
+            ("{schema: s, topic: t, part: key, references: [{name: n, subject: s}]}", "t-key"),
+        ] {
+            assert_eq!(read(spec).unwrap()[0].subject, subject);
+        }
+        for (spec, says) in [
+            ("{schema: s, compatibilty: FULL}", "KafkaSchema a: spec.compatibilty is no field"),
+            ("{schema: s, type: avro}", "spec.type is one of"),
+            ("{schema: {type: string}}", "schema: |"),
+            ("{schema", "line"),
+        ] {
+            assert!(read(spec).unwrap_err().contains(says), "{spec}");
+        }
+    }
+}

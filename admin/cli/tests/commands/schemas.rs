@@ -1,0 +1,236 @@
+//! `milena schemas`, and records that are read and written by schema.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{Broker, columns, done, milena, support::free_ports};
+
+const TOTAL: &str = r#"{"name": "total", "type": "int"}"#;
+const NOTE: &str = r#"{"name": "note", "type": ["null", "string"], "default": null}"#;
+const CITY: &str = r#"{"name": "city", "type": "string"}"#;
+
+fn order(fields: &[&str]) -> String {
+    format!(r#"{{"type": "record", "name": "Order", "fields": [{}]}}"#, fields.join(", "))
+}
+
+/// A broker with the topic `orders`, and the URL of its registry.
+fn start() -> (Broker, String) {
+    let address = format!("127.0.0.1:{}", free_ports(1));
+    let broker =
+        Broker::start(1, &["--schemas-listen", &address, "--config", "offsets.topic.num.partitions=1"]);
+    run(&broker, "topics create orders", "");
+    (broker, format!("http://{address}"))
+}
+
+fn run(broker: &Broker, line: &str, input: &str) -> String {
+    done(broker, &line.split(' ').collect::<Vec<_>>(), input)
+}
+
+/// All that a command says that fails.
+fn refusal(broker: &Broker, line: &str, input: &str) -> String {
+    let said = milena(broker, &line.split(' ').collect::<Vec<_>>(), input);
+    assert!(!said.ok, "{line}: {}", said.out);
+    said.out + &said.error
+}
+
+#[track_caller]
+fn assert_says(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|part| text.contains(part)), "{parts:?} in {text}");
+}
+
+fn last_record(broker: &Broker, topic: &str) -> Value {
+    serde_json::from_str(&run(broker, &format!("consume {topic} --tail 1 -o json"), "")).unwrap()
+}
+
+#[test]
+fn subjects_are_registered_compared_and_deleted() {
+    let (broker, _) = start();
+    let register = "schemas register orders-value";
+    assert_eq!(
+        run(&broker, register, &order(&[TOTAL])),
+        "subject/orders-value registered: version 1, id 1\n"
+    );
+    assert_says(&run(&broker, register, &order(&[TOTAL])), &["unchanged: version 1"]);
+    assert_says(
+        &refusal(&broker, register, &order(&[TOTAL, CITY])),
+        &["would break readers", "city", "default"],
+    );
+    assert_says(
+        &refusal(&broker, "schemas check orders-value -", &order(&[TOTAL, CITY])),
+        &["refused", "city"],
+    );
+    assert_says(&refusal(&broker, "schemas check orders-value -", "{\"type\": \"recrod\"}"), &["recrod"]);
+    assert_says(&run(&broker, "schemas check orders-value -", &order(&[TOTAL, NOTE])), &["is compatible"]);
+    run(&broker, "produce orders", "{\"total\": 1}\n");
+    run(&broker, register, &order(&[TOTAL, NOTE]));
+    run(&broker, "produce orders", "{\"total\": 2}\n{\"total\": 3}\n");
+    assert_eq!(columns(&run(&broker, "get schemas", ""))[1], "orders-value AVRO 2 2 BACKWARD");
+
+    let diff = columns(&run(&broker, "schemas diff orders-value", ""));
+    assert_eq!(diff[0], "version 1 version 2");
+    assert!(diff.iter().any(|line| line == "> \"name\": \"note\","), "{diff:#?}");
+    let shown: Value =
+        serde_json::from_str(&run(&broker, "schemas show orders-value --version 1", "")).unwrap();
+    assert_eq!(shown, serde_json::from_str::<Value>(&order(&[TOTAL])).unwrap());
+
+    run(&broker, "groups reset billing --topic orders --to beginning --yes", "");
+    assert_says(&run(&broker, "groups describe billing --still-after 0s", ""), &["{\"total\":1}"]);
+    let basket = r#"{"type": "record", "name": "Basket", "fields": [{"name": "order", "type": "Order"}]}"#;
+    run(&broker, "schemas register a/basket --reference Order=orders-value:1", basket);
+    let described = columns(&run(&broker, "describe schema orders-value", "")).join("\n");
+    assert_says(
+        &described,
+        &["Topic: orders, read by billing", "1 1 AVRO 1 of 3 - a/basket:1", "2 2 AVRO 2 of 3 - -"],
+    );
+
+    assert_says(
+        &run(&broker, "schemas compatibility orders-value full-transitive", ""),
+        &["FULL_TRANSITIVE"],
+    );
+    assert_eq!(run(&broker, "schemas compatibility", ""), "BACKWARD\n");
+    assert_says(&run(&broker, "schemas compatibility orders-value --unset", ""), &["BACKWARD"]);
+    assert_says(&refusal(&broker, "schemas compatibility orders-value ful", ""), &["FULL, "]);
+    assert_says(&refusal(&broker, "schemas compatibility ful", ""), &["there is no subject ful"]);
+    run(&broker, "schemas mode orders-value readonly", "");
+    assert_says(&refusal(&broker, register, &order(&[NOTE])), &["read-only"]);
+    run(&broker, "schemas mode orders-value --unset", "");
+
+    assert_says(
+        &refusal(&broker, "schemas show orders", ""),
+        &["there is no subject orders", "`milena schemas`"],
+    );
+    assert_says(&refusal(&broker, "schemas delete a/*", ""), &["a/basket", "--yes"]);
+    run(&broker, "schemas delete a/* --permanent --yes", "");
+    assert_eq!(
+        run(&broker, "schemas delete orders-value --version latest --yes", ""),
+        "subject/orders-value version 2 deleted\n"
+    );
+    assert_eq!(last_record(&broker, "orders")["value"]["total"], 3);
+    run(&broker, "schemas delete orders-value --version 2 --permanent --yes", "");
+    let said = milena(&broker, &["consume", "orders"], "");
+    assert!(said.ok && said.out.lines().count() == 3, "{}", said.out);
+    assert_eq!(said.error, "warning: the value at 0:1 is shown as it is: there is no schema with id 2\n");
+}
+
+#[test]
+fn records_are_written_and_read_by_schema() {
+    let (broker, url) = start();
+    run(&broker, "produce orders", "plain\n");
+    assert_eq!(run(&broker, "topics --internal -o name", ""), "orders\n", "nothing makes _schemas yet");
+    run(&broker, "schemas register orders-value", &order(&[TOTAL, NOTE]));
+    run(&broker, "schemas register orders-key", "\"string\"");
+    run(&broker, "produce orders -K :", "k-7:{\"total\": 21, \"note\": \"Köln\"}\n");
+    // The magic byte, the id, and Avro's encoding.
+    let bytes = "\0\0\0\0\x02\x06k-7=\0\0\0\0\x01\x2a\x02\x0aKöln";
+    assert_eq!(run(&broker, "consume orders --tail 1 --raw --template {key}={value}", ""), bytes);
+    let lines = run(&broker, "consume orders", "");
+    assert_says(&lines, &[" plain\n", " k-7 {\"total\":21,\"note\":\"Köln\"}\n"]);
+    assert_eq!(
+        run(&broker, "consume orders --key ^k-7$ --value total.:21 --template {value.note}", ""),
+        "Köln"
+    );
+    assert_says(&run(&broker, "consume orders -o yaml", ""), &["value: plain\n", "value:\n  total: 21\n"]);
+    let misfit = refusal(&broker, "produce orders", "{\"total\": \"many\"}\n");
+    assert_says(&misfit, &["line 1", "version 1 of subject orders-value", "total", "--raw"]);
+    run(&broker, "produce orders --json", "{\"key\": \"k-7\", \"value\": null}\n");
+    assert_eq!(last_record(&broker, "orders")["value"], Value::Null);
+
+    // A copy has the same bytes, also in a cluster without these schemas; an edit counts.
+    let line = run(&broker, "consume orders --from 1 --limit 1 -o json", "");
+    let (other, _) = start();
+    for cluster in [&broker, &other] {
+        run(cluster, "produce orders --json", &line);
+        assert_eq!(run(cluster, "consume orders --tail 1 --raw --template {key}={value}", ""), bytes);
+    }
+    run(&broker, "produce orders --json", &line.replace("\"total\":21", "\"total\":22"));
+    assert_eq!(last_record(&broker, "orders")["value"], json!({ "total": 22, "note": "Köln" }));
+
+    // The registry of another cluster.
+    let named = format!("-X schema.registry.url={url}");
+    run(&other, &format!("produce orders {named}"), "{\"total\": 5}\n");
+    assert_eq!(run(&other, &format!("consume orders {named} --template {{value.total}},"), ""), "21,5,");
+    assert_eq!(
+        run(&other, &format!("-b 127.0.0.1:{} schemas {named} -o name", free_ports(1)), ""),
+        "orders-key\norders-value\n"
+    );
+    let gone = format!("-X schema.registry.url=http://127.0.0.1:{}", free_ports(1));
+    assert_says(
+        &refusal(&other, &format!("produce orders {gone}"), "{}\n"),
+        &["schema registry at", "cannot be reached"],
+    );
+    let said = milena(&other, &format!("consume orders {gone}").split(' ').collect::<Vec<_>>(), "");
+    assert!(said.ok && said.out.lines().count() == 2 && said.error.lines().count() == 1, "{}", said.error);
+}
+
+#[test]
+fn protobuf_json_schema_and_schemas_in_headers() {
+    let (broker, _) = start();
+    run(&broker, "schemas register money.proto", "syntax = \"proto3\"; message Money { int32 cents = 1; }");
+    let file = "syntax = \"proto3\"; import \"money.proto\"; message Order { Money total = 1; } message Refund { string why = 1; }";
+    run(&broker, "schemas register orders-value --reference money.proto=money.proto", file);
+    run(&broker, "produce orders", "{\"total\": {\"cents\": 7}}\n");
+    assert_eq!(run(&broker, "consume orders --raw --template {value}", ""), "\0\0\0\0\x02\0\x0a\x02\x08\x07");
+    run(&broker, "produce orders --value-message Refund", "{\"why\": \"late\"}\n");
+    assert_eq!(
+        run(&broker, "consume orders --template {value}", ""),
+        r#"{"total":{"cents":7}}{"why":"late"}"#
+    );
+    let edited = last_record(&broker, "orders").to_string().replace("late", "lost");
+    assert_says(&refusal(&broker, "produce orders --json", &edited), &["--value-message"]);
+
+    let schema = r#"{"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]}"#;
+    run(&broker, "schemas register counts", schema);
+    run(&broker, "produce orders --value-schema counts:1", "{\"n\": 1}\n");
+    assert_eq!(last_record(&broker, "orders")["valueSchema"], 3);
+    assert_says(&refusal(&broker, "produce orders --value-schema 3", "{}\n"), &["schema with id 3"]);
+
+    let shown: Value = serde_json::from_str(&run(&broker, "schemas show orders-value -o json", "")).unwrap();
+    let guid = u128::from_str_radix(&shown["guid"].as_str().unwrap().replace('-', ""), 16).unwrap();
+    // Its own magic byte, the GUID, and the indexes of the second message.
+    let header = [&[1][..], &guid.to_be_bytes(), &[2, 2]].concat();
+    let header = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, header);
+    let line =
+        json!({ "value": "\n\u{2}no", "headers": [{ "key": "__value_schema_id", "valueBase64": header }] });
+    run(&broker, "produce orders --json", &line.to_string());
+    assert_eq!(last_record(&broker, "orders")["value"], json!({ "why": "no" }));
+}
+
+#[test]
+fn objects_are_checked_before_they_are_applied() {
+    let (broker, _) = start();
+    run(&broker, "schemas register orders-value", &order(&[TOTAL]));
+    let object = |name: &str, mut spec: Value, schema: &str| {
+        spec["schema"] = schema.into();
+        format!("---\n{}\n", json!({ "kind": "KafkaSchema", "metadata": { "name": name }, "spec": spec }))
+    };
+    let of_orders = |level: Option<&str>, fields: &[&str]| {
+        object("o", json!({ "topic": "orders", "compatibility": level }), &order(fields))
+    };
+    assert_says(&run(&broker, "schemas check -", &of_orders(None, &[TOTAL])), &["unchanged"]);
+    assert_says(
+        &refusal(&broker, "schemas check -", &of_orders(None, &[TOTAL, CITY])),
+        &["orders-value", "city"],
+    );
+    assert_says(
+        &run(&broker, "schemas check -", &of_orders(Some("FORWARD"), &[TOTAL, CITY])),
+        &["is compatible"],
+    );
+    assert_says(&refusal(&broker, "schemas check -", &of_orders(Some("FULL"), &[NOTE])), &["total"]);
+
+    let spec = json!({ "topic": "orders", "references": [{ "name": "Place", "subject": "place" }] });
+    let user =
+        object("o", spec, &order(&[TOTAL, r#"{"name": "to", "type": ["null", "Place"], "default": null}"#]));
+    assert_says(&refusal(&broker, "schemas check -", &user), &["there is no subject place"]);
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("a.yaml"), user).unwrap();
+    fs::write(
+        folder.path().join("b.yaml"),
+        object("place", json!({}), &order(&[CITY]).replace("Order", "Place")),
+    )
+    .unwrap();
+    let said = done(&broker, &["schemas", "check", folder.path().to_str().unwrap()], "");
+    assert_eq!(said, "subject/place is new\nsubject/orders-value is compatible\n");
+    assert_says(&refusal(&broker, "schemas check -", &order(&[TOTAL])), &["check SUBJECT FILE"]);
+    assert_eq!(columns(&run(&broker, "schemas", ""))[1..], ["orders-value AVRO 1 1 BACKWARD"]);
+}

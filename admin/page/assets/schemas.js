@@ -1,0 +1,105 @@
+// The subjects of the schema registry; of one, its versions side by side and what uses them.
+
+import { get } from "./api.js";
+import { count, line, many } from "./format.js";
+import { h } from "./dom.js";
+import { changed, go, link } from "./place.js";
+import { choice, field, pages, search, table } from "./parts.js";
+import { linkBack } from "./visits.js";
+
+const SUBJECTS_PER_PAGE = 50;
+const FORMAT_NAMES = { AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" };
+
+export const formatName = (type) => FORMAT_NAMES[type] ?? type;
+
+export const subjects = {
+  title: () => "Schemas",
+  every: () => 5,
+
+  async load({ query }, signal) {
+    const { search: text, page = 0, id, subject: likely } = query;
+    // A record knows its schema by the id alone.
+    if (id) {
+      const found = await get("schema", { id, subject: likely }, signal);
+      return go(link(["schemas", found.subject], { new: found.version }), { quietly: true });
+    }
+    return get("subjects", { search: text, from: page * SUBJECTS_PER_PAGE, count: SUBJECTS_PER_PAGE }, signal);
+  },
+
+  render({ subjects: rows, found, all }, { query }) {
+    const columns = [
+      { name: "Subject", grow: true, cell: ({ subject: name }) => h("a", { href: link(["schemas", name]), "data-row": true }, line(name)) },
+      { name: "Type", cell: ({ schemaType }) => formatName(schemaType) },
+      { name: "Compatibility", wide: true, cell: ({ compatibility }) => h("span", { class: "dim" }, compatibility ?? "–") },
+      { name: "Version", number: true, cell: ({ version }) => version },
+      { name: "Id", number: true, cell: ({ id }) => id },
+    ];
+    return [
+      h("h1", null, "Schemas ", h("span", { class: "dim" }, count(all))),
+      h("div", { class: "tools", key: "tools" }, search("Search subjects")),
+      rows.length
+        ? table("Subjects", columns, rows, ({ subject: name }) => name)
+        : h("p", { class: "empty" }, query.search ? "No subject has this in its name." : "There is no subject that you may see: serialisers register theirs, and so does milena schemas register."),
+      pages(found, SUBJECTS_PER_PAGE),
+    ];
+  },
+};
+
+export const subject = {
+  title: ({ path }) => path[1],
+
+  load: ({ path, query }, signal) => get("subject", { subject: path[1], old: query.old, new: query.new }, signal),
+
+  render(told, { path }) {
+    const policy = (name, one) => one && `${name} ${one.value}${one.isInherited ? ", as the registry has it" : ""}. `;
+    return [
+      h("h1", null, h("a", { class: "dim", href: linkBack("#/schemas") }, "Schemas / "), line(path[1])),
+      h("p", { class: "dim" }, policy("Compatibility", told.compatibility), told.mode?.value !== "READWRITE" && policy("Mode", told.mode)),
+      told.topics.length ? told.topics.map(topicUse) : h("p", null, "No topic that you may see has its name."),
+      h("section", { key: "versions" }, versions(told)),
+      h("section", { key: "lines" }, comparison(told)),
+    ];
+  },
+};
+
+const withCommas = (items) => items.flatMap((item, index) => (index ? [", ", item] : [item]));
+
+function topicUse({ topic, groups }) {
+  const readers = withCommas(groups.map((group) => h("a", { href: link(["groups", group]) }, line(group))));
+  return h("p", { class: "uses" }, "Topic ", h("a", { href: link(["topics", topic]) }, topic), ", read by ", readers.length ? readers : "no group", ".");
+}
+
+function versions({ versions: rows, numbers, referrers, topics }) {
+  const others = (all) => withCommas(all.map(({ subject: name, version }) => h("a", { href: link(["schemas", name], { new: version }) }, `${line(name)}:${version}`)));
+  const records = ({ version }) => topics.filter((one) => one.recordsByVersion[version]).map((one) => `${one.recordsByVersion[version]} of ${one.sampled}`);
+  const columns = [
+    { name: "Version", cell: ({ version }) => h("a", { href: changed({ new: version, old: null }), "data-row": true }, version) },
+    { name: "Id", number: true, cell: ({ id }) => id },
+    { name: "Type", cell: ({ schemaType }) => formatName(schemaType) },
+    { name: "Newest records", cell: records },
+    { name: "Refers to", cell: ({ references }) => others(references) },
+    { name: "Referred to by", grow: true, cell: ({ version }) => others(referrers.filter(({ refersTo }) => refersTo === version)) },
+  ];
+  return [
+    table("Versions", columns, rows.toReversed(), ({ version }) => version, { stacked: true }),
+    numbers.length > rows.length && h("p", { class: "dim" }, `And ${many(numbers.length - rows.length, "older version")}.`),
+  ];
+}
+
+function comparison({ numbers, lines, old, new: chosen }) {
+  const options = [...new Set([chosen, old ?? chosen, ...numbers])].sort((one, other) => other - one).map((number) => [String(number), `Version ${number}`]);
+  const side = (label, name, number) => field(label, choice(name, options, String(number), { onchange: ({ target }) => go(changed({ old: old ?? chosen, new: chosen, [name]: target.value })) }));
+  const isAlone = old === null || old === chosen;
+  const cell = (text, mark) => h("td", { class: text !== null && mark }, text !== null && h(mark || "span", null, line(text)));
+  const row = (pair) => h("tr", null, !isAlone && cell(pair.old, pair.changed && "del"), cell(pair.new, pair.changed && "ins"));
+  const changes = lines.filter((pair) => pair.changed).length;
+  return [
+    options.length > 1 && h("div", { class: "tools", key: "tools" }, side("Before", "old", old ?? chosen), side("After", "new", chosen), !isAlone && h("small", { class: "hint" }, `${many(changes, "line differs", "lines differ")}`)),
+    h(
+      "table",
+      { class: "lines", key: "lines", "aria-label": "Schema" },
+      h("thead", null, h("tr", null, (isAlone ? [chosen] : [old, chosen]).map((number) => h("th", { scope: "col" }, `Version ${number}`)))),
+      h("tbody", null, lines.map(row)),
+    ),
+  ];
+}

@@ -1,0 +1,16 @@
+//! Schemas in a registry with Confluent's REST interface: the cluster's own, or one that the settings name.
+
+mod client;
+mod decoder;
+mod diff;
+mod encoder;
+mod find;
+mod subjects;
+mod uses;
+
+pub use client::Registry;
+pub use decoder::{Decoded, DecodedRecord, Decoder, Part, SchemaId};
+pub use diff::{LinePair, side_by_side};
+pub use encoder::{Encoder, SchemaChoice};
+pub use subjects::{Policy, PolicyValue, SchemaReference, SchemaText, Subject, SubjectVersion};
+pub use uses::{Referrer, SubjectUses, TopicUse};

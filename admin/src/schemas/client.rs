@@ -1,0 +1,289 @@
+//! HTTP to a registry: connections, logins, and its refusals.
+
+use std::{
+    fmt::Write as _,
+    fs, io,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::{Method, Request, client::conn::http1, header};
+use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    Config, Dial, Error, Result, Sasl, Tcp,
+    config::{RegistrySettings, RegistryUrl},
+    sasl::request_token,
+    tls::Encryption,
+};
+
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// Longest answer that is read, in bytes.
+const MAX_REGISTRY_ANSWER: usize = 32 << 20;
+/// So long a registry that fails is asked again: it may be electing its writer.
+const REGISTRY_PATIENCE: Duration = Duration::from_secs(10);
+const REGISTRY_RETRY_WAIT: Duration = Duration::from_millis(250);
+
+/// A registry that can be asked. Copies share their connections.
+#[derive(Clone)]
+pub struct Registry(Arc<RegistryState>);
+
+struct RegistryState {
+    settings: RegistrySettings,
+    dial: Arc<dyn Dial>,
+    encryption: Option<Encryption>,
+    config: Config,
+    /// The place among the URLs of the one that answered last.
+    preferred: AtomicUsize,
+    idle: Mutex<Vec<HttpConnection>>,
+    is_lost: AtomicBool,
+}
+
+struct HttpConnection {
+    requests: http1::SendRequest<Full<Bytes>>,
+    url: RegistryUrl,
+    authorization: Option<String>,
+}
+
+impl Registry {
+    /// The registry that `schema.registry.url` names, if it names one. Nothing is asked yet.
+    ///
+    /// # Errors
+    /// [`Error::Setting`] for settings that make no sense.
+    pub fn named_by(config: &Config) -> Result<Option<Registry>> {
+        if !config.names_registry() {
+            return Ok(None);
+        }
+        let settings = RegistrySettings::from_properties(&config.properties)?;
+        let encryption = match settings.urls.iter().any(|url| url.has_tls) {
+            true => Some(Encryption::new(&RegistrySettings::tls(&config.properties)?)?),
+            false => None,
+        };
+        Ok(Some(Registry::new(settings, Arc::new(Tcp), encryption, config)))
+    }
+
+    pub(super) fn new(
+        settings: RegistrySettings,
+        dial: Arc<dyn Dial>,
+        encryption: Option<Encryption>,
+        config: &Config,
+    ) -> Registry {
+        Registry(Arc::new(RegistryState {
+            settings,
+            dial,
+            encryption,
+            config: config.clone(),
+            preferred: AtomicUsize::new(0),
+            idle: Mutex::default(),
+            is_lost: AtomicBool::new(false),
+        }))
+    }
+
+    /// Whether it has once given no answer.
+    pub(super) fn is_lost(&self) -> bool {
+        self.0.is_lost.load(Ordering::Relaxed)
+    }
+
+    /// Reads what is at a route.
+    pub(super) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T> {
+        self.ask(Method::GET, target, None).await
+    }
+
+    /// Sends a request, and reads the answer.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        target: &str,
+        body: Option<Value>,
+    ) -> Result<T> {
+        let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
+        serde_json::from_slice(&self.persist(method, target, body).await?).map_err(|error| {
+            let what = format!("the answer of {} to {target}", self.name());
+            Error::Malformed { what, reason: error.to_string() }
+        })
+    }
+
+    fn persist<'a>(&'a self, method: Method, target: &'a str, body: Bytes) -> BoxFuture<'a, Result<Bytes>> {
+        Box::pin(async move {
+            let end = Instant::now() + self.0.config.patience.min(REGISTRY_PATIENCE);
+            loop {
+                match self.ask_once(&method, target, &body).await {
+                    Ok((200..300, answer)) => return Ok(answer),
+                    Ok((500.., _)) if Instant::now() < end => sleep(REGISTRY_RETRY_WAIT).await,
+                    Ok((status, answer)) => return Err(read_refusal(status, &answer)),
+                    Err(error) => {
+                        self.0.is_lost.store(true, Ordering::Relaxed);
+                        return Err(error);
+                    }
+                }
+            }
+        })
+    }
+
+    async fn ask_once(&self, method: &Method, target: &str, body: &Bytes) -> Result<(u16, Bytes)> {
+        let idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        // The registry may have closed a connection that was idle, and its token may have expired.
+        if let Some(connection) = idle
+            && let Ok(answer) = self.exchange(connection, method, target, body).await
+            && answer.0 != 401
+        {
+            return Ok(answer);
+        }
+        let connection = self.connect().await?;
+        self.exchange(connection, method, target, body).await
+    }
+
+    async fn exchange(
+        &self,
+        mut connection: HttpConnection,
+        method: &Method,
+        target: &str,
+        body: &Bytes,
+    ) -> Result<(u16, Bytes)> {
+        let HttpConnection { requests, url, authorization } = &mut connection;
+        let host = url.endpoint.to_string();
+        let mut request = Request::builder()
+            .method(method.clone())
+            .uri(format!("{}{target}", url.path))
+            .header(
+                header::HOST,
+                host.strip_suffix(if url.has_tls { ":443" } else { ":80" }).unwrap_or(&host),
+            )
+            .header(header::ACCEPT, MEDIA_TYPE)
+            .header(header::CONTENT_TYPE, MEDIA_TYPE);
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization.as_str());
+        }
+        for (name, value) in &self.0.settings.headers {
+            request = request.header(*name, value.as_str());
+        }
+        let request = request
+            .body(Full::new(body.clone()))
+            .map_err(|error| Error::Setting(format!("no request to a registry can have this: {error}")))?;
+        let answer = timeout(self.0.config.answer, send(requests, request)).await;
+        let answer = answer
+            .unwrap_or_else(|_| Err("it takes too long".to_owned()))
+            .map_err(|reason| Error::Lost { address: name_of(url), reason })?;
+        if answer.0 != 401 {
+            self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).push(connection);
+        }
+        Ok(answer)
+    }
+
+    /// A connection to the first URL that answers; else the error of the first.
+    async fn connect(&self) -> Result<HttpConnection> {
+        let authorization = match &self.0.settings.login {
+            Some(login) => Some(authorization(login).await.map_err(Error::Setting)?),
+            None => None,
+        };
+        let (urls, preferred) = (&self.0.settings.urls, self.0.preferred.load(Ordering::Relaxed));
+        let mut first = None;
+        for (place, url) in urls.iter().enumerate().cycle().skip(preferred).take(urls.len()) {
+            let opened = timeout(self.0.config.connect, self.open(url)).await;
+            match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+                Ok(requests) => {
+                    self.0.preferred.store(place, Ordering::Relaxed);
+                    return Ok(HttpConnection { requests, url: url.clone(), authorization });
+                }
+                Err(error) => {
+                    first.get_or_insert(Error::Unreachable {
+                        address: name_of(url),
+                        reason: error.to_string(),
+                    });
+                }
+            }
+        }
+        Err(first.unwrap_or_else(|| Error::Setting("schema.registry.url names no registry".to_owned())))
+    }
+
+    async fn open(&self, url: &RegistryUrl) -> io::Result<http1::SendRequest<Full<Bytes>>> {
+        let mut stream = self.0.dial.dial_registry(&url.endpoint).await?;
+        if let Some(encryption) = self.0.encryption.as_ref().filter(|_| url.has_tls) {
+            let encrypted = encryption.encrypt(stream, &url.endpoint).await;
+            stream = encrypted.map_err(|error| io::Error::other(format!("TLS: {error}")))?;
+        }
+        let (requests, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+        // It ends when `requests` is dropped.
+        tokio::spawn(connection);
+        Ok(requests)
+    }
+
+    /// What messages call it.
+    pub(super) fn name(&self) -> String {
+        self.0.settings.urls.get(self.0.preferred.load(Ordering::Relaxed)).map(name_of).unwrap_or_default()
+    }
+}
+
+fn name_of(url: &RegistryUrl) -> String {
+    format!("the schema registry at {url}")
+}
+
+async fn send(
+    requests: &mut http1::SendRequest<Full<Bytes>>,
+    request: Request<Full<Bytes>>,
+) -> std::result::Result<(u16, Bytes), String> {
+    requests.ready().await.map_err(|error| error.to_string())?;
+    let response = requests.send_request(request).await.map_err(|error| error.to_string())?;
+    let status = response.status().as_u16();
+    match Limited::new(response.into_body(), MAX_REGISTRY_ANSWER).collect().await {
+        Ok(body) => Ok((status, body.to_bytes())),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// The value of the header `Authorization`.
+async fn authorization(login: &Sasl) -> std::result::Result<String, String> {
+    let token = match login {
+        Sasl::Plain { username, password } | Sasl::Scram { username, password, .. } => {
+            return Ok(format!("Basic {}", BASE64_STANDARD.encode(format!("{username}:{password}"))));
+        }
+        Sasl::Token(token) => token.clone(),
+        Sasl::TokenFile(path) => fs::read_to_string(path)
+            .map_err(|error| format!("the token in {path} cannot be read: {error}"))?,
+        Sasl::Issuer(issuer) => request_token(issuer).await?,
+    };
+    Ok(format!("Bearer {}", token.trim()))
+}
+
+fn read_refusal(status: u16, answer: &[u8]) -> Error {
+    let told: Value = serde_json::from_slice(answer).unwrap_or_default();
+    let message = match told.get("message").and_then(Value::as_str) {
+        Some(message) => message.to_owned(),
+        None => format!("its answer has the status {status}, and is not one of a schema registry"),
+    };
+    Error::Registry { status, code: told.get("error_code").and_then(Value::as_i64), message }
+}
+
+/// A name as one part of a path, or as the value of a parameter.
+pub(super) fn percent_encoded(name: &str) -> String {
+    let mut encoded = String::with_capacity(name.len());
+    for byte in name.bytes() {
+        match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            true => encoded.push(char::from(byte)),
+            false => {
+                let _ = write!(encoded, "%{byte:02X}");
+            }
+        }
+    }
+    encoded
+}
+
+/// None in the place of the registry's answer that there is no such thing.
+pub(super) fn if_found<T>(answer: Result<T>) -> Result<Option<T>> {
+    match answer {
+        // A plain 404 says that the URL leads to something else.
+        Err(Error::Registry { code: Some(40_400..=40_499), .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}

@@ -1,0 +1,339 @@
+//! Keys and values that name a schema, as JSON.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use milena_schemas::{Schema, wire};
+use serde::{Serialize, Serializer, ser::SerializeMap as _};
+use serde_json::value::RawValue;
+use uuid::Uuid;
+
+use super::{Registry, SchemaText, client::if_found};
+use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
+
+/// Bytes of the schemas' texts that a decoder keeps. Parsed they take some twenty times as much.
+const MAX_KEPT_SCHEMA_BYTES: usize = 1 << 20;
+/// After so many ids without a schema no more are asked for: numbers in binary begin with a zero, too.
+const MAX_FAILED_IDS: usize = 32;
+/// Schemas that are asked for at a time.
+const MAX_WANTED_SCHEMAS: usize = 256;
+/// After this time what has failed is asked for again.
+const FAILURE_MEMORY: Duration = Duration::from_secs(30);
+
+/// A part of a record that may have a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// Its key.
+    Key,
+    /// Its value.
+    Value,
+}
+
+/// How a record names a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(untagged)]
+pub enum SchemaId {
+    /// Before its payload.
+    Id(i32),
+    /// In a header.
+    Guid(Uuid),
+}
+
+/// A key or value that was read by its schema.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decoded {
+    /// On one line.
+    pub json: String,
+    /// Which schema.
+    pub schema: SchemaId,
+    /// Its language: `AVRO`, `JSON` or `PROTOBUF`.
+    pub format: &'static str,
+}
+
+/// A key or value, or why it cannot be read; none where it names no schema, or there is no registry.
+type Outcome = Option<std::result::Result<Decoded, String>>;
+
+/// A record, and what its schemas make of it. As JSON it is a [`Record`] whose decoded parts stand beside their bytes.
+pub struct DecodedRecord<'a> {
+    record: &'a Record,
+    key: Outcome,
+    value: Outcome,
+}
+
+/// Reads the records of one topic by their schemas, and keeps these.
+pub struct Decoder {
+    cluster: Cluster,
+    topic: String,
+    schemas: BTreeMap<(Part, SchemaId), Schema>,
+    kept_bytes: usize,
+    wanted: Vec<(Part, SchemaId)>,
+    failures: Option<Failures>,
+}
+
+/// What could not be had a moment ago.
+struct Failures {
+    since: Instant,
+    /// Why the registry cannot be asked at all; none within where there is no registry.
+    registry: Option<Option<Error>>,
+    ids: BTreeMap<(Part, SchemaId), Error>,
+}
+
+impl Part {
+    /// `key` or `value`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        if self == Part::Key { "key" } else { "value" }
+    }
+
+    /// The subject that serialisers take for it in a topic, unless they are told otherwise.
+    #[must_use]
+    pub fn subject(self, topic: &str) -> String {
+        format!("{topic}-{}", self.name())
+    }
+
+    /// The header that names its schema where it has no prefix.
+    #[must_use]
+    pub fn header(self) -> &'static str {
+        if self == Part::Key { wire::KEY_HEADER } else { wire::VALUE_HEADER }
+    }
+
+    fn of(self, record: &Record) -> Option<&Bytes> {
+        if self == Part::Key { record.key.as_ref() } else { record.value.as_ref() }
+    }
+
+    /// The schema that this part of a record seems to name.
+    #[must_use]
+    pub fn schema_of(self, record: &Record) -> Option<SchemaId> {
+        self.split(self.of(record)?, &record.headers).map(|(id, ..)| id)
+    }
+
+    /// The schema, what a header has of the payload, and the rest of it.
+    fn split<'a>(self, bytes: &'a [u8], headers: &'a [Header]) -> Option<(SchemaId, &'a [u8], &'a [u8])> {
+        let header = headers.iter().rfind(|header| header.key == self.header());
+        if let Some((guid, indexes)) = header.and_then(|header| wire::split_guid(header.value.as_ref()?)) {
+            return Some((SchemaId::Guid(Uuid::from_bytes(guid)), indexes, bytes));
+        }
+        wire::split(bytes)
+            .filter(|(id, _)| *id >= 0)
+            .map(|(id, payload)| (SchemaId::Id(id), &[][..], payload))
+    }
+}
+
+impl Decoded {
+    /// What people read and search: JSON, but a text alone without its quotes.
+    #[must_use]
+    pub fn text(&self) -> String {
+        serde_json::from_str(&self.json).unwrap_or_else(|_| self.json.clone())
+    }
+}
+
+impl<'a> DecodedRecord<'a> {
+    /// A record that is left as it is.
+    #[must_use]
+    pub fn raw(record: &'a Record) -> DecodedRecord<'a> {
+        DecodedRecord { record, key: None, value: None }
+    }
+
+    fn outcome(&self, part: Part) -> Option<&std::result::Result<Decoded, String>> {
+        if part == Part::Key { self.key.as_ref() } else { self.value.as_ref() }
+    }
+
+    /// A part that was read by its schema.
+    #[must_use]
+    pub fn decoded(&self, part: Part) -> Option<&Decoded> {
+        self.outcome(part)?.as_ref().ok()
+    }
+
+    /// Why a part that names a schema was not.
+    #[must_use]
+    pub fn trouble(&self, part: Part) -> Option<&str> {
+        self.outcome(part)?.as_ref().err().map(String::as_str)
+    }
+
+    /// The record with text in the place of each decoded part; none where no part is decoded.
+    #[must_use]
+    pub fn readable(&self) -> Option<Record> {
+        let text = |part| self.decoded(part).map(|decoded| Bytes::from(decoded.text()));
+        let (key, value) = (text(Part::Key), text(Part::Value));
+        (key.is_some() || value.is_some()).then(|| {
+            let record = self.record.clone();
+            Record { key: key.or(record.key), value: value.or(record.value), ..record }
+        })
+    }
+}
+
+impl Serialize for DecodedRecord<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("partition", &self.record.partition)?;
+        map.serialize_entry("offset", &self.record.offset)?;
+        map.serialize_entry("timestamp", &self.record.timestamp)?;
+        for (part, schema, base64) in
+            [(Part::Key, "keySchema", "keyBase64"), (Part::Value, "valueSchema", "valueBase64")]
+        {
+            let bytes = part.of(self.record);
+            let Some((decoded, bytes)) = self.decoded(part).zip(bytes) else {
+                put_bytes(&mut map, (part.name(), base64), bytes)?;
+                continue;
+            };
+            let json: &RawValue = serde_json::from_str(&decoded.json).map_err(serde::ser::Error::custom)?;
+            map.serialize_entry(part.name(), json)?;
+            map.serialize_entry(schema, &decoded.schema)?;
+            // A copy is to have the same bytes, also in a cluster without this schema.
+            map.serialize_entry(base64, &BASE64_STANDARD.encode(bytes))?;
+        }
+        map.serialize_entry("headers", &self.record.headers)?;
+        map.end()
+    }
+}
+
+impl Decoder {
+    /// For a topic. It asks nothing until a record names a schema.
+    #[must_use]
+    pub fn new(cluster: &Cluster, topic: &str) -> Decoder {
+        let (cluster, topic) = (cluster.clone(), topic.to_owned());
+        Decoder {
+            cluster,
+            topic,
+            schemas: BTreeMap::new(),
+            kept_bytes: 0,
+            wanted: Vec::new(),
+            failures: None,
+        }
+    }
+
+    /// Reads a record, and asks for its schemas where it has to.
+    pub async fn decode<'a>(&mut self, record: &'a Record) -> DecodedRecord<'a> {
+        let mut decoded = self.decode_known(record);
+        // Again where the schema of one part has pushed out that of the other.
+        for _ in 0..2 {
+            if self.wanted.is_empty() || !self.fetch_wanted().await {
+                break;
+            }
+            decoded = self.decode_known(record);
+        }
+        decoded
+    }
+
+    /// Reads a record by the schemas that are here, and notes those that are not for [`Decoder::fetch_wanted`].
+    pub fn decode_known<'a>(&mut self, record: &'a Record) -> DecodedRecord<'a> {
+        let mut outcome = |part: Part| self.decode_part(part, part.of(record)?, &record.headers);
+        DecodedRecord { record, key: outcome(Part::Key), value: outcome(Part::Value) }
+    }
+
+    /// Whether a record has named a schema, and there is no registry that has any.
+    #[must_use]
+    pub fn lacks_registry(&self) -> bool {
+        self.failures.as_ref().is_some_and(|failures| matches!(failures.registry, Some(None)))
+    }
+
+    fn decode_part(&mut self, part: Part, bytes: &[u8], headers: &[Header]) -> Outcome {
+        let (id, indexes, payload) = part.split(bytes, headers)?;
+        let decoded = match self.schemas.get(&(part, id)) {
+            Some(schema) => {
+                let json = if indexes.is_empty() {
+                    schema.decode(payload)
+                } else {
+                    schema.decode(&[indexes, payload].concat())
+                };
+                json.map(|json| Decoded { json, schema: id, format: schema.format().name() })
+                    .map_err(|error| format!("it does not fit the schema that it names: {error}"))
+            }
+            None => match self.failure_or_want(part, id)? {
+                // Keys are often numbers in binary.
+                Error::Missing(_) if part == Part::Key => return None,
+                error => Err(error.to_string()),
+            },
+        };
+        Some(decoded)
+    }
+
+    /// Why a schema is not here. Where that is not known, it is asked for next.
+    fn failure_or_want(&mut self, part: Part, id: SchemaId) -> Option<Error> {
+        self.failures.take_if(|failures| failures.since.elapsed() > FAILURE_MEMORY);
+        if let Some(failures) = &self.failures {
+            if let Some(failure) = &failures.registry {
+                return failure.clone();
+            }
+            if let Some(failure) = failures.ids.get(&(part, id)) {
+                return Some(failure.clone());
+            }
+            if failures.has_given_up(part) {
+                return None;
+            }
+        }
+        if self.wanted.len() < MAX_WANTED_SCHEMAS && !self.wanted.contains(&(part, id)) {
+            self.wanted.push((part, id));
+        }
+        None
+    }
+
+    /// Asks for the schemas that records have named. Says whether there were any: then these records read otherwise now.
+    pub fn fetch_wanted(&mut self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let wanted = std::mem::take(&mut self.wanted);
+            if wanted.is_empty() {
+                return false;
+            }
+            let none = || Failures { since: Instant::now(), registry: None, ids: BTreeMap::new() };
+            let mut failures = self.failures.take().unwrap_or_else(none);
+            match self.cluster.find_registry(false).await {
+                Ok(Some(registry)) => self.fetch(&registry, wanted, &mut failures).await,
+                Ok(None) => failures.registry = Some(None),
+                Err(error) => failures.registry = Some(Some(error)),
+            }
+            // From now: the failure itself may have taken longer than it is remembered.
+            self.failures = Some(Failures { since: Instant::now(), ..failures });
+            !self.lacks_registry()
+        })
+    }
+
+    async fn fetch(&mut self, registry: &Registry, wanted: Vec<(Part, SchemaId)>, failures: &mut Failures) {
+        if self.kept_bytes > MAX_KEPT_SCHEMA_BYTES {
+            self.schemas.clear();
+            self.kept_bytes = 0;
+        }
+        for (part, id) in wanted {
+            if failures.has_given_up(part) {
+                continue;
+            }
+            match fetch_schema(registry, &part.subject(&self.topic), id).await {
+                Ok(schema) => {
+                    self.kept_bytes += schema.text().len();
+                    self.schemas.insert((part, id), schema);
+                }
+                Err(
+                    error @ (Error::Missing(_)
+                    | Error::Malformed { .. }
+                    | Error::Registry { status: 403, .. }),
+                ) => {
+                    failures.ids.insert((part, id), error);
+                }
+                Err(error) => {
+                    failures.registry = Some(Some(error));
+                    return;
+                }
+            }
+        }
+    }
+}
+
+impl Failures {
+    fn has_given_up(&self, part: Part) -> bool {
+        self.ids.keys().filter(|(failed, _)| *failed == part).count() >= MAX_FAILED_IDS
+    }
+}
+
+async fn fetch_schema(registry: &Registry, subject: &str, id: SchemaId) -> Result<Schema> {
+    let text: SchemaText = match id {
+        SchemaId::Id(id) => registry.schema_by_id(id, Some(subject)).await?,
+        SchemaId::Guid(guid) => if_found(registry.get(&format!("/schemas/guids/{guid}")).await)?
+            .ok_or_else(|| Error::Missing(format!("schema with GUID {guid}")))?,
+    };
+    registry.parse(subject, &text, &[]).await
+}

@@ -1,0 +1,159 @@
+//! What uses a subject: topics, the groups that read them, and other schemas.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_schemas::Schema;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Part, Registry, SchemaId, SubjectVersion,
+    client::percent_encoded,
+    subjects::{split_context, version_route},
+};
+use crate::{Cluster, GroupDetails, Place, Record, Result, Span, Topic};
+
+/// So many of a topic's newest records tell which versions are written.
+const SAMPLED_RECORDS: usize = 100;
+
+/// A subject's versions, and what uses them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SubjectUses {
+    /// Oldest first.
+    pub versions: Vec<SubjectVersion>,
+    /// Schemas that refer to one of them.
+    pub referrers: Vec<Referrer>,
+    /// Topics that the subject is named after.
+    pub topics: Vec<TopicUse>,
+}
+
+/// A schema that refers to a version.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Referrer {
+    /// Its subject.
+    pub subject: String,
+    /// Its version there.
+    pub version: i32,
+    /// The version that it refers to.
+    #[serde(default)]
+    pub refers_to: i32,
+}
+
+/// A topic whose records have a subject's schemas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicUse {
+    /// Its name.
+    pub topic: String,
+    /// How many of its newest records were looked at; none where they cannot be read.
+    pub sampled: Option<usize>,
+    /// How many of these have each version.
+    pub records_by_version: BTreeMap<i32, usize>,
+    /// The groups that read it.
+    pub groups: Vec<String>,
+}
+
+impl Registry {
+    /// The versions of subjects that have the schema with this id.
+    pub async fn versions_with_id(&self, id: i32) -> Result<Vec<Referrer>> {
+        self.get(&format!("/schemas/ids/{id}/versions")).await
+    }
+
+    /// The newest `most` versions of a subject, and the schemas that refer to them.
+    pub async fn uses(&self, subject: &str, most: usize) -> Result<SubjectUses> {
+        let mut uses = SubjectUses::default();
+        let numbers = self.version_numbers(subject, false).await?;
+        let left_out = numbers.len().saturating_sub(most);
+        for number in numbers.into_iter().skip(left_out) {
+            uses.versions.extend(self.find_version(subject, Some(number)).await?);
+            // Not every registry has these routes, and the client may not see every subject.
+            let ids: Result<Vec<i32>> =
+                self.get(&format!("{}/referencedby", version_route(subject, Some(number)))).await;
+            for id in ids.unwrap_or_default() {
+                let context = percent_encoded(split_context(subject).0);
+                let query = if context.is_empty() { context } else { format!("?subject={context}") };
+                let found: Result<Vec<Referrer>> =
+                    self.get(&format!("/schemas/ids/{id}/versions{query}")).await;
+                uses.referrers.extend(
+                    found.unwrap_or_default().into_iter().map(|it| Referrer { refers_to: number, ..it }),
+                );
+            }
+        }
+        Ok(uses)
+    }
+}
+
+impl SubjectUses {
+    /// Adds the topics that the subject is named after, as `TOPIC-value`, `TOPIC-key` or `TOPIC-RECORD`.
+    pub async fn add_topics(
+        &mut self,
+        cluster: &Cluster,
+        registry: &Registry,
+        topics: &[Topic],
+        groups: &[GroupDetails],
+    ) {
+        let Some(latest) = self.versions.last() else { return };
+        let parsed = registry.parse(&latest.subject, &latest.text, &[]).await.ok();
+        let record_name = parsed.as_ref().and_then(Schema::name);
+        let Some((name, parts)) = topic_of(&latest.subject, record_name) else { return };
+        let Some(topic) = topics.iter().find(|topic| topic.name == name) else { return };
+        let (mut seen, mut records_by_version) = (0, BTreeMap::new());
+        let versions = &self.versions;
+        let count = |record: Record| {
+            seen += 1;
+            let is_named = |it: &&SubjectVersion| {
+                parts.iter().any(|part| part.schema_of(&record) == Some(SchemaId::Id(it.id)))
+            };
+            if let Some(found) = versions.iter().rfind(is_named) {
+                *records_by_version.entry(found.version).or_default() += 1;
+            }
+        };
+        let sampled = see_newest(cluster, topic, count).await.ok().map(|()| seen);
+        let reads = |group: &&GroupDetails| group.progress.iter().any(|progress| progress.topic == name);
+        let groups: BTreeSet<String> = groups.iter().filter(reads).map(|group| group.name.clone()).collect();
+        let groups = groups.into_iter().collect();
+        self.topics.push(TopicUse { topic: name.to_owned(), sampled, records_by_version, groups });
+    }
+}
+
+/// The topic in a subject's name, and the parts of its records that may have the subject's schemas.
+fn topic_of<'a>(subject: &'a str, record_name: Option<&str>) -> Option<(&'a str, &'static [Part])> {
+    let (topic, ending) = split_context(subject).1.rsplit_once('-')?;
+    match ending {
+        "key" => Some((topic, &[Part::Key])),
+        "value" => Some((topic, &[Part::Value])),
+        _ => (Some(ending) == record_name).then_some((topic, &[Part::Key, Part::Value])),
+    }
+}
+
+async fn see_newest(cluster: &Cluster, topic: &Topic, see: impl FnMut(Record)) -> Result<()> {
+    let mut topic = topic.clone();
+    topic.partitions.retain(|partition| partition.leader.is_some());
+    topic.partitions.truncate(SAMPLED_RECORDS);
+    let each = i64::try_from(SAMPLED_RECORDS / topic.partitions.len().max(1)).unwrap_or(1);
+    let ends = cluster.offsets(std::slice::from_ref(&topic), Place::Latest, true).await?;
+    let spans = ends
+        .into_iter()
+        .map(|((_, partition), to)| Span { partition, from: (to - each).max(0), to })
+        .collect();
+    cluster.scan(&topic, spans, see).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subject_names_its_topic() {
+        for (subject, expected) in [
+            ("new-orders-value", Some("new-orders")),
+            (":.test:orders-key", Some("orders")),
+            ("orders-shop.Order", Some("orders")),
+            ("shop.Order", None),
+            ("orders-other", None),
+        ] {
+            assert_eq!(topic_of(subject, Some("shop.Order")).map(|(topic, _)| topic), expected, "{subject}");
+        }
+    }
+}

@@ -1,0 +1,110 @@
+"""Subjects, and records that are read and written by schema."""
+
+import csv
+import json
+from pathlib import Path
+
+import pytest
+from harness import wait
+from harness.secured import PASSWORD, WAYS
+from playwright.sync_api import Page, expect
+
+from person import Person
+from site_of import Site
+from test_login import Guarded, log_in
+
+TOTAL = {"name": "total", "type": "long"}
+NOTE = {"name": "note", "type": ["null", "string"], "default": None}
+
+
+def order(*fields: dict) -> str:
+    return json.dumps({"type": "record", "name": "Order", "fields": fields})
+
+
+@pytest.fixture(autouse=True)
+def registry_port(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MILENA_SCHEMAS_LISTEN", f"127.0.0.1:{wait.free_ports(1)}")
+
+
+@pytest.fixture
+def shop(laptop: Site) -> Site:
+    """Two versions, a record of each, and a group."""
+    laptop.create(["orders"])
+    for fields, value in [([TOTAL], '{"total": 9007199254740993}'), ([TOTAL, NOTE], '{"total": 2, "note": "Köln"}')]:
+        assert "registered" in laptop.milena("schemas", "register", "orders-value", stdin=order(*fields))
+        assert laptop.milena("produce", "orders", stdin=value) == ""
+    laptop.commit("billing", "orders", 0)
+    return laptop
+
+
+@pytest.mark.parametrize("person", ["1400-mouse", "390-keyboard"], indirect=True)
+def test_a_record_leads_to_its_schema_and_to_what_uses_that(person: Person, page: Page, shop: Site) -> None:
+    person.open(shop.url("#/topics/orders"))
+    person.sees('{"total":9007199254740993}')
+    person.type("Value contains", '"note":"köln')
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("table", name="Records").locator("tbody tr")).to_have_count(1)
+    person.use("link", "1")
+    person.use("link", "Avro, schema 2")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Schemas / orders-value")
+    person.sees("Topic orders, read by billing.")
+    expect(page.get_by_role("table", name="Versions").locator("tbody tr")).to_contain_text(["1 of 2", "1 of 2"])
+    expect(page.locator("ins").filter(has_text='"name": "note"')).to_be_visible()
+    expect(page.locator("del")).to_have_count(0)
+    page.get_by_label("Before").select_option("2")
+    expect(page.locator("ins")).to_have_count(0)
+    person.use("link", "Schemas")
+    expect(page.get_by_role("table", name="Subjects")).to_contain_text("orders-valueAvro")
+
+
+def test_records_are_written_and_exported_by_schema(page: Page, shop: Site) -> None:
+    page.goto(shop.url("#/topics/orders"))
+    with page.expect_download() as saved:
+        page.get_by_role("button", name="Export CSV").click()
+    rows = csv.DictReader(Path(saved.value.path()).read_text("utf-8-sig").splitlines())
+    assert [row["value"] for row in rows] == ['{"total":2,"note":"Köln"}', '{"total":9007199254740993}']
+
+    page.get_by_role("button", name="Produce").click()
+    dialog = page.get_by_role("dialog")
+    for value, says in [('{"total": "many"}', "does not fit version 2"), ('{"total": 1}', "at offset 2")]:
+        dialog.get_by_label("Value").fill(value)
+        dialog.get_by_role("button", name="Produce").click()
+        expect(dialog).to_contain_text(says)
+    dialog.get_by_role("button", name="Close").click()
+    page.get_by_label("Values").select_option("bytes")
+    expect(page.get_by_role("table", name="Records")).to_contain_text("00 00 00 00 02 02 00")
+
+    shop.produce("orders", [("k", b"\0\0\0\0\x63?")])
+    page.goto(shop.url("#/topics/orders?open=0:3"))
+    expect(page.locator("tr.opened")).to_contain_text("Shown as it is: there is no schema with id 99")
+
+
+def test_the_login_of_the_brokers_is_that_of_the_registry(page: Page, tmp_path: Path) -> None:
+    cluster = Guarded(tmp_path)
+    try:
+        site = Site(cluster.broker, int(cluster.figures.split(":")[2].split("/")[0]))
+        site.create(["alices-orders"])
+        for subject in ["alices-orders-value", "salaries-value"]:
+            assert "registered" in site.milena("schemas", "register", subject, stdin=order(TOTAL))
+        assert site.milena("produce", "alices-orders", stdin='{"total": 7}') == ""
+        for way, mechanism in WAYS.items():
+            login = {
+                "oauth": [f"sasl.oauthbearer.token={cluster.tokens.token('alice')}"],
+                "tls": [f"ssl.certificate.location={cluster.alice[0]}", f"ssl.key.location={cluster.alice[1]}"],
+            }.get(way, ["sasl.username=alice", f"sasl.password={PASSWORD}"])
+            protocol = ["security.protocol=SASL_SSL", f"sasl.mechanism={mechanism}"] if mechanism else ["security.protocol=SSL"]
+            settings = [f"-X{one}" for one in [*login, *protocol, f"ssl.ca.location={cluster.authority[0]}"]]
+            alice = ["-b", cluster.address(way), *settings]
+            assert site.milena("schemas", "-o", "name", *alice) == "alices-orders-value\n", way
+            assert site.milena("consume", "alices-orders", "--template", "{value}", *alice) == '{"total":7}', way
+
+        page.goto(site.url("#/schemas"))
+        log_in(Person(page, by_keyboard=False), "alice", PASSWORD)
+        expect(page.get_by_role("table", name="Subjects").get_by_role("link")).to_have_text(["alices-orders-value"])
+        page.goto(site.url("#/schemas/salaries-value"))
+        expect(page.get_by_role("alert")).to_contain_text("the schema registry refuses it")
+        page.goto(site.url("#/topics/alices-orders"))
+        expect(page.get_by_role("table", name="Records")).to_contain_text('{"total":7}')
+    finally:
+        page.close()
+        cluster.close()

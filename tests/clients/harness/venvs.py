@@ -23,6 +23,7 @@ ENVIRONMENTS = {
     "pykafka-2.8.0": ("python3.6", ["pykafka==2.8.0", "xxhash==3.2.0", *OLD_CODECS]),
     "kazoo-2.11.0": (None, ["kazoo==2.11.0"]),
     "confluent-kafka-2.16.1": (None, ["confluent-kafka==2.16.1"]),
+    "confluent-kafka-2.16.1-schemas": (None, ["confluent-kafka[avro,json,protobuf]==2.16.1", "fastavro==1.14.0"]),
 }
 # A pip that knows the wheels that the old packages were published as.
 OLD_PIP = "pip==21.3.1"

@@ -1,0 +1,72 @@
+"""Karapace, another schema registry, and plain requests to any registry.
+
+MILENA_KARAPACE names a program that becomes Karapace's registry, with the settings in its variables `KARAPACE_…`.
+"""
+
+import json
+import os
+import subprocess
+import urllib.error
+import urllib.request
+
+from . import wait
+
+PROGRAM = os.environ.get("MILENA_KARAPACE")
+
+
+def ask(port, method, path, body=None):
+    """Status and JSON of the answer."""
+    data = None if body is None else json.dumps(body).encode()
+    headers = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
+    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data, headers, method=method)
+    try:
+        with urllib.request.urlopen(request, timeout=wait.PATIENCE) as answer:
+            return answer.status, json.load(answer)
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+
+
+def answer(port, method, path, body=None):
+    """The JSON of an answer that must be a success."""
+    status, said = ask(port, method, path, body)
+    assert status == 200, f"{method} {path}: {status} {said}"
+    return said
+
+
+class Karapace:
+    """One process, which keeps `_schemas` in the cluster at `bootstrap`."""
+
+    def __init__(self, bootstrap, log):
+        self.port, self.log = wait.free_ports(), log
+        settings = {
+            "bootstrap_uri": bootstrap,
+            "host": "127.0.0.1",
+            "port": self.port,
+            "karapace_registry": "true",
+            "log_level": "WARNING",
+            "waiting_time_before_acting_as_master_ms": 1,
+        }
+        variables = {f"KARAPACE_{name.upper()}": str(value) for name, value in settings.items()}
+        with log.open("ab") as output:
+            self.process = subprocess.Popen(
+                [PROGRAM], stdin=subprocess.DEVNULL, stdout=output, stderr=output, env={**os.environ, **variables}
+            )
+
+    def says(self, path, field):
+        """Whether the answer has that field set; false while it does not listen."""
+        if self.process.poll() is not None:
+            raise RuntimeError(f"Karapace has ended:\n{self.log.read_text()[-4000:]}")
+        return wait.answers(f"127.0.0.1:{self.port}") and answer(self.port, "GET", path)[field]
+
+    def wait_until_it_writes(self):
+        wait.until(lambda: self.says("/master_available", "master_available"), "Karapace to lead", every=0.2)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.terminate()
+        try:
+            self.process.wait(wait.PATIENCE)
+        finally:
+            self.process.kill()

@@ -83,7 +83,7 @@ pub struct Schema {
 enum Parsed {
     Avro(avro::Schema),
     Json(json_schema::Schema),
-    Protobuf(protobuf::Schema),
+    Protobuf(Box<protobuf::Schema>),
 }
 
 impl Schema {
@@ -107,7 +107,7 @@ impl Schema {
             }
             Format::Protobuf => {
                 let schema = protobuf::Schema::parse(text, references)?;
-                (schema.print(false), Parsed::Protobuf(schema))
+                (schema.print(false), Parsed::Protobuf(Box::new(schema)))
             }
         };
         Ok(Self { text, parsed })

@@ -12,6 +12,7 @@ mod memory;
 mod mutate;
 mod repair;
 mod samples;
+mod schemas;
 mod targets;
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,145 @@
+//! No input ends the program or runs without end. Tests have the stack of a broker's threads, 2 MiB.
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::*;
+
+fn nest(open: &str, middle: &str, close: &str, levels: usize) -> String {
+    open.repeat(levels) + middle + &close.repeat(levels)
+}
+
+#[test]
+fn deep_schemas_work_up_to_the_limit_and_are_refused_beyond() {
+    for (format, open, middle, close, levels) in [
+        (Format::Avro, "{'type':'array','items':", "'int'", "}", 150),
+        (Format::Json, "{'items':", "{}", "}", 150),
+        (Format::Protobuf, "message M {", "", "}", 30),
+    ] {
+        let schema = parse(format, &nest(open, middle, close, levels));
+        assert_eq!(name_reasons(&schema, &schema), "");
+        assert!(Schema::parse(format, &quoted(&nest(open, middle, close, 400)), &[]).is_err());
+    }
+    assert_refused(Format::Protobuf, &format!("option (a) = {};", nest("{a:", "1", "}", 5000)), "malformed");
+    let ranges = Vec::from_iter((1..99).map(|number| number.to_string())).join(",");
+    assert_refused(Format::Protobuf, &format!("message M {{ extensions {ranges} [a = 1]; }}"), "split it");
+    parse(Format::Protobuf, &format!("option a = '{}';", "é".repeat(30_000)));
+    assert_refused(Format::Protobuf, &"\u{1}é;".repeat(10_000), "line 1");
+}
+
+#[test]
+fn endless_values_are_refused() {
+    let endless =
+        parse(Format::Avro, "{'type':'record','name':'R','fields':[{'name':'r','type':'R','default':{}}]}");
+    assert!(endless.decode(&[]).unwrap_err().0.contains("levels deep"));
+    assert!(endless.encode(1, "{}", None).unwrap_err().0.contains("levels deep"));
+
+    let field = format!("{{'name':'{}','type':'null'}}", "a".repeat(1000));
+    let nulls = parse(
+        Format::Avro,
+        &format!("{{'type':'array','items':{{'type':'record','name':'R','fields':[{field}]}}}}"),
+    );
+    assert!(nulls.decode(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f]).unwrap_err().0.contains("more than 4 MiB"));
+
+    let cycle = parse(Format::Json, "{'anyOf':[{'$ref':'#'},{'$ref':'#','title':''}]}");
+    assert!(cycle.encode(1, "1", None).unwrap_err().0.contains("levels deep"));
+    assert_eq!(name_reasons(&cycle, &cycle), "");
+
+    let message = parse(Format::Protobuf, "message M { optional M m = 1; }");
+    let mut payload = Vec::new();
+    for _ in 0..1000 {
+        let [low, high] =
+            [payload.len() & 0x7f | 0x80, payload.len() >> 7].map(|byte| u8::try_from(byte).unwrap());
+        payload.splice(..0, [0x0a, low, high]);
+    }
+    assert!(message.decode(&[&[0], &payload[..]].concat()).unwrap_err().0.contains("levels deep"));
+    assert!(message.decode(&[&[0], &[0x13; 5000][..]].concat()).unwrap_err().0.contains("levels deep"));
+    assert!(
+        message
+            .encode(1, &quoted(&nest("{'m':", "{}", "}", 150)), None)
+            .unwrap_err()
+            .0
+            .contains("levels deep")
+    );
+}
+
+/// Each type uses the one before twice, so that a walk without memory would take 2 to the 40 steps.
+#[test]
+fn shared_types_are_compared_once() {
+    let avro = |of: &str| {
+        let text = (0..40).fold(format!("{{'type':'fixed','name':'R0','size':{of}}}"), |inner, level| {
+            let fields = format!("{{'name':'a','type':{inner}}},{{'name':'b','type':'R{level}'}}");
+            format!("{{'type':'record','name':'R{}','fields':[{fields}]}}", level + 1)
+        });
+        parse(Format::Avro, &text)
+    };
+    assert!(name_reasons(&avro("1"), &avro("2")).starts_with("FIXED_SIZE_MISMATCH"));
+    let json = |of: &str| {
+        let define = |level: u8| {
+            format!(
+                "'{}':{{'properties':{{'a':{{'$ref':'#/d/{level}'}},'b':{{'$ref':'#/d/{level}'}}}}}}",
+                level + 1
+            )
+        };
+        let definitions = Vec::from_iter((0..40).map(define)).join(",");
+        parse(Format::Json, &format!("{{'$ref':'#/d/40','d':{{'0':{{'type':'{of}'}},{definitions}}}}}"))
+    };
+    assert!(name_reasons(&json("string"), &json("null")).starts_with("TYPE_CHANGED"));
+}
+
+fn damage(random: &mut StdRng, bytes: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    let place = random.random_range(0..bytes.len());
+    match random.random_range(0..4) {
+        0 => bytes[place] = random.random(),
+        1 => bytes[place] = bytes[random.random_range(0..bytes.len())],
+        2 => bytes.insert(place, bytes[random.random_range(0..bytes.len())]),
+        _ => drop(bytes.drain(place..bytes.len().min(place + random.random_range(1..20)))),
+    }
+    bytes
+}
+
+#[test]
+fn damaged_schemas_and_records_are_refused_or_stable() {
+    let mut random = StdRng::seed_from_u64(35);
+    let proto_value =
+        "{'id':1,'items':{'a':{'count':-1}},'states':[1],'at':'2024-05-17T14:30:00Z','next':{'mail':'m'}}";
+    let described = parse(Format::Protobuf, protobuf::ORDER).formatted_text("serialized").unwrap();
+    for (format, text, value) in [
+        (
+            Format::Avro,
+            avro::ORDER,
+            "{'id':1,'items':[{'price':2}],'tags':{'a':1},'next':{'id':2,'note':'n'}}",
+        ),
+        (Format::Json, json_schema::ORDER, "{'id':1,'prices':[2],'next':{'id':2,'note':'n'}}"),
+        (Format::Protobuf, protobuf::ORDER, proto_value),
+        (Format::Protobuf, &described, proto_value),
+    ] {
+        let whole = parse(format, text);
+        let payload = encode(&whole, value);
+        let (mut schemas, mut records) = (0, 0);
+        for _ in 0..300 {
+            let damaged = String::from_utf8_lossy(&damage(&mut random, quoted(text).as_bytes())).into_owned();
+            if let Ok(schema) = Schema::parse(format, &damaged, &[]) {
+                let again = Schema::parse(format, schema.text(), &[])
+                    .unwrap_or_else(|error| panic!("{}: {error}", schema.text()));
+                assert_eq!(name_reasons(&again, &schema), "", "{damaged}");
+                name_reasons(&whole, &schema);
+                drop((
+                    schema.decode(&payload),
+                    schema.encode(1, &quoted(value), None),
+                    schema.normalized_text(),
+                ));
+                schemas += 1;
+            }
+            if let Ok(json) = whole.decode(&damage(&mut random, &payload)) {
+                serde_json::from_str::<serde_json::Value>(&json).unwrap();
+                if let Ok(record) = whole.encode(1, &json, None) {
+                    assert_eq!(whole.decode(&record[5..]).unwrap(), json);
+                    records += 1;
+                }
+            }
+        }
+        assert!(schemas > 10 && records > 3, "{format:?}: {schemas} schemas, {records} records");
+    }
+}

@@ -3,7 +3,7 @@
 
 mod shelf;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -37,6 +37,8 @@ use shelf::{Shelf, Shelves};
 const REGISTERED_LOOK: Duration = Duration::from_secs(300);
 /// A refused one is offered again so often: the subject or its level may have changed.
 const REFUSED_LOOK: Duration = Duration::from_secs(15);
+/// The labels of a namespace are read again after so long.
+const LABELS_LOOK: Duration = Duration::from_secs(10);
 /// Wait where the registry was not asked, or did not answer.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
@@ -66,6 +68,7 @@ pub fn start(context: &Context, world: &Arc<World>, claimed: &Namespaces, clock:
                 handle: Weak::new(),
                 clock,
                 looks: HashMap::new(),
+                permits: HashMap::new(),
             };
             tokio::spawn(task.run(Arc::clone(&shelves)));
         }));
@@ -75,8 +78,18 @@ pub fn start(context: &Context, world: &Arc<World>, claimed: &Namespaces, clock:
 /// When an object is looked at again, unless it changes.
 struct Look {
     /// What it was looked at with: its uid and generation, and its cluster's.
-    basis: [(Option<String>, Option<i64>); 2],
+    basis: [Generation; 2],
     due: Instant,
+}
+
+/// Uid and generation of an object.
+type Generation = (Option<String>, Option<i64>);
+
+/// What a cluster has said to a namespace.
+struct Permit {
+    of_cluster: Generation,
+    until: Instant,
+    refusal: Option<Outcome>,
 }
 
 /// Looks after the KafkaSchemas of one cluster.
@@ -91,6 +104,8 @@ struct Task {
     handle: Weak<Handle>,
     clock: Clock,
     looks: HashMap<ObjectName, Look>,
+    /// By namespace.
+    permits: HashMap<String, Permit>,
 }
 
 impl Task {
@@ -126,18 +141,27 @@ impl Task {
             return Ok(());
         }
         let (begun, all) = (Instant::now(), objects.values().map(Arc::as_ref).collect::<Vec<_>>());
-        let mut refusals = self.find_refusals(&all, handle.as_deref(), cluster.as_ref()).await?;
-        let mut brokers =
-            handle.as_deref().map_or_else(|| Ok(Vec::new()), |handle| self.find_brokers(handle));
+        self.permits.retain(|_, permit| permit.of_cluster == of_cluster && permit.until > begun);
+        for (namespace, _) in objects.keys() {
+            if !self.permits.contains_key(namespace) {
+                let refusal =
+                    refuse_namespace(&self.context, &self.shelf.cluster, cluster.clone(), namespace).await?;
+                let refusal = refusal.map(|it| Outcome::refused(it.reason, it.message));
+                let permit = Permit { of_cluster: of_cluster.clone(), until: begun + LABELS_LOOK, refusal };
+                self.permits.insert(namespace.clone(), permit);
+            }
+        }
+        let mut refusals = self.find_refusals(&all, handle.as_deref(), cluster.as_deref());
         for object in sort_by_references(all.clone()) {
             if !is_due(&self.looks, object) {
                 continue;
             }
             self.context.may_write()?;
             let mut registration = Registration::new(object);
-            let (outcome, is_asked) = match (refusals.remove(&name_of(object)), &mut brokers) {
-                (Some(refusal), _) => (refusal, false),
-                (None, Err(refusal)) => (refusal.clone(), false),
+            let brokers =
+                handle.as_deref().map_or_else(|| Ok(Vec::new()), |handle| self.find_brokers(handle));
+            let (outcome, is_asked) = match (refusals.remove(&name_of(object)), brokers) {
+                (Some(refusal), _) | (None, Err(refusal)) => (refusal, false),
                 (None, Ok(brokers)) => (self.register(&mut registration, brokers).await, true),
             };
             if matches!(outcome, Outcome::Registered { is_new: true, .. }) {
@@ -180,31 +204,25 @@ impl Task {
     }
 
     /// The objects that are not offered to the registry, and why. Of several with one subject the oldest has it.
-    async fn find_refusals(
+    fn find_refusals(
         &self,
         objects: &[&KafkaSchema],
         handle: Option<&Handle>,
-        cluster: Option<&Arc<KafkaCluster>>,
-    ) -> Result<HashMap<ObjectName, Outcome>, Error> {
+        cluster: Option<&KafkaCluster>,
+    ) -> HashMap<ObjectName, Outcome> {
         let (home, name) = &self.shelf.cluster;
         let allowed = cluster.and_then(|cluster| cluster.spec.namespaces.as_ref());
         let has_any_right = allowed.is_some_and(|allowed| allowed.rights == NamespaceRights::Any);
         let mut by_age = objects.to_vec();
         by_age.sort_by_key(|one| one.creation_timestamp());
         let (mut refusals, mut owners) = (HashMap::new(), HashMap::<String, String>::new());
-        let mut namespaces = BTreeMap::<String, Option<Outcome>>::new();
         for object in by_age {
             let (namespace, subject) = (object.namespace().unwrap_or_default(), object.subject());
-            if !namespaces.contains_key(&namespace) {
-                let refusal =
-                    refuse_namespace(&self.context, &self.shelf.cluster, cluster.cloned(), &namespace)
-                        .await?;
-                namespaces
-                    .insert(namespace.clone(), refusal.map(|it| Outcome::refused(it.reason, it.message)));
-            }
             let owns =
                 |topic: &str| handle.is_some_and(|it| it.state().controller.is_topic_of(topic, &namespace));
-            let refusal = if let Some(refusal) = namespaces.get(&namespace).cloned().flatten() {
+            let refusal = if let Some(refusal) =
+                self.permits.get(&namespace).and_then(|it| it.refusal.clone())
+            {
                 Some(refusal)
             } else if cluster.is_some_and(|cluster| cluster.spec.schema_registry.is_none()) {
                 let message =
@@ -226,7 +244,7 @@ impl Task {
                 None => drop(owners.insert(subject, format!("{namespace}/{}", object.name_any()))),
             }
         }
-        Ok(refusals)
+        refusals
     }
 
     /// The brokers that can be asked, or that all are too old for it.
@@ -241,11 +259,11 @@ impl Task {
         Ok(processes.into_iter().filter(|(id, process)| process.answers_schemas && lives(id)).collect())
     }
 
-    /// Asks the registry to the end. A broker that has no answer is taken out, so that a round waits for each but once.
+    /// Asks the registry to the end. Where a broker has no answer, the next one is asked.
     async fn register(
         &self,
         registration: &mut Registration<'_>,
-        brokers: &mut Vec<(i32, Process)>,
+        mut brokers: Vec<(i32, Process)>,
     ) -> Outcome {
         let questions = Questions::new(self.context.identity.clone());
         let mut last = Outcome::Unanswered("no broker answers: see the KafkaCluster's conditions".to_owned());

@@ -17,6 +17,7 @@ use crate::{
     node::Node,
     peers::{Identity, Peers},
     queues::{QueueMetrics, Queues},
+    schemas::{SchemaMetrics, Schemas},
 };
 
 /// A broker.
@@ -37,6 +38,8 @@ pub struct Broker {
     pub moves: Arc<Moves>,
     /// Other clusters that this one follows.
     pub mirrors: Arc<Mirrors>,
+    /// The schema registry.
+    pub schemas: Arc<Schemas>,
     lags: Arc<Lags>,
 }
 
@@ -54,6 +57,7 @@ impl Broker {
         let (mut metrics, lags) = (Metrics::new(apis), Arc::<Lags>::default());
         lags.register(metrics.registry());
         let queue_metrics = QueueMetrics::register(metrics.registry());
+        let schema_metrics = SchemaMetrics::register(metrics.registry());
         let node = Arc::new(Node::new(id, advertised, config, control, dirs, metrics));
         let config = node.config();
         let limits =
@@ -66,6 +70,7 @@ impl Broker {
             mirrors: Arc::new(Mirrors::new(node.clone(), coordinators.clone())),
             queues: Arc::new(Queues::new(coordinators.clone(), queue_metrics)),
             coordinators,
+            schemas: Arc::new(Schemas::new(peers.clone(), schema_metrics)),
             logins: Arc::new(Logins::new(node.clone())),
             moves: Arc::new(Moves::new(node.throttles.directories.clone())),
             fetch_sessions,

@@ -68,6 +68,15 @@ pub struct Cli {
     #[arg(long, env = "MILENA_HTTP_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]
     pub http_listen: Option<SocketAddr>,
 
+    /// Address of the schema registry. Without it a broker outside of Kubernetes takes 127.0.0.1:8081, if that is free. It has
+    /// the TLS, logins and rights of the Kafka listeners.
+    #[arg(long, env = "MILENA_SCHEMAS_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]
+    pub schemas_listen: Option<SocketAddr>,
+
+    /// The one Kafka listener whose clients the schema registry takes [default: all of them].
+    #[arg(long, env = "MILENA_SCHEMAS_LISTENER", value_name = "NAME")]
+    pub schemas_listener: Option<String>,
+
     /// Address for old tools that look for Kafka in ZooKeeper, such as kafka-topics.sh --zookeeper localhost:2181; none
     /// without it.
     #[arg(long, env = "MILENA_ZOOKEEPER_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]

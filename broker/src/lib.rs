@@ -31,6 +31,7 @@ mod queues;
 mod reassign;
 mod reports;
 pub mod run;
+mod schemas;
 #[cfg(test)]
 mod testing;
 mod throttle;

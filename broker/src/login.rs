@@ -2,6 +2,7 @@
 //! read in [`milena_net`].
 
 mod exchange;
+pub mod http;
 mod https;
 mod issuer;
 mod passwords;

@@ -25,6 +25,7 @@ use crate::{
     auth::{quotas::Rates, rights::Authorizer},
     memory,
     metrics::Metrics,
+    schemas,
     throttle::Throttles,
     trail::Trail,
 };
@@ -55,6 +56,8 @@ pub struct Node {
     pub rates: Rates,
     /// The cluster's bucket, where it has one; set before the logs are opened.
     pub object_storage: OnceLock<Arc<Storage>>,
+    /// The schema registry, as far as this broker has read it.
+    pub schemas: schemas::Shared,
     /// Counts this broker's starts (`leaseTransitions`).
     epoch: AtomicI64,
     started: watch::Sender<bool>,
@@ -96,6 +99,7 @@ impl Node {
             dirs,
             throttles,
             object_storage: OnceLock::new(),
+            schemas: schemas::Shared::default(),
             epoch: AtomicI64::new(0),
             started: watch::Sender::new(false),
             fatal: watch::Sender::new(None),

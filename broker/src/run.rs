@@ -196,6 +196,21 @@ async fn listen_http(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
+/// Listens for clients of the schema registry, where an address is given.
+async fn listen_schemas(cli: &Cli) -> Result<Option<Listener>, String> {
+    match cli.schemas_listen {
+        Some(address) => Listener::bind(address, "--schemas-listen, or spec.schemaRegistry").await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Tells a broker where its process serves the schema registry, which it tells `milena` and the page.
+fn announce_schemas(broker: &Broker, cli: &Cli) {
+    if let Some(address) = cli.schemas_listen {
+        broker.node.schemas.port.get_or_init(|| (address.port(), cli.schemas_listener.clone()));
+    }
+}
+
 /// Listens for old tools that look for Kafka in ZooKeeper, where an address is given.
 async fn listen_zookeeper(cli: &Cli) -> Result<Option<Listener>, String> {
     match cli.zookeeper_listen {

@@ -231,6 +231,13 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
                 config: settings.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect(),
             }
         }
+        milena_registry::TOPIC => TopicRequest {
+            name: name.to_owned(),
+            partitions: Some(1),
+            replicas: Some(affordable(&node.view(), config.offsets_topic_replicas)),
+            assignment: Vec::new(),
+            config: Config::from([("cleanup.policy".to_owned(), "compact".into())]),
+        },
         _ => TopicRequest { name: name.to_owned(), ..TopicRequest::default() },
     };
     match create(node, check_new(node, request)?, BY_THE_WAY).await {

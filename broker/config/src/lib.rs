@@ -14,5 +14,5 @@ pub use layers::Layers;
 pub use milena_crds::settings::OffsetReset;
 pub use throttled::Throttled;
 pub use tier::check_tier_settings;
-pub use topic::{MinInSync, TopicConfig};
+pub use topic::{MinInSync, SchemaDemands, SubjectStrategy, TopicConfig};
 pub use values::{ReplicaSelector, SecurityProtocol, Values};

@@ -35,6 +35,8 @@ pub struct TopicConfig {
     pub throttled_leaders: Throttled,
     /// Replicas whose fetching is throttled (`follower.replication.throttled.replicas`).
     pub throttled_followers: Throttled,
+    /// What keys and values have to carry; none where any record is taken.
+    pub schemas: Option<SchemaDemands>,
     /// What goes to object storage, and when.
     pub tier: TierConfig,
     /// What the log goes by.
@@ -66,6 +68,7 @@ impl TopicConfig {
             throttled_followers: Throttled::read(
                 &settings.get::<String>("follower.replication.throttled.replicas"),
             ),
+            schemas: settings.schema_demands(),
             tier: settings.tier(),
             log: LogConfig {
                 segment_bytes: settings.get("segment.bytes"),
@@ -96,6 +99,26 @@ impl TopicConfig {
     pub fn deletes_records(&self) -> bool {
         self.log.cleanup_delete
     }
+}
+
+/// Whether keys and values have to name a schema, and of which subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SchemaDemands {
+    /// `confluent.key.schema.validation` and `confluent.key.subject.name.strategy`.
+    pub key: Option<SubjectStrategy>,
+    /// The same for values.
+    pub value: Option<SubjectStrategy>,
+}
+
+/// How the subject of a key or a value is named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubjectStrategy {
+    /// After the topic.
+    TopicName,
+    /// After the record's type.
+    RecordName,
+    /// After both.
+    TopicRecordName,
 }
 
 /// How many replicas have to be in sync.
@@ -138,6 +161,19 @@ impl Effective<'_> {
             Some(setting) => T::read(&settings::effective(setting, self.own, self.broker.all())),
             None => T::read(""),
         }
+    }
+
+    fn schema_demands(&self) -> Option<SchemaDemands> {
+        let demand = |validation: &str, strategy: &str| {
+            self.get::<bool>(validation).then(|| match self.get::<String>(strategy).as_str() {
+                settings::RECORD_NAME_STRATEGY => SubjectStrategy::RecordName,
+                settings::TOPIC_RECORD_NAME_STRATEGY => SubjectStrategy::TopicRecordName,
+                _ => SubjectStrategy::TopicName,
+            })
+        };
+        let key = demand("confluent.key.schema.validation", "confluent.key.subject.name.strategy");
+        let value = demand("confluent.value.schema.validation", "confluent.value.subject.name.strategy");
+        (key.is_some() || value.is_some()).then_some(SchemaDemands { key, value })
     }
 
     fn tier(&self) -> TierConfig {

@@ -188,6 +188,18 @@ impl Connection {
         Ok(self)
     }
 
+    /// Waits for the first byte of a new connection, and leaves it unread.
+    ///
+    /// # Errors
+    /// What the socket says; `UnexpectedEof` where the other side has closed.
+    pub async fn peek_byte(&self) -> io::Result<u8> {
+        let mut first = [0];
+        match self.tcp.peek(&mut first).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(u8::from_be_bytes(first)),
+        }
+    }
+
     /// Whether what is sent is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.tls.is_some()

@@ -4,6 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use milena_config::SchemaDemands;
 use milena_coordinators::{
     Guard, LogRecord,
     transactions::{Marker, Producer},
@@ -65,6 +66,21 @@ impl Partition {
         version: ProduceVersion,
         guard: Guard,
     ) -> Result<Produced, PartitionError> {
+        self.produce_checked(records, all, version, guard, &|_, _| Ok(()))
+    }
+
+    /// As [`Partition::produce`]; where the topic demands schemas, `check_schemas` has to take the batch.
+    ///
+    /// # Errors
+    /// As [`Partition::produce`], or that of `check_schemas`.
+    pub fn produce_checked(
+        &self,
+        records: Bytes,
+        all: bool,
+        version: ProduceVersion,
+        guard: Guard,
+        check_schemas: &dyn Fn(SchemaDemands, &Batch<'_>) -> Result<(), PartitionError>,
+    ) -> Result<Produced, PartitionError> {
         // A client that asks the wrong broker is told so at once: clients that look for thousands of new leaders ask often.
         if !self.is_leader() {
             return Err(self.not_leader());
@@ -76,7 +92,28 @@ impl Partition {
         let config = self.config.load();
         let accepted = aside(records.len() > LONG_CHECK, || accept(records, &config, version, now_ms))
             .map_err(|error| PartitionError::records(self.index, &error))?;
-        watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms))
+        if let Some(demands) = config.schemas {
+            aside(accepted.bytes.len() > LONG_CHECK, || check_schemas(demands, &accepted.batch()))?;
+        }
+        watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms, None))
+    }
+
+    /// Appends a batch only if this broker leads in that epoch and the log ends at that offset: a compare-and-swap for a
+    /// writer that decides on all that the log has.
+    ///
+    /// # Errors
+    /// As [`Partition::produce`]; NOT_LEADER_OR_FOLLOWER, too, if epoch or end are others.
+    pub fn append_behind(
+        &self,
+        batch: &[u8],
+        leader_epoch: i32,
+        end: i64,
+    ) -> Result<Produced, PartitionError> {
+        let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
+        let expected = Some((leader_epoch, end));
+        watched(|| {
+            self.write_as_leader(&batch, Origin::Client, Guard::Epoch, true, clock::now_ms(), expected)
+        })
     }
 
     /// Appends a batch of a coordinator on this broker.
@@ -93,7 +130,7 @@ impl Partition {
     /// As [`Partition::produce`].
     pub fn write_guarded_batch(&self, batch: &[u8], guard: Guard) -> Result<Produced, PartitionError> {
         let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
-        watched(|| self.write_as_leader(&batch, Origin::Coordinator, guard, true, clock::now_ms()))
+        watched(|| self.write_as_leader(&batch, Origin::Coordinator, guard, true, clock::now_ms(), None))
     }
 
     /// Appends the marker that ends a producer's transaction here.
@@ -142,10 +179,17 @@ impl Partition {
         guard: Guard,
         all: bool,
         now_ms: i64,
+        expected: Option<(i32, i64)>,
     ) -> Result<Produced, PartitionError> {
         let mut log = self.log.lock();
         let Some(open) = &mut *log else { return Err(self.not_leader()) };
         let epoch = self.epoch_to_append_in(all)?;
+        if expected.is_some_and(|expected| expected != (epoch, self.reader().log_end_offset())) {
+            return Err(self.error(
+                ResponseError::NotLeaderOrFollower,
+                "the log has records that are not committed yet",
+            ));
+        }
         if !self.mirroring.admits(&batch.header, origin, open.producers()) {
             return Err(PartitionError::diverted(self.index));
         }
@@ -292,7 +336,20 @@ impl Partition {
 mod tests {
     use milena_replication::Source;
 
+    use super::*;
     use crate::testing::leads;
+
+    #[test]
+    fn an_append_behind_an_offset_needs_that_end_and_that_epoch() {
+        let partition = leads(4);
+        let mut batch = BatchBuilder::new(0);
+        batch.append(0, Some(b"k"), None, &[]).unwrap();
+        let (batch, end) = (batch.build().unwrap(), partition.reader().log_end_offset());
+        assert!(partition.append_behind(&batch, 4, end).is_err());
+        assert_eq!(partition.append_behind(&batch, 5, end).unwrap().base_offset, end);
+        assert!(partition.append_behind(&batch, 5, end).is_err());
+        assert_eq!(partition.reader().log_end_offset(), end + 1);
+    }
 
     #[test]
     fn another_leaders_watermark_commits_nothing_of_a_deposed_one() {

@@ -12,7 +12,7 @@ pub fn now_ms() -> i64 {
 }
 
 /// Milliseconds since this process first asked.
-pub(crate) fn steady_ms() -> i64 {
+pub fn steady_ms() -> i64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     i64::try_from(START.elapsed().as_millis()).unwrap_or(i64::MAX)
 }

@@ -24,6 +24,7 @@ use crate::{
     auth::quotas::percent_seconds,
     coordinators::{Codes, Coordinators, join},
     mirrors::Passed,
+    schemas::{Freshness, check_records},
 };
 use transactions::Joins;
 
@@ -50,7 +51,7 @@ pub struct Appended {
     joins: Option<Box<Joins>>,
     /// How long the client has to wait for what it has used.
     throttle_time_ms: i32,
-    /// Whether a KafkaMirror has the say on some of its batches.
+    /// Whether a KafkaMirror has the say on some of its batches, or the schema registry has to be read for them.
     is_diverted: bool,
     /// Requests that bring those to the mirror's source.
     passed: Vec<Passed>,
@@ -278,13 +279,26 @@ fn produce_to_partition(
         return refuse(ResponseError::InvalidTopicException, "only brokers write to this topic".into());
     }
     let replica = view.replica(topic, index)?;
-    append(call, replica, partition.records, acks, guard.ok_or_else(|| PartitionError::diverted(index))?)
+    let guard = guard.ok_or_else(|| PartitionError::diverted(index))?;
+    append(call, replica, partition.records, acks, guard, Freshness::Unchecked)
 }
 
-fn append(call: &Call, replica: Arc<Partition>, records: Bytes, acks: i16, guard: Guard) -> Outcome {
+fn append(
+    call: &Call,
+    replica: Arc<Partition>,
+    records: Bytes,
+    acks: i16,
+    guard: Guard,
+    registry: Freshness,
+) -> Outcome {
     let version = ProduceVersion(call.head.api_version);
     let produced = replica
-        .produce(records, acks == -1, version, guard)
+        .produce_checked(records, acks == -1, version, guard, &|demands, batch| match call.peer().is_broker()
+        {
+            // Dead letters of share groups.
+            true => Ok(()),
+            false => check_records(&call.node, &replica, demands, batch, registry),
+        })
         .map_err(|error| transactions::as_understood(call, error))?;
     call.node.metrics.bytes_in.inc_by(produced.bytes);
     call.node.metrics.batches_in.inc();

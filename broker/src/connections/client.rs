@@ -179,7 +179,8 @@ impl Client {
     async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
         let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
         {
-            let mut diverted = pin!(request.divert(&mut relay, &broker.mirrors, &broker.coordinators));
+            let mut diverted =
+                pin!(request.divert(&mut relay, &broker.mirrors, &broker.coordinators, &broker.schemas));
             loop {
                 tokio::select! {
                     biased;

@@ -4,7 +4,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use milena_internal::{Member, Question};
+use milena_internal::{Member, Question, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tracing::{debug, warn};
@@ -131,6 +131,9 @@ async fn serve_member(
             Member::Broker(follower) if wire::is_exchange(&frame) => {
                 return session::serve(connection, frame, follower, broker.peers.clone(), stop).await;
             }
+            _ if schemas::is_question(&frame) => {
+                answer_for_registry(&connection, &frame, member, &broker).await?
+            }
             Member::Broker(_) => answer_broker(&connection, frame, &broker).await?,
             Member::Operator => answer_operator(&connection, &frame, &broker).await?,
         }
@@ -149,6 +152,20 @@ async fn answer_broker(connection: &Connection, frame: Bytes, broker: &Arc<Broke
     }
     let answer = api::answer(broker, &requester, frame).await.map_err(invalid)?;
     write_frame(connection, answer, &broker.node, &mut FairShare::default()).await
+}
+
+async fn answer_for_registry(
+    connection: &Connection,
+    frame: &[u8],
+    member: Member,
+    broker: &Broker,
+) -> io::Result<()> {
+    let question = schemas::Question::decode(frame).map_err(invalid)?;
+    let answer = match member {
+        Member::Broker(_) => Box::pin(broker.schemas.answer_broker(question)).await,
+        Member::Operator => Box::pin(broker.schemas.answer(question)).await,
+    };
+    connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await
 }
 
 async fn answer_operator(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {

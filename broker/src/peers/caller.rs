@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, io, time::Duration};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
     messages::{RequestHeader, ResponseHeader},
     protocol::{Decodable as _, Encodable as _, HeaderVersion, Request, StrBytes},
@@ -40,13 +40,28 @@ impl Peers {
         request: &R,
         patience: Duration,
     ) -> Result<R::Response, Unanswered> {
-        let mut caller = match self.callers.idle(self, other) {
-            Some(caller) => caller,
-            None => Caller::reach(self, other).await.map_err(Unanswered::NotSent)?,
-        };
+        let mut caller = self.caller(other).await?;
         let answer = caller.ask(version, request, patience).await.map_err(Unanswered::Lost)?;
         self.callers.0.lock().entry(other).or_default().push(caller);
         Ok(answer)
+    }
+
+    /// Asks another broker by a frame that is not Kafka's. Both frames are without their lengths.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub async fn ask_frame(&self, other: i32, frame: Bytes, patience: Duration) -> Result<Bytes, Unanswered> {
+        let mut caller = self.caller(other).await?;
+        let answer = caller.exchange(frame, patience).await.map_err(Unanswered::Lost)?;
+        self.callers.0.lock().entry(other).or_default().push(caller);
+        Ok(answer)
+    }
+
+    async fn caller(&self, other: i32) -> Result<Caller, Unanswered> {
+        match self.callers.idle(self, other) {
+            Some(caller) => Ok(caller),
+            None => Caller::reach(self, other).await.map_err(Unanswered::NotSent),
+        }
     }
 }
 
@@ -103,15 +118,19 @@ impl Caller {
         let mut bytes = BytesMut::new();
         header.encode(&mut bytes, R::header_version(version)).map_err(io::Error::other)?;
         request.encode(&mut bytes, version).map_err(io::Error::other)?;
-        let exchange = async {
-            frame::write(&self.connection, &[bytes.freeze()]).await?;
-            self.frames.next(&self.connection).await
-        };
-        let mut answer = timeout(patience, exchange).await??;
+        let mut answer = self.exchange(bytes.freeze(), patience).await?;
         let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version));
         if header.map_err(io::Error::other)?.correlation_id != self.correlation_id {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the answer to another request"));
         }
         R::Response::decode(&mut answer, version).map_err(io::Error::other)
+    }
+
+    async fn exchange(&mut self, frame: Bytes, patience: Duration) -> io::Result<Bytes> {
+        let exchange = async {
+            frame::write(&self.connection, &[frame]).await?;
+            self.frames.next(&self.connection).await
+        };
+        timeout(patience, exchange).await?
     }
 }

@@ -6,6 +6,7 @@ mod kafka_listeners;
 mod listeners;
 mod mirrors;
 mod schema_objects;
+mod schemas;
 
 use std::{
     collections::BTreeSet,
@@ -29,12 +30,12 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{
-    Running, StopSignals, USUAL_PAGE, control, former_rates::FormerRates, listen_http, listen_zookeeper,
-    serve_http, settings::Started,
+    Running, StopSignals, USUAL_PAGE, announce_schemas, control, former_rates::FormerRates, listen_http,
+    listen_zookeeper, serve_http, settings::Started,
 };
 use crate::{
-    advertised::Advertised, api, archive, broker::Broker, cli::Cli, disks::generation, peers::Identity,
-    zookeeper,
+    advertised::Advertised, api, archive, broker::Broker, cli::Cli, connections::serve_schemas,
+    disks::generation, peers::Identity, zookeeper,
 };
 use fleet::Fleet;
 use kafka_listeners::KafkaListeners;
@@ -120,12 +121,18 @@ pub async fn run(cli: Cli) -> Result<(), String> {
     let http = listen_page(&cli).await?;
     let page = http.as_ref().map(Listener::address);
     let for_zookeeper = listen_zookeeper(&cli).await?;
+    let for_schemas = schemas::listen(&mut cli, &embedded, first_id).await?;
+    listening += &schemas::tell(&cli, &embedded, first_id);
     let running = start_all(&cli, &embedded, &values, dirs, listeners, adopted).await?;
     let mut fleet = Fleet::new(cli.clone(), embedded.clone(), values, running);
     serve_http(http, fleet.probed());
     if let Err(refusal) = schema_objects::register(schema_objects, &fleet.probed()).await {
         fleet.stop_all().await;
         return Err(refusal);
+    }
+    if let Some(listener) = for_schemas {
+        let brokers = fleet.probed();
+        tokio::spawn(serve_schemas(listener, Box::new(move || brokers.first())));
     }
     greet(&cli, &embedded, first_id, brokers, &(listening + &tell_page(page)));
     if let Some(listener) = for_zookeeper {
@@ -300,6 +307,7 @@ async fn start_all(
         let epoch = embedded.register(id, info, generation(&dirs), same_life);
         let (broker, started) = broker(id, values, embedded, dirs, identity);
         broker.node.set_epoch(epoch);
+        announce_schemas(&broker, cli);
         archive::open(&broker.node, &cli.archive, None).await?;
         starting.push((broker, started, listener, internal));
     }

@@ -27,12 +27,12 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    Running, StopSignals, former_rates::FormerRates, listen_http, listen_zookeeper, serve_http,
-    settings::Started,
+    Running, StopSignals, announce_schemas, former_rates::FormerRates, listen_http, listen_schemas,
+    listen_zookeeper, serve_http, settings::Started,
 };
 use crate::{
-    advertised::Advertised, api, archive, auth::rights, broker::Broker, cli::Cli, disks::generation,
-    node::Node, peers::Identity, process::BrokerProcess, zookeeper,
+    advertised::Advertised, api, archive, auth::rights, broker::Broker, cli::Cli, connections::serve_schemas,
+    disks::generation, node::Node, peers::Identity, process::BrokerProcess, zookeeper,
 };
 use readiness::CatchUp;
 
@@ -69,6 +69,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     // Not before: a client that connects now is answered as soon as the logs are open.
     let listener = Listener::bind(cli.listen, "--listen").await?;
     let for_zookeeper = listen_zookeeper(&cli).await?;
+    let for_schemas = listen_schemas(&cli).await?;
     let internal = Listener::bind(internal_address(&cli), "MILENA_INTERNAL_LISTEN").await?;
     let started =
         Started::new(file, given, FormerRates::load(dir.path())).in_cluster(&kubernetes.image().borrow());
@@ -78,6 +79,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
         if cli.port_forwards { Advertised::ForwardedOnLoopback } else { Advertised::ProxiedOnLoopback };
     let broker = Broker::new(id, advertised, config, control, dirs.clone(), identity, api::names());
     let broker = Arc::new(broker);
+    announce_schemas(&broker, &cli);
     let (client, namespace) = kubernetes.api_server();
     let granted = rights::Kubernetes::new(client, namespace, dir.path());
     broker.node.authorizer.ask_kubernetes(granted.clone());
@@ -104,6 +106,10 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let copy = broker.node.object_storage.get().filter(|storage| storage.is_copy());
     let copy_watch = OptionFuture::from(copy.map(|_| kubernetes.watch_copy(&cluster))).await;
     let running = Running::start(broker.clone(), started, vec![listener], Some(internal)).await;
+    if let Some(listener) = for_schemas {
+        let answering = broker.clone();
+        tokio::spawn(serve_schemas(listener, Box::new(move || Some(answering.clone()))));
+    }
     if let Some(listener) = for_zookeeper {
         let serving = broker.node.clone();
         let serving = Arc::new(move || Some(serving.clone()));
@@ -140,7 +146,12 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
 /// The operator's template says 0.0.0.0 in every cluster, whichever families its pods have. The ports of listeners and the
 /// internal one follow `cli.listen`.
 fn listen_on_both_families(cli: &mut Cli) {
-    let optional = [&mut cli.http_listen, &mut cli.zookeeper_listen, &mut cli.kubernetes.internal_listen];
+    let optional = [
+        &mut cli.http_listen,
+        &mut cli.schemas_listen,
+        &mut cli.zookeeper_listen,
+        &mut cli.kubernetes.internal_listen,
+    ];
     for address in optional.into_iter().flatten().chain([&mut cli.listen]) {
         *address = with_both_families(*address);
     }

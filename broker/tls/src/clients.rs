@@ -23,6 +23,8 @@ pub struct Clients {
     /// The names of all that is trusted: clients choose a certificate by them.
     names: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
+    /// Whether a client without a certificate is refused.
+    pub is_mandatory: bool,
 }
 
 impl Clients {
@@ -41,11 +43,15 @@ impl Clients {
         } else {
             Some(WebPkiClientVerifier::builder_with_provider(authorities.into(), provider).build()?)
         };
-        Ok(Clients { webpki, trusted, names, algorithms })
+        Ok(Clients { webpki, trusted, names, algorithms, is_mandatory: true })
     }
 }
 
 impl ClientCertVerifier for Clients {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.names
     }

@@ -50,6 +50,27 @@ pub fn server_config(
     key: &[u8],
     client_authorities: Option<&[u8]>,
 ) -> Result<Arc<ServerConfig>, Unusable> {
+    build_server_config(certificates, key, client_authorities, true)
+}
+
+/// As [`server_config`], but clients without a certificate are let in, too.
+///
+/// # Errors
+/// Which part cannot be used, and why.
+pub fn server_config_for_all(
+    certificates: &[u8],
+    key: &[u8],
+    client_authorities: Option<&[u8]>,
+) -> Result<Arc<ServerConfig>, Unusable> {
+    build_server_config(certificates, key, client_authorities, false)
+}
+
+fn build_server_config(
+    certificates: &[u8],
+    key: &[u8],
+    client_authorities: Option<&[u8]>,
+    demands_certificate: bool,
+) -> Result<Arc<ServerConfig>, Unusable> {
     let chain = read_certificates(certificates)?;
     let key = read_private_key(key)?;
     let builder = ServerConfig::builder_with_provider(provider())
@@ -58,7 +79,8 @@ pub fn server_config(
     let builder = match client_authorities {
         Some(authorities) => {
             let (trusted, roots) = (read_certificates(authorities)?, read_authorities(authorities)?);
-            let clients = Clients::new(trusted, &roots, provider()).map_err(Unusable::Authorities)?;
+            let mut clients = Clients::new(trusted, &roots, provider()).map_err(Unusable::Authorities)?;
+            clients.is_mandatory = demands_certificate;
             builder.with_client_cert_verifier(Arc::new(clients))
         }
         None => builder.with_no_client_auth(),

@@ -29,6 +29,20 @@ pub enum RecordFault {
         /// The latest that is allowed.
         latest: i64,
     },
+    /// A key or a value that names no schema, for a topic that demands one.
+    #[error("The topic demands schemas (confluent.{part}.schema.validation), and the {part} names none")]
+    NoSchema {
+        /// `key` or `value`.
+        part: &'static str,
+    },
+    /// A key or a value with a schema that is no version of its subject.
+    #[error(
+        "The topic demands schemas (confluent.{part}.schema.validation), and that of the {part} is no version of its subject"
+    )]
+    UnknownSchema {
+        /// `key` or `value`.
+        part: &'static str,
+    },
 }
 
 /// The records of a batch that are not taken, for which none of the batch is.

@@ -1,5 +1,6 @@
 //! Batches that a KafkaMirror has the say on: they go to its source, or wait for the cut or the way back. A client's next
-//! request is not read before each has gone its way, which keeps their order.
+//! request is not read before each has gone its way, which keeps their order. A batch that waits for a look at the
+//! schema registry comes this way, too.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -16,6 +17,7 @@ use super::{Appended, Outcome, append, find, transactions};
 use crate::{
     coordinators::{Codes, Coordinators, join},
     mirrors::{Admission, Mirrors, Outgoing, Passage, Relay, Terms},
+    schemas::{Freshness, Schemas},
 };
 
 /// Every request has so long, for producers that want no answer name no time; and no batch waits longer for the source.
@@ -38,7 +40,13 @@ impl Appended {
     }
 
     /// Ends once each batch is appended, refused or on its way to the source.
-    pub async fn divert(&mut self, relay: &mut Relay, mirrors: &Mirrors, coordinators: &Coordinators) {
+    pub async fn divert(
+        &mut self,
+        relay: &mut Relay,
+        mirrors: &Mirrors,
+        coordinators: &Coordinators,
+        schemas: &Schemas,
+    ) {
         let begun = Instant::now();
         self.deadline = self.deadline.max(begun + SHORT_WAIT);
         let id = String::from_utf8_lossy(&self.request.transactional_id).into_owned();
@@ -48,7 +56,13 @@ impl Appended {
         let (mut waiting, mut unheld_since) = (self.diverted_batches(), begun);
         while !waiting.is_empty() {
             changes.mark_unchanged();
-            let left = self.dispatch(waiting, relay, mirrors, coordinators, &terms).await;
+            let demands_schemas =
+                |batch: &Outgoing| !batch.replica.is_mirrored() && batch.replica.config().schemas.is_some();
+            let registry = match waiting.iter().any(demands_schemas) {
+                true => schemas.refresh_for_producer().await,
+                false => Freshness::Unchecked,
+            };
+            let left = self.dispatch(waiting, relay, mirrors, coordinators, &terms, registry).await;
             let now = Instant::now();
             if left.iter().any(|(_, admission)| matches!(admission, Admission::Hold)) {
                 unheld_since = now;
@@ -118,6 +132,7 @@ impl Appended {
         mirrors: &Mirrors,
         coordinators: &Coordinators,
         terms: &Terms<'_>,
+        registry: Freshness,
     ) -> Vec<(Outgoing, Admission)> {
         let (mut left, mut going, mut asking) = (Vec::new(), Vec::new(), transactions::Asking::default());
         for batch in batches {
@@ -159,6 +174,7 @@ impl Appended {
                         batch.records.clone(),
                         self.request.acks,
                         guard,
+                        registry,
                     ) {
                         Err(error) if error.is_diverted => left.push((batch, Admission::Hold)),
                         outcome => self.set_outcome(batch.place, outcome),

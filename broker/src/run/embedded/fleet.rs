@@ -24,7 +24,7 @@ use crate::{
     node::Node,
     process::BrokerProcess,
     reports,
-    run::{Running, control::Order},
+    run::{Running, announce_schemas, control::Order},
     zookeeper::Serving,
 };
 
@@ -163,6 +163,7 @@ impl Fleet {
         let epoch = self.embedded.register(id, info, generation(&dirs), false);
         let (broker, started) = broker(id, &self.values, &self.embedded, dirs, identity);
         broker.node.set_epoch(epoch);
+        announce_schemas(&broker, &self.cli);
         if let Err(error) = self.embedded.decide() {
             warn!(%error, "decisions wait for the next change");
         }
@@ -203,6 +204,11 @@ impl Fleet {
 pub struct Probes(Mutex<Vec<Arc<Broker>>>);
 
 impl Probes {
+    /// The first broker that runs.
+    pub fn first(&self) -> Option<Arc<Broker>> {
+        self.0.lock().first().cloned()
+    }
+
     /// The brokers that run.
     pub fn running(&self) -> Vec<Arc<Broker>> {
         self.0.lock().clone()

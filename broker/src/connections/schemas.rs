@@ -1,0 +1,182 @@
+//! The port of the schema registry: HTTP and HTTPS.
+
+mod door;
+
+use std::{convert::Infallible, io, sync::Arc, time::Duration};
+
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::{Body as _, Bytes, Incoming},
+    header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, ORIGIN, WWW_AUTHENTICATE},
+    server::conn::http1,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_internal::schemas::Question;
+use milena_net::{Connection, Listener, Places};
+use milena_registry::{Error, Reply};
+use serde_json::json;
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+use tracing::debug;
+
+use crate::{broker::Broker, memory};
+use door::{Doors, Visitor};
+
+/// Connections at a time. One more takes the place of another, whose client connects again.
+const MAX_CONNECTIONS: usize = 1024;
+/// Longest head of a request: a token has to fit.
+const MAX_HEAD_BYTES: usize = 64 * 1024;
+/// Longest body. `max.message.bytes` of the topic limits what is stored.
+const MAX_BODY_BYTES: usize = 8 << 20;
+/// Longer bodies are read and parsed [`MAX_LONG_BODIES`] at a time.
+const SHORT_BODY_BYTES: u64 = 64 * 1024;
+const MAX_LONG_BODIES: usize = 2;
+/// A client has so long to send a body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Out of file descriptors, most likely: then it is tried again after so long.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Gives the broker of this process that answers now.
+pub type Answering = Box<dyn Fn() -> Option<Arc<Broker>> + Send + Sync>;
+
+struct Port {
+    broker: Answering,
+    doors: Doors,
+    long_bodies: Semaphore,
+}
+
+/// Serves the registry for as long as the process lives.
+pub async fn serve_schemas(listener: Listener, broker: Answering) {
+    let port =
+        Arc::new(Port { broker, doors: Doors::default(), long_bodies: Semaphore::new(MAX_LONG_BODIES) });
+    // Each may hold a head and a short body.
+    let (places, most) =
+        (Places::default(), (memory::budgets().small_budget_bytes() >> 14).clamp(64, MAX_CONNECTIONS));
+    loop {
+        let connection = match listener.accept().await {
+            Ok(connection) => connection,
+            Err(error) => {
+                debug!(%error, "cannot accept a connection to the schema registry");
+                sleep(ACCEPT_RETRY_DELAY).await;
+                continue;
+            }
+        };
+        let (port, from) = (port.clone(), connection.peer().remote);
+        let place = places.enter(most, from.ip());
+        tokio::spawn(async move {
+            tokio::select! {
+                ended = port.serve(connection) => if let Err(error) = ended {
+                    debug!(%from, %error, "a connection to the schema registry ended");
+                },
+                () = place.lost() => debug!(%from, "a connection to the schema registry makes room for another"),
+            }
+        });
+    }
+}
+
+impl Port {
+    async fn serve(&self, connection: Connection) -> io::Result<()> {
+        // The broker is not kept: it may stop while the connection stays.
+        let (connection, visitor) = {
+            let node = (self.broker)().ok_or(io::ErrorKind::NotConnected)?.node.clone();
+            connection.prepare(&node.config(), 1)?;
+            let door = self.doors.current(&node);
+            let connection = Box::pin(door.admit(connection, &node)).await?;
+            let visitor = Visitor::new(&connection, door);
+            (connection, visitor)
+        };
+        let visitor = &visitor;
+        let answer =
+            service_fn(
+                |request| async move { Ok::<_, Infallible>(respond(self.answer(visitor, request).await)) },
+            );
+        let mut http = http1::Builder::new();
+        http.timer(TokioTimer::new()).max_buf_size(MAX_HEAD_BYTES);
+        http.serve_connection(TokioIo::new(connection), answer).await.map_err(io::Error::other)
+    }
+
+    async fn answer(&self, visitor: &Visitor, request: Request<Incoming>) -> Reply {
+        let Some(broker) = (self.broker)() else { return Error::new(503, "No broker runs").into() };
+        let reply = self.answer_by(&broker, visitor, request).await.unwrap_or_else(Reply::from);
+        broker.schemas.count_request(reply.status);
+        reply
+    }
+
+    async fn answer_by(
+        &self,
+        broker: &Broker,
+        visitor: &Visitor,
+        request: Request<Incoming>,
+    ) -> Result<Reply, Error> {
+        let (head, body) = request.into_parts();
+        if let Some(body) = describe_server(broker, head.uri.path()) {
+            return Ok(Reply { status: 200, body });
+        }
+        // Or any site that somebody has open could change the registry on their laptop.
+        if head.method != Method::GET && head.headers.contains_key(ORIGIN) {
+            let message = "Web pages may not change the registry: the request has a header Origin";
+            return Err(Error::new(Error::FORBIDDEN, message));
+        }
+        let authorization = head.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+        let requester = visitor
+            .log_in(broker, self.doors.current(&broker.node), authorization)
+            .await
+            .map_err(|denied| {
+                Error::new(
+                    Error::UNAUTHORIZED,
+                    format!("Unauthorized: {}", denied.told().unwrap_or("the credentials are refused")),
+                )
+            })?;
+        let is_long = body.size_hint().upper().is_none_or(|bytes| bytes > SHORT_BODY_BYTES);
+        let _turn = if is_long { self.long_bodies.acquire().await.ok() } else { None };
+        let target = head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
+        let question =
+            Question { method: head.method.as_str().to_owned(), target, body: read_body(body).await? };
+        Ok(broker.schemas.answer_client(&question, Some(&requester)).await)
+    }
+}
+
+/// What needs no login. By the cluster's id a client sees whose registry this is, before it sends a password.
+fn describe_server(broker: &Broker, path: &str) -> Option<String> {
+    let body = match path {
+        "/v1/metadata/id" => {
+            let clusters = json!({
+                "kafka-cluster": *broker.node.view().image.cluster_id,
+                "schema-registry-cluster": "schema-registry",
+            });
+            json!({"scope": {"path": [], "clusters": clusters}, "id": ""})
+        }
+        "/v1/metadata/version" => json!({"version": env!("CARGO_PKG_VERSION"), "commitId": "milena"}),
+        _ => return None,
+    };
+    Some(body.to_string())
+}
+
+async fn read_body(body: Incoming) -> Result<String, Error> {
+    if body.is_end_stream() {
+        return Ok(String::new());
+    }
+    // Parsed, a schema takes many times its bytes.
+    let limit = MAX_BODY_BYTES.min(memory::budgets().request_bytes() / 4);
+    let read = timeout(BODY_TIMEOUT, Limited::new(body, limit).collect()).await;
+    let read = read.map_err(|_| Error::new(408, format!("No whole body within {BODY_TIMEOUT:?}")))?;
+    let bytes =
+        read.map_err(|_| Error::new(413, format!("The body is cut short, or longer than {limit} bytes")))?;
+    String::from_utf8(bytes.to_bytes().into())
+        .map_err(|_| Error::new(Error::BAD_REQUEST, "The body is not UTF-8"))
+}
+
+fn respond(Reply { status, body }: Reply) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(Bytes::from(body)));
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/vnd.schemaregistry.v1+json"));
+    if status == StatusCode::UNAUTHORIZED {
+        headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"schema registry\""));
+    }
+    response
+}

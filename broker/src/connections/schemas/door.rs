@@ -1,0 +1,190 @@
+//! The way in at the registry's port. It has no security of its own: it takes the clients that the Kafka listeners take,
+//! with their certificates and logins.
+
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use milena_auth::Denied;
+use milena_control::cluster::Users;
+use milena_crds::listeners::{AuthenticationType, ServedListener, ServedListeners};
+use milena_net::{Connection, Entrance, Peer};
+use milena_tls::{config::server_config_for_all, rustls::ServerConfig};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::{auth::Requester, broker::Broker, login::http::Shown, node::Node};
+
+/// The first byte of a TLS handshake. No method of HTTP begins with it.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// A client that has connected has so long to say something.
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A connection's login is checked again after so long.
+const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
+
+/// The listeners at one moment.
+pub struct Door {
+    /// What it was made from.
+    served: Option<Arc<ServedListeners>>,
+    listeners: Vec<ServedListener>,
+    tls: Option<Arc<ServerConfig>>,
+}
+
+/// The door of now, made anew when the listeners change.
+#[derive(Default)]
+pub struct Doors(Mutex<Option<Arc<Door>>>);
+
+impl Doors {
+    pub fn current(&self, node: &Node) -> Arc<Door> {
+        let served = node.control.listeners(node.id).borrow().served.clone();
+        let address = |served: &Option<Arc<ServedListeners>>| served.as_ref().map(Arc::as_ptr);
+        let mut known = self.0.lock();
+        match known.as_ref().filter(|door| address(&door.served) == address(&served)) {
+            Some(door) => door.clone(),
+            None => known.insert(Arc::new(Door::new(node, served))).clone(),
+        }
+    }
+}
+
+impl Door {
+    fn new(node: &Node, served: Option<Arc<ServedListeners>>) -> Door {
+        let mut listeners =
+            served.as_ref().map_or_else(|| vec![Entrance::plain(0)], |it| it.listeners.clone());
+        listeners.retain(|listener| crate::schemas::port(node, &listener.name).is_some());
+        let mut door = Door { served, listeners, tls: None };
+        let clients =
+            door.certifying().and_then(|listener| listener.tls.as_ref()?.client_authorities.as_deref());
+        let shown = door.listeners.iter().find_map(|listener| listener.tls.as_ref());
+        // The control plane has tried them already.
+        door.tls = shown.and_then(|tls| {
+            server_config_for_all(tls.certificate.as_bytes(), tls.key.as_bytes(), clients.map(str::as_bytes))
+                .ok()
+        });
+        door
+    }
+
+    /// The first listener that takes certificates. One alone counts: the rules of one listener must not name the users of
+    /// another's authorities.
+    fn certifying(&self) -> Option<&ServedListener> {
+        let takes = |it: &&ServedListener| {
+            it.authentication.as_ref().is_some_and(|way| way.kind == AuthenticationType::Tls)
+        };
+        self.listeners.iter().find(takes)
+    }
+
+    /// Holds the handshake with a client that begins one.
+    pub async fn admit(&self, connection: Connection, node: &Node) -> io::Result<Connection> {
+        if timeout(FIRST_BYTE_TIMEOUT, connection.peek_byte()).await?? != TLS_HANDSHAKE {
+            return Ok(connection);
+        }
+        let config = self
+            .tls
+            .as_ref()
+            .ok_or_else(|| io::Error::other("https is asked for, and no listener has TLS"))?;
+        let accepted = node.limits.handshakes.accept(connection, config).await;
+        accepted.inspect_err(|_| {
+            node.metrics.failed_handshakes.inc();
+        })
+    }
+}
+
+/// The other end of a connection.
+pub struct Visitor {
+    peer: Arc<Peer>,
+    is_encrypted: bool,
+    /// The door as it was at the handshake.
+    entered_by: Arc<Door>,
+    login: Mutex<Option<Login>>,
+}
+
+/// A login, which holds while the client shows the same, and listeners and users stay as they are.
+struct Login {
+    authorization: Option<Vec<u8>>,
+    door: Arc<Door>,
+    users: Arc<Users>,
+    until: Instant,
+    requester: Arc<Requester>,
+}
+
+impl Visitor {
+    pub fn new(connection: &Connection, entered_by: Arc<Door>) -> Visitor {
+        let (peer, is_encrypted) = (connection.peer().clone(), connection.is_encrypted());
+        Visitor { peer, is_encrypted, entered_by, login: Mutex::default() }
+    }
+
+    /// The user that sends a request with that header `Authorization`.
+    pub async fn log_in(
+        &self,
+        broker: &Broker,
+        door: Arc<Door>,
+        authorization: Option<&[u8]>,
+    ) -> Result<Arc<Requester>, Denied> {
+        let users = broker.node.view().image.users.clone();
+        let holds = |login: &&Login| {
+            login.authorization.as_deref() == authorization
+                && Arc::ptr_eq(&login.door, &door)
+                && Arc::ptr_eq(&login.users, &users)
+                && Instant::now() < login.until
+        };
+        if let Some(login) = self.login.lock().as_ref().filter(holds) {
+            return Ok(login.requester.clone());
+        }
+        let (requester, lifetime) = Box::pin(self.check(broker, &door, authorization)).await?;
+        let (authorization, until) = (authorization.map(<[u8]>::to_vec), Instant::now() + lifetime);
+        *self.login.lock() = Some(Login { authorization, door, users, until, requester: requester.clone() });
+        Ok(requester)
+    }
+
+    async fn check(
+        &self,
+        broker: &Broker,
+        door: &Door,
+        authorization: Option<&[u8]>,
+    ) -> Result<(Arc<Requester>, Duration), Denied> {
+        let peer = &*self.peer;
+        let listeners: Vec<_> =
+            door.listeners.iter().filter(|it| self.is_encrypted || it.tls.is_none()).collect();
+        if listeners.is_empty() {
+            let why =
+                if door.listeners.is_empty() { "the registry's listener is not served" } else { "use https" };
+            return Err(Denied::openly(why));
+        }
+        let has_certificate = peer.certificates.get().is_some_and(|chain| !chain.is_empty());
+        let checked_by = self.entered_by.certifying().map(|listener| &listener.authentication);
+        let certified_by =
+            door.certifying().filter(|now| has_certificate && checked_by == Some(&now.authentication));
+        let is_private =
+            self.is_encrypted || peer.remote.ip().is_loopback() || peer.remote.ip() == peer.local.ip();
+        let mechanism = if authorization.is_none() && has_certificate { "TLS" } else { "HTTP" };
+        let delay = sleep(broker.node.config().failed_login_delay);
+        match broker
+            .logins
+            .log_in_by_http(&listeners, Shown { peer, certified_by, is_private, authorization })
+            .await
+        {
+            Ok(admitted) => {
+                let user = Peer::by(admitted.listener.clone(), peer.remote, peer.local.ip());
+                user.principal.store(Arc::new(admitted.principal));
+                if admitted.listener.authentication.is_some() {
+                    broker.logins.admit(&user, mechanism);
+                }
+                Ok((
+                    Requester::new(Arc::new(user)),
+                    admitted.lifetime.unwrap_or(LOGIN_LIFETIME).min(LOGIN_LIFETIME),
+                ))
+            }
+            // Many clients show nothing until they are asked to.
+            Err(denied) if authorization.is_none() && !has_certificate => Err(denied),
+            Err(denied) => {
+                let named =
+                    ServedListener { name: "registry".to_owned(), ..Entrance::plain(peer.local.port()) };
+                broker.logins.refuse(&Peer::by(named, peer.remote, peer.local.ip()), mechanism, &denied);
+                // At a time that says nothing of how long the check has taken.
+                delay.await;
+                Err(denied)
+            }
+        }
+    }
+}

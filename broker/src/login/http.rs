@@ -1,0 +1,134 @@
+//! Logins over HTTP, for the schema registry: a client shows there what it would show to a Kafka listener.
+
+use std::{sync::Arc, time::Duration};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use milena_auth::{Denied, Principal};
+use milena_crds::listeners::{AuthenticationType, ServedListener};
+use milena_net::Peer;
+
+use super::{
+    Logins,
+    exchange::{Exchange, Proven, Step},
+    named_by_certificate,
+};
+
+/// What a client shows.
+pub struct Shown<'a> {
+    /// Its connection, with its certificate.
+    pub peer: &'a Peer,
+    /// The listener by whose authorities that certificate was checked.
+    pub certified_by: Option<&'a ServedListener>,
+    /// Whether nobody else can read what it sends.
+    pub is_private: bool,
+    /// Its header `Authorization`.
+    pub authorization: Option<&'a [u8]>,
+}
+
+/// A client that is let in.
+pub struct Admitted<'a> {
+    /// The listener that would let it in.
+    pub listener: &'a ServedListener,
+    /// The user.
+    pub principal: Principal,
+    /// For how long that holds, where it ends by itself.
+    pub lifetime: Option<Duration>,
+}
+
+enum Secret {
+    Password { user: String, password: String },
+    Token(String),
+}
+
+impl Logins {
+    /// Lets a client in that one of these listeners would let in. Credentials that none of them takes are passed over.
+    ///
+    /// # Errors
+    /// Why not.
+    pub async fn log_in_by_http<'a>(
+        self: &Arc<Self>,
+        listeners: &[&'a ServedListener],
+        shown: Shown<'a>,
+    ) -> Result<Admitted<'a>, Denied> {
+        let mut refusal = None;
+        for secret in shown.authorization.map(read_secrets).unwrap_or_default() {
+            for listener in listeners {
+                match self.check_secret(listener, &secret, shown.is_private).await {
+                    Some(Ok(Proven { principal, lifetime })) => {
+                        return Ok(Admitted { listener, principal, lifetime });
+                    }
+                    Some(Err(denied)) => refusal = refusal.or(Some(denied)),
+                    None => {}
+                }
+            }
+        }
+        if let Some(refusal) = refusal {
+            return Err(refusal);
+        }
+        if let Some(listener) = shown.certified_by
+            && let Some(way) = &listener.authentication
+        {
+            let principal = named_by_certificate(self, shown.peer, way)?;
+            return Ok(Admitted { listener, principal, lifetime: None });
+        }
+        match listeners.iter().find(|listener| listener.authentication.is_none()) {
+            Some(listener) => Ok(Admitted { listener, principal: Principal::anonymous(), lifetime: None }),
+            None => Err(Denied::openly(
+                "log in as at a Kafka listener: Basic for a password, Bearer for a token, or a client certificate",
+            )),
+        }
+    }
+
+    /// None where the listener does not take that kind of secret.
+    async fn check_secret(
+        self: &Arc<Self>,
+        listener: &ServedListener,
+        secret: &Secret,
+        is_private: bool,
+    ) -> Option<Result<Proven, Denied>> {
+        use AuthenticationType::{OAuth, Plain, ScramSha256, ScramSha512, ServiceAccount};
+        let way = listener.authentication.as_ref()?;
+        let fits = match secret {
+            Secret::Password { .. } => matches!(way.kind, Plain | ScramSha256 | ScramSha512),
+            Secret::Token(_) => matches!(way.kind, OAuth | ServiceAccount),
+        };
+        if !fits {
+            return None;
+        }
+        if !is_private && !way.allow_plain_text {
+            return Some(Err(Denied::openly(format!(
+                "HTTP sends passwords and tokens as they are: give listener {} tls: true and use https, or allowPlainText: \
+                 true where nobody else can read them",
+                listener.name
+            ))));
+        }
+        Some(match secret {
+            Secret::Token(token) => self.tokens.check(listener, token).await,
+            Secret::Password { user, password } => {
+                match Exchange::Plain.answer(self, listener, format!("\0{user}\0{password}").as_bytes()).await
+                {
+                    Ok(Step::Done(proven, _)) => Ok(proven),
+                    Ok(Step::Next(..)) => Err(Denied::silently("the login has not ended")),
+                    Err(denied) => Err(denied),
+                }
+            }
+        })
+    }
+}
+
+/// What the header may mean. A password that looks like a JWT may be one, for clients that know Basic alone.
+fn read_secrets(header: &[u8]) -> Vec<Secret> {
+    let header = String::from_utf8_lossy(header);
+    let (scheme, rest) = header.trim().split_once(' ').unwrap_or_default();
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return vec![Secret::Token(rest.trim().to_owned())];
+    }
+    let decoded = STANDARD.decode(rest.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"));
+    let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
+    let Some((user, password)) = decoded.split_once(':') else { return Vec::new() };
+    let token = password.starts_with("eyJ").then(|| Secret::Token(password.trim().to_owned()));
+    token
+        .into_iter()
+        .chain([Secret::Password { user: user.to_owned(), password: password.to_owned() }])
+        .collect()
+}

@@ -1,0 +1,54 @@
+//! Where a process without Kubernetes serves the schema registry.
+
+use std::net::Ipv4Addr;
+
+use milena_control::{ControlPlane as _, embedded::Embedded};
+use milena_crds::{listeners::ServedListener, names::SCHEMAS_PORT};
+use milena_net::{Entrance, Listener};
+
+use crate::{cli::Cli, run::listen_schemas};
+
+/// Listens where the command line says, else the KafkaCluster, else where serialisers look first; notes the address in
+/// `cli`. There may be many brokers on a machine: that another one has the usual port is no error.
+pub async fn listen(cli: &mut Cli, embedded: &Embedded, first: i32) -> Result<Option<Listener>, String> {
+    if let Some(asked) = embedded.cluster().spec.schema_registry {
+        cli.schemas_listen = cli.schemas_listen.or(Some((cli.listen.ip(), asked.port).into()));
+        cli.schemas_listener = cli.schemas_listener.take().or(asked.listener);
+    }
+    let names: Vec<String> =
+        kafka_listeners(embedded, first).into_iter().map(|listener| listener.name).collect();
+    if let Some(name) = cli.schemas_listener.as_ref().filter(|name| !names.contains(name)) {
+        return Err(format!(
+            "the schema registry's listener '{name}' is none of these: {}",
+            names.join(", ")
+        ));
+    }
+    let listener = match listen_schemas(cli).await? {
+        Some(listener) => Some(listener),
+        None => Listener::bind((Ipv4Addr::LOCALHOST, SCHEMAS_PORT).into(), "--schemas-listen").await.ok(),
+    };
+    cli.schemas_listen = listener.as_ref().map(Listener::address);
+    Ok(listener)
+}
+
+/// Where serialisers find it, as a line.
+pub fn tell(cli: &Cli, embedded: &Embedded, first: i32) -> String {
+    let Some(address) = cli.schemas_listen else {
+        return format!(
+            "No schema registry: another program has port {SCHEMAS_PORT} (choose one with --schemas-listen)\n"
+        );
+    };
+    let is_taken =
+        |listener: &ServedListener| cli.schemas_listener.as_ref().is_none_or(|only| *only == listener.name);
+    let has_plain = kafka_listeners(embedded, first).iter().any(|it| is_taken(it) && it.tls.is_none());
+    let scheme = if has_plain { "http" } else { "https" };
+    match address.ip() == Ipv4Addr::LOCALHOST {
+        true => format!("Schema registry: {scheme}://localhost:{}\n", address.port()),
+        false => format!("Schema registry: {scheme}://{address}\n"),
+    }
+}
+
+fn kafka_listeners(embedded: &Embedded, broker: i32) -> Vec<ServedListener> {
+    let served = embedded.listeners(broker).borrow().served.clone();
+    served.map_or_else(|| vec![Entrance::plain(0)], |served| served.listeners.clone())
+}

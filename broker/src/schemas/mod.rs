@@ -1,0 +1,199 @@
+//! The schema registry of a broker. Its state is the topic `_schemas`, which a broker reads when it is asked: no task
+//! follows it. The leader of the topic's partition writes, and the others pass writes on to it.
+
+mod demand;
+mod reader;
+mod rights;
+mod source;
+mod writer;
+
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicI64, AtomicU64},
+    },
+    time::Duration,
+};
+
+use arc_swap::ArcSwapOption;
+use milena_internal::schemas::{Answer, Question};
+use milena_registry::{Error, Method, Registry, Reply, Request};
+use milena_replicas::stalls::{aside, watched};
+use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
+use uuid::Uuid;
+
+use crate::{auth::Requester, node::Node, peers::Peers};
+pub use demand::{Freshness, check_records};
+use reader::Reader;
+
+/// How long a request waits for the topic to have a leader that answers.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Wait between two attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// A longer body takes so long to parse that other threads see to the network meanwhile.
+const LONG_BODY: usize = 16 * 1024;
+
+/// What every room may see of the registry.
+#[derive(Default)]
+pub struct Shared {
+    /// The port on which this process serves it, and the only listener whose clients it takes, if one is named.
+    pub port: OnceLock<(u16, Option<String>)>,
+    /// None until somebody has asked.
+    snapshot: ArcSwapOption<Snapshot>,
+    /// Until when producers are checked against the snapshot without a look at the topic, by the steady clock.
+    trusted_until_ms: AtomicI64,
+}
+
+/// The registry at one place in its topic.
+#[derive(Clone, Default)]
+struct Snapshot {
+    registry: Registry,
+    /// Nil while there is no topic.
+    topic: Uuid,
+    /// Everything was read from the leader of this epoch.
+    leader_epoch: i32,
+    /// The offset of the next record.
+    end: i64,
+}
+
+/// The port on which this process serves the registry to clients of that Kafka listener.
+pub fn port(node: &Node, kafka_listener: &str) -> Option<u16> {
+    let (port, only) = node.schemas.port.get()?;
+    only.as_ref().is_none_or(|only| only == kafka_listener).then_some(*port)
+}
+
+/// What is counted of the registry.
+#[derive(Default)]
+pub struct SchemaMetrics {
+    requests: Family<[(&'static str, &'static str); 1], Counter>,
+    versions: Gauge,
+}
+
+impl SchemaMetrics {
+    /// All at zero.
+    pub fn register(registry: &mut prometheus_client::registry::Registry) -> SchemaMetrics {
+        let metrics = SchemaMetrics::default();
+        let help = "Requests to the schema registry, by the class of their status";
+        registry.register("schema_requests", help, metrics.requests.clone());
+        let help = "Versions in the schema registry, as far as this broker has read it";
+        registry.register("schema_versions", help, metrics.versions.clone());
+        metrics
+    }
+}
+
+/// Answers requests to the registry.
+pub struct Schemas {
+    node: Arc<Node>,
+    peers: Arc<Peers>,
+    reader: Mutex<Reader>,
+    /// How many looks at the topic have begun.
+    looks: AtomicU64,
+    /// Held from a decision until its records are committed.
+    writing: Mutex<()>,
+    metrics: SchemaMetrics,
+}
+
+impl Schemas {
+    /// One that has read nothing.
+    pub fn new(peers: Arc<Peers>, metrics: SchemaMetrics) -> Schemas {
+        let (reader, looks, writing) = Default::default();
+        Schemas { node: peers.node.clone(), peers, reader, looks, writing, metrics }
+    }
+
+    /// Answers the operator, or this process itself, which may do everything.
+    pub async fn answer(&self, question: Question) -> Answer {
+        let Reply { status, body } = self.answer_client(&question, None).await;
+        Answer { status, body }
+    }
+
+    /// Answers a client within its rights.
+    pub async fn answer_client(&self, question: &Question, requester: Option<&Requester>) -> Reply {
+        self.serve(question, requester).await.unwrap_or_else(Reply::from)
+    }
+
+    /// Answers a broker that passes a write on. It has checked the rights, and tries again by itself.
+    pub async fn answer_broker(&self, question: Question) -> Answer {
+        let written = async { self.write_here(&parse(&question)?).await };
+        let Reply { status, body } = written.await.unwrap_or_else(Reply::from);
+        Answer { status, body }
+    }
+
+    /// Counts an answer of the port.
+    pub fn count_request(&self, status: u16) {
+        let class = match status {
+            ..400 => "2xx",
+            400..500 => "4xx",
+            500.. => "5xx",
+        };
+        self.metrics.requests.get_or_create(&[("status", class)]).inc();
+    }
+
+    async fn serve(&self, question: &Question, requester: Option<&Requester>) -> Result<Reply, Error> {
+        let (request, deadline) = (parse(question)?, Instant::now() + REQUEST_TIMEOUT);
+        loop {
+            let is_last = Instant::now() >= deadline;
+            let error = match self.attempt(question, &request, requester, is_last).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            // A deletion that may have been made is not made again: `latest` is another version by then.
+            let may_repeat = error.code == Error::STORE
+                || (error.code == Error::TIMEOUT && request.method != Method::Delete);
+            if is_last || !may_repeat {
+                return Err(error);
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        question: &Question,
+        request: &Request,
+        requester: Option<&Requester>,
+        is_last: bool,
+    ) -> Result<Reply, Error> {
+        let is_long = question.body.len() > LONG_BODY;
+        let decide = async |snapshot: &Snapshot| {
+            rights::decide(&self.node, requester, &|rights| {
+                aside(is_long, || watched(|| milena_registry::answer(&snapshot.registry, request, rights)))
+            })
+            .await
+        };
+        let snapshot = match self.catch_up().await {
+            Ok(snapshot) => snapshot,
+            Err(error) => {
+                // Without a leader, what this broker has read keeps serialisers going. It never says "not found".
+                let may_be_old = request.reads_by_id() || (is_last && request.method != Method::Put);
+                let Some(old) = self.node.schemas.snapshot.load_full().filter(|_| may_be_old) else {
+                    return Err(error);
+                };
+                let outcome = decide(&old).await;
+                let is_answer = outcome.reply.status == 200 && outcome.records.is_empty();
+                return if is_answer { Ok(outcome.reply) } else { Err(error) };
+            }
+        };
+        let outcome = decide(&snapshot).await;
+        if outcome.records.is_empty() {
+            return Ok(outcome.reply);
+        }
+        let reply = Box::pin(self.write(question, request, &snapshot, outcome)).await?;
+        if let Some(requester) = requester.filter(|_| reply.status < 300) {
+            rights::audit_change(&self.node, requester, request.method, &question.target);
+        }
+        Ok(reply)
+    }
+}
+
+fn parse(question: &Question) -> Result<Request, Error> {
+    Request::parse(&question.method, &question.target, question.body.as_bytes())
+}
+
+/// A failure after which nothing has changed, and the request may be tried again.
+fn unavailable(cause: impl std::fmt::Display) -> Error {
+    Error::new(Error::STORE, format!("The topic {} is not available: {cause}", milena_registry::TOPIC))
+}

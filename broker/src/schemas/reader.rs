@@ -1,0 +1,115 @@
+//! Reads `_schemas` up to its committed end before each answer, so that a client finds at any broker what another one
+//! has acknowledged.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use milena_config::TopicConfig;
+use milena_records::{Batches, RecordsError};
+use milena_registry::{Error, TOPIC};
+use milena_replicas::{clock::steady_ms, stalls::aside};
+use tracing::warn;
+
+use super::{Schemas, Snapshot, source::Source, unavailable};
+
+/// What a batch may decompress to.
+const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
+/// More bytes take so long to apply that other threads see to the network meanwhile.
+const LONG_READ: usize = 64 * 1024;
+
+/// What the one task has that reads at a time. One that is dropped half way has lost nothing.
+#[derive(Default)]
+pub struct Reader {
+    /// As far as it has come. Others see it once it has reached the end.
+    read: Snapshot,
+    /// When it read last, by the steady clock.
+    read_at_ms: i64,
+    /// The number of the last look that has ended, and what came of it.
+    last: Option<(u64, Result<Arc<Snapshot>, Error>)>,
+}
+
+impl Snapshot {
+    fn is_from(&self, source: &Source) -> bool {
+        self.topic == source.topic.id && self.leader_epoch == source.leader_epoch
+    }
+}
+
+impl Schemas {
+    /// The registry with all that was committed when this was called.
+    pub(super) async fn catch_up(&self) -> Result<Arc<Snapshot>, Error> {
+        // The leader sees without a lock that nothing is new.
+        if let Some(source) = Source::find(&self.node)?.filter(|source| source.replica.is_some())
+            && let Some(known) = self.node.schemas.snapshot.load_full().filter(|known| known.is_from(&source))
+            && source.committed_end(&self.peers).await? == known.end
+        {
+            return Ok(known);
+        }
+        let before = self.looks.load(Ordering::SeqCst);
+        let mut reader = self.reader.lock().await;
+        // A look that began after this call serves all that waited for it.
+        if let Some((_, found)) = reader.last.as_ref().filter(|(number, _)| *number > before) {
+            return found.clone();
+        }
+        let number = self.looks.fetch_add(1, Ordering::SeqCst) + 1;
+        let found = Box::pin(self.read_to_end(&mut reader)).await.map(|()| Arc::new(reader.read.clone()));
+        if let Ok(snapshot) = &found {
+            self.metrics.versions.set(i64::try_from(snapshot.registry.version_count()).unwrap_or(i64::MAX));
+            self.node.schemas.snapshot.store(Some(snapshot.clone()));
+        }
+        reader.last = Some((number, found.clone()));
+        found
+    }
+
+    async fn read_to_end(&self, reader: &mut Reader) -> Result<(), Error> {
+        let Some(source) = Source::find(&self.node)? else {
+            reader.read = Snapshot::default();
+            return Ok(());
+        };
+        let end = source.committed_end(&self.peers).await?;
+        if reader.read.is_from(&source) && reader.read.end == end {
+            return Ok(());
+        }
+        let log = TopicConfig::resolve(&self.node.config(), &source.topic.config).log;
+        // Another leader may have another log (an unclean election), and compaction may have dropped a tombstone since.
+        let may_miss_tombstones = steady_ms() - reader.read_at_ms > (log.delete_retention_ms / 2).max(1000);
+        if !reader.read.is_from(&source) || reader.read.end > end || may_miss_tombstones {
+            if log.cleanup_delete && reader.read.topic != source.topic.id {
+                warn!("retention deletes schemas: set cleanup.policy=compact on the topic {TOPIC}");
+            }
+            reader.read =
+                Snapshot { topic: source.topic.id, leader_epoch: source.leader_epoch, ..Snapshot::default() };
+        }
+        reader.read_at_ms = steady_ms();
+        reader.read.end = reader.read.end.max(source.start(&self.peers).await?);
+        while reader.read.end < end {
+            let offset = reader.read.end;
+            let batches = source.read(&self.peers, offset).await?;
+            aside(batches.len() > LONG_READ, || apply_batches(&mut reader.read, &batches))
+                .map_err(unavailable)?;
+            if reader.read.end == offset {
+                return Err(source.failed(&format!("it has no records at offset {offset} yet")));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn apply_batches(snapshot: &mut Snapshot, batches: &[u8]) -> Result<(), RecordsError> {
+    for batch in Batches::new(batches) {
+        let batch = match batch {
+            // An answer may end within a batch.
+            Err(RecordsError::Incomplete { .. }) => break,
+            batch => batch?,
+        };
+        if !batch.header.is_control() {
+            for record in &batch.records(MAX_DECOMPRESSED_BYTES)? {
+                let record = record?;
+                let Some(key) = record.key.filter(|_| record.offset >= snapshot.end) else { continue };
+                if let Err(error) = snapshot.registry.apply(key, record.value, record.timestamp) {
+                    warn!(topic = TOPIC, offset = record.offset, error, "a record is left out");
+                }
+            }
+        }
+        snapshot.end = snapshot.end.max(batch.header.next_offset());
+    }
+    Ok(())
+}

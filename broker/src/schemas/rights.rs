@@ -1,0 +1,84 @@
+//! Rights on subjects are those on their topics.
+
+use std::cell::RefCell;
+
+use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use milena_registry::{Access, Method, Outcome, Rights, topic_of};
+
+use crate::{auth::Requester, node::Node};
+
+/// A request needs more rights the further it comes. So often the API server is asked for them.
+const MAX_ROUNDS: usize = 5;
+
+type Need = (AclOperation, AclResourceType, String);
+
+/// What `answer` comes to with the rights of that client; without one, with all.
+pub async fn decide(
+    node: &Node,
+    requester: Option<&Requester>,
+    answer: &(dyn Fn(Rights<'_>) -> Outcome + Sync),
+) -> Outcome {
+    let rights = requester.map(|requester| requester.rights(&node.authorizer)).unwrap_or_default();
+    if rights.are_all() {
+        return answer(&|_, _| true);
+    }
+    let mut round = 0;
+    loop {
+        let (outcome, mut denied) = {
+            let denied = RefCell::<Vec<Need>>::default();
+            let outcome = answer(&|access, subject| {
+                let (operation, kind, name) = need(access, subject);
+                let is_allowed = rights.would_allow(operation, kind, name);
+                denied.borrow_mut().extend((!is_allowed).then(|| (operation, kind, name.to_owned())));
+                is_allowed
+            });
+            (outcome, denied.into_inner())
+        };
+        let last = denied.last().cloned();
+        denied.retain(|(operation, kind, name)| rights.has_to_learn(*operation, *kind, [name.as_str()]));
+        round += 1;
+        if denied.is_empty() || round == MAX_ROUNDS {
+            if let Some((operation, kind, name)) = last.filter(|_| outcome.reply.status == 403) {
+                // For the audit log.
+                rights.allow(operation, kind, &name);
+            }
+            return outcome;
+        }
+        while let Some(&(operation, kind, _)) = denied.first() {
+            let alike = denied.iter().filter(|other| (other.0, other.1) == (operation, kind));
+            let names: Vec<&str> = alike.map(|other| other.2.as_str()).collect();
+            rights.learn(operation, kind, names).await;
+            denied.retain(|other| (other.0, other.1) != (operation, kind));
+        }
+    }
+}
+
+fn need(access: Access, subject: Option<&str>) -> (AclOperation, AclResourceType, &str) {
+    let Some(subject) = subject else {
+        return (AclOperation::AlterConfigs, AclResourceType::Cluster, CLUSTER_NAME);
+    };
+    let operation = match access {
+        Access::Read => AclOperation::Describe,
+        Access::Register => AclOperation::Write,
+        Access::Configure => AclOperation::AlterConfigs,
+        Access::Delete => AclOperation::Delete,
+    };
+    (operation, AclResourceType::Topic, topic_of(subject))
+}
+
+/// Tells in the audit log that a client has changed the registry.
+pub fn audit_change(node: &Node, requester: &Requester, method: Method, target: &str) {
+    let operation = match method {
+        Method::Delete => AclOperation::Delete,
+        Method::Put => AclOperation::AlterConfigs,
+        Method::Get | Method::Post => AclOperation::Write,
+    };
+    let peer = &requester.peer;
+    node.trail.changed(
+        &peer.principal.load(),
+        peer.remote,
+        operation,
+        format_args!("registry{target}"),
+        None::<&str>,
+    );
+}

@@ -1,0 +1,128 @@
+//! The leader of `_schemas`: a replica here, or another broker, which is asked as a consumer would ask it.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        BrokerId, FetchRequest, ListOffsetsRequest, TopicName,
+        fetch_request::{FetchPartition, FetchTopic},
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    },
+    protocol::StrBytes,
+};
+use milena_control::cluster::Topic;
+use milena_registry::{Error, TOPIC};
+use milena_replicas::{FetchFrom, Partition, Reach, ReadLimits};
+
+use super::unavailable;
+use crate::{node::Node, peers::Peers};
+
+/// How long the leader may take to answer.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Bytes that are read at a time.
+const READ_BYTES: i32 = 1024 * 1024;
+/// Versions of the two APIs that brokers of every release serve, and that have leader epochs.
+const LIST_OFFSETS_VERSION: i16 = 5;
+const FETCH_VERSION: i16 = 11;
+/// The timestamps that stand for the two ends of a log in ListOffsets.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// The leader in one epoch. It refuses everything once another epoch has begun.
+pub struct Source {
+    pub topic: Arc<Topic>,
+    pub leader: i32,
+    pub leader_epoch: i32,
+    /// The replica, where this broker leads.
+    pub replica: Option<Arc<Partition>>,
+}
+
+impl Source {
+    /// As this broker sees it now; none while there is no topic.
+    pub fn find(node: &Node) -> Result<Option<Source>, Error> {
+        if !node.is_ready() || node.object_storage.get().is_some_and(|storage| storage.is_restoring()) {
+            return Err(unavailable("the broker is starting"));
+        }
+        let view = node.view();
+        let Some(topic) = view.image.topic(TOPIC) else { return Ok(None) };
+        if topic.partition_count() > 1 {
+            let message = format!(
+                "The topic {TOPIC} has {} partitions, and a registry needs one: delete it, or copy it anew",
+                topic.partition_count()
+            );
+            return Err(Error::new(500, message));
+        }
+        let leader = topic.partition(0).map(|state| node.leader_of(topic.id, 0, state));
+        let Some((Some(leader), leader_epoch)) = leader else { return Err(unavailable("it has no leader")) };
+        let replica = (leader == node.id).then(|| view.replica(topic, 0)).transpose().map_err(unavailable)?;
+        Ok(Some(Source { topic: topic.clone(), leader, leader_epoch, replica }))
+    }
+
+    /// Below which offset records are committed. A new leader says so only once it knows (rule 4).
+    pub async fn committed_end(&self, peers: &Peers) -> Result<i64, Error> {
+        let Some(replica) = &self.replica else { return self.ask_offset(peers, LATEST).await };
+        let end = replica.latest_offset(Reach::HighWatermark).map_err(unavailable)?;
+        replica.check_epoch(self.leader_epoch).map_err(unavailable)?;
+        Ok(end.offset)
+    }
+
+    /// The first offset of the log.
+    pub async fn start(&self, peers: &Peers) -> Result<i64, Error> {
+        match &self.replica {
+            Some(replica) => Ok(replica.earliest_offset().map_err(unavailable)?.offset),
+            None => self.ask_offset(peers, EARLIEST).await,
+        }
+    }
+
+    /// Committed batches, from the one that holds the offset on.
+    pub async fn read(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
+        let Some(replica) = &self.replica else { return self.ask_records(peers, offset).await };
+        let (leader_epoch, reach) = (self.leader_epoch, Reach::HighWatermark);
+        let from = FetchFrom { offset, leader_epoch, last_fetched_epoch: -1, reach, any_replica: false };
+        let max_bytes = usize::try_from(READ_BYTES).unwrap_or(0);
+        let limits = ReadLimits { max_bytes, whole_batch: true, in_memory: usize::MAX };
+        Ok(replica.fetch_in_memory(from, limits).map_err(unavailable)?.1)
+    }
+
+    async fn ask_offset(&self, peers: &Peers, timestamp: i64) -> Result<i64, Error> {
+        let partition = ListOffsetsPartition::default()
+            .with_current_leader_epoch(self.leader_epoch)
+            .with_timestamp(timestamp);
+        let topic = ListOffsetsTopic::default().with_name(topic_name()).with_partitions(vec![partition]);
+        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        let answer = peers.ask(self.leader, LIST_OFFSETS_VERSION, &request, LEADER_TIMEOUT).await;
+        let answer = answer.map_err(|why| self.failed(&why))?;
+        let found = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let found = found.ok_or_else(|| self.failed(&"it has answered nothing"))?;
+        self.check_code(found.error_code).map(|()| found.offset)
+    }
+
+    async fn ask_records(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
+        let partition = FetchPartition::default()
+            .with_current_leader_epoch(self.leader_epoch)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(READ_BYTES);
+        let topic = FetchTopic::default().with_topic(topic_name()).with_partitions(vec![partition]);
+        let request = FetchRequest::default().with_max_bytes(READ_BYTES).with_topics(vec![topic]);
+        let answer = peers.ask(self.leader, FETCH_VERSION, &request, LEADER_TIMEOUT).await;
+        let answer = answer.map_err(|why| self.failed(&why))?;
+        let found = answer.responses.first().and_then(|topic| topic.partitions.first());
+        let found = found.ok_or_else(|| self.failed(&"it has answered nothing"))?;
+        self.check_code(found.error_code).map(|()| found.records.clone().unwrap_or_default())
+    }
+
+    fn check_code(&self, code: i16) -> Result<(), Error> {
+        ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(self.failed(&error)))
+    }
+
+    /// The failure of the leader.
+    pub fn failed(&self, why: &dyn std::fmt::Display) -> Error {
+        unavailable(format!("its leader, broker {}: {why}", self.leader))
+    }
+}
+
+fn topic_name() -> TopicName {
+    TopicName(StrBytes::from_static_str(TOPIC))
+}

@@ -1,0 +1,116 @@
+//! Writes to `_schemas`. Records are appended only directly behind those that the decision has seen, and in the same
+//! leader epoch. So no id is given twice, whichever broker leads and whatever else writes to the topic.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_internal::schemas::{Answer, Question};
+use milena_records::BatchBuilder;
+use milena_registry::{Error, Outcome, Record, Reply, Request, TOPIC};
+use milena_replicas::{Partition, clock::now_ms, stalls::aside};
+use tokio::time::timeout;
+
+use super::{Schemas, Snapshot, source::Source, unavailable};
+use crate::{peers::Unanswered, topics};
+
+/// How long the leader waits for its turn, and then for the followers.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long another broker waits for the leader.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(12);
+
+impl Schemas {
+    /// Commits what was decided on that snapshot, or has the leader decide anew.
+    pub(super) async fn write(
+        &self,
+        question: &Question,
+        request: &Request,
+        snapshot: &Snapshot,
+        outcome: Outcome,
+    ) -> Result<Reply, Error> {
+        topics::ensure(&self.node, TOPIC).await.map_err(|refusal| unavailable(refusal.message))?;
+        let source = Source::find(&self.node)?.ok_or_else(|| unavailable("it was deleted"))?;
+        if source.topic.partition(0).is_some_and(|state| state.mirror.is_some()) {
+            let message = format!(
+                "The topic {TOPIC} follows another cluster by a KafkaMirror: until the cut, change schemas at the registry \
+                 of that cluster"
+            );
+            return Err(Error::new(Error::NOT_PERMITTED, message));
+        }
+        if source.replica.is_some() {
+            return self.write_in_turn(request, Some((snapshot, outcome))).await;
+        }
+        let frame = Bytes::from(question.encode()).slice(4..);
+        let frame =
+            self.peers.ask_frame(source.leader, frame, FORWARD_TIMEOUT).await.map_err(|why| match why {
+                Unanswered::NotSent(_) => source.failed(&why),
+                Unanswered::Lost(_) => {
+                    undecided(&format!("broker {}, which may run an earlier release: {why}", source.leader))
+                }
+            })?;
+        let Answer { status, body } = Answer::decode(&frame).map_err(|error| undecided(&error))?;
+        if status < 500 {
+            return Ok(Reply { status, body });
+        }
+        // As an error again, by which the caller knows whether it may repeat the request.
+        let refusal: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
+        let code = refusal.get("error_code").and_then(|code| u32::try_from(code.as_u64()?).ok());
+        let message = refusal.get("message").and_then(|message| message.as_str());
+        Err(Error::new(code.unwrap_or(Error::TIMEOUT), message.unwrap_or(&body)))
+    }
+
+    /// Decides and commits as the leader.
+    pub(super) async fn write_here(&self, request: &Request) -> Result<Reply, Error> {
+        self.write_in_turn(request, None).await
+    }
+
+    async fn write_in_turn(
+        &self,
+        request: &Request,
+        decided: Option<(&Snapshot, Outcome)>,
+    ) -> Result<Reply, Error> {
+        let turn = timeout(COMMIT_TIMEOUT, self.writing.lock()).await;
+        let _turn = turn.map_err(|_| unavailable("other writes take too long"))?;
+        let now = self.catch_up().await?;
+        let source = Source::find(&self.node)?.filter(|source| source.topic.id == now.topic);
+        let replica =
+            source.and_then(|source| source.replica).ok_or_else(|| unavailable("its leader has changed"))?;
+        let place = |snapshot: &Snapshot| (snapshot.topic, snapshot.leader_epoch, snapshot.end);
+        let Outcome { reply, records } = match decided {
+            Some((then, outcome)) if place(then) == place(&now) => outcome,
+            _ => aside(true, || milena_registry::answer(&now.registry, request, &|_, _| true)),
+        };
+        if !records.is_empty() {
+            let batch = build_batch(&replica, &records)?;
+            let produced = replica.append_behind(&batch, now.leader_epoch, now.end).map_err(unavailable)?;
+            let committed = timeout(COMMIT_TIMEOUT, replica.replicated(&produced)).await;
+            committed
+                .map_err(|_| undecided(&"its followers are slow"))?
+                .map_err(|error| undecided(&error))?;
+            // For producers, which are checked against the snapshot. If it fails, the next request reads them.
+            let _ = self.catch_up().await;
+        }
+        Ok(reply)
+    }
+}
+
+fn build_batch(replica: &Partition, records: &[Record]) -> Result<Bytes, Error> {
+    let (mut batch, limit) = (BatchBuilder::new(0), replica.config().max_message_bytes);
+    for Record { key, value } in records {
+        let bytes = key.len() + value.as_ref().map_or(0, String::len);
+        if bytes > limit {
+            let message = format!(
+                "Register operation failed because schema is too large: it takes {bytes} bytes, and max.message.bytes of the \
+                 topic {TOPIC} is {limit}"
+            );
+            return Err(Error::new(Error::TOO_LARGE, message));
+        }
+        batch
+            .append(now_ms(), Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[])
+            .map_err(unavailable)?;
+    }
+    batch.build().map_err(unavailable)
+}
+
+fn undecided(why: &dyn std::fmt::Display) -> Error {
+    Error::new(Error::TIMEOUT, format!("The change may or may not have reached the topic {TOPIC}: {why}"))
+}

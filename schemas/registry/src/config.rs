@@ -1,0 +1,141 @@
+//! Config and mode of a subject or a context.
+
+use milena_schemas::Level;
+use serde_json::{Map, Value};
+
+use crate::{
+    contract::{check_rules, read_metadata, read_rules},
+    error::{Error, Result},
+    request::{boolean, field, text},
+};
+
+/// The level as the topic and GET call it. PUT calls it [`LEVEL_IN_UPDATES`].
+pub const LEVEL: &str = "compatibilityLevel";
+/// The level in a PUT and in its answer.
+pub const LEVEL_IN_UPDATES: &str = "compatibility";
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Level,
+    Policy,
+    Text,
+    Flag,
+    Metadata,
+    Rules,
+}
+
+/// What a PUT may set.
+const FIELDS: [(&str, Kind); 13] = [
+    (LEVEL_IN_UPDATES, Kind::Level),
+    ("compatibilityPolicy", Kind::Policy),
+    ("compatibilityGroup", Kind::Text),
+    ("alias", Kind::Text),
+    ("aliasForDeks", Kind::Text),
+    ("normalize", Kind::Flag),
+    ("validateFields", Kind::Flag),
+    ("validateNewSchemas", Kind::Flag),
+    ("validateRules", Kind::Flag),
+    ("defaultMetadata", Kind::Metadata),
+    ("overrideMetadata", Kind::Metadata),
+    ("defaultRuleSet", Kind::Rules),
+    ("overrideRuleSet", Kind::Rules),
+];
+
+/// The fields of a CONFIG record, also those that only a newer registry knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Config(pub Map<String, Value>);
+
+impl Config {
+    /// The config in a record's value.
+    pub fn read(value: &Value) -> Config {
+        let mut fields = value.as_object().cloned().unwrap_or_default();
+        fields
+            .retain(|name, value| !value.is_null() && !matches!(name.as_str(), "subject" | "offset" | "ts"));
+        Config(fields)
+    }
+
+    /// This config after a PUT: a field that is absent stays, one that is null goes.
+    pub fn updated(mut self, body: &Value) -> Result<Config> {
+        for (name, kind) in FIELDS.into_iter().filter(|(name, _)| body.get(name).is_some()) {
+            let stored = if name == LEVEL_IN_UPDATES { LEVEL } else { name };
+            match field(body, name) {
+                Some(given) => self.0.insert(stored.to_owned(), read_field(body, name, given, kind)?),
+                None => self.0.remove(stored),
+            };
+        }
+        Ok(self)
+    }
+
+    /// The level of compatibility; BACKWARD where none is set.
+    pub fn level(&self) -> Level {
+        self.text(LEVEL).and_then(Level::from_name).unwrap_or_default()
+    }
+
+    /// A field that is text, and not empty.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        self.0.get(name)?.as_str().filter(|text| !text.is_empty())
+    }
+
+    /// A field that is true or false.
+    pub fn flag(&self, name: &str) -> Option<bool> {
+        self.0.get(name)?.as_bool()
+    }
+}
+
+fn read_field(body: &Value, name: &str, given: &Value, kind: Kind) -> Result<Value> {
+    Ok(match kind {
+        Kind::Level => given.as_str().and_then(Level::from_name).ok_or_else(invalid_level)?.name().into(),
+        Kind::Policy => match given.as_str().map(str::to_ascii_uppercase) {
+            Some(policy) if policy == "STRICT" || policy == "LENIENT" => policy.into(),
+            _ => {
+                return Err(Error::new(Error::INVALID_LEVEL, "compatibilityPolicy must be STRICT or LENIENT"));
+            }
+        },
+        Kind::Text => text(body, name)?.into(),
+        Kind::Flag => boolean(body, name)?.into(),
+        Kind::Metadata => read_metadata(given)?,
+        Kind::Rules => {
+            let rules = read_rules(given)?;
+            check_rules(&rules)?;
+            rules
+        }
+    })
+}
+
+fn invalid_level() -> Error {
+    let message = "Invalid compatibility level. Valid values are none, backward, forward, full, \
+                   backward_transitive, forward_transitive, and full_transitive";
+    Error::new(Error::INVALID_LEVEL, message)
+}
+
+/// Which changes a subject takes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// All.
+    #[default]
+    ReadWrite,
+    /// None.
+    ReadOnly,
+    /// On a context: none, whatever the modes of its subjects are.
+    ReadOnlyOverride,
+    /// Schemas that bring their ids.
+    Import,
+}
+
+impl Mode {
+    /// Its name in the topic and in the REST interface.
+    pub fn name(self) -> &'static str {
+        match self {
+            Mode::ReadWrite => "READWRITE",
+            Mode::ReadOnly => "READONLY",
+            Mode::ReadOnlyOverride => "READONLY_OVERRIDE",
+            Mode::Import => "IMPORT",
+        }
+    }
+
+    /// The mode of that name, in any case.
+    pub fn from_name(name: &str) -> Option<Mode> {
+        let all = [Mode::ReadWrite, Mode::ReadOnly, Mode::ReadOnlyOverride, Mode::Import];
+        all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name))
+    }
+}

@@ -1,0 +1,208 @@
+//! A schema as a client sends it and as the topic keeps it, and how it is parsed with all that it refers to.
+
+use std::{collections::BTreeSet, sync::OnceLock};
+
+use md5::{Digest as _, Md5};
+use milena_schemas::{Format, Schema};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    Registry,
+    contract::{self, read_metadata, read_rules},
+    error::{Error, Result},
+    request::{field, list, number, text},
+    subject::{context_of, qualify},
+};
+
+/// The version that stands for the latest.
+pub const LATEST: i32 = -1;
+/// How deep references may lead, and how many schemas they may reach.
+const MAX_REFERENCE_DEPTH: usize = 100;
+const MAX_REFERENCES: usize = 2000;
+
+/// A version of another subject that a schema uses.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reference {
+    /// What the schema calls it.
+    pub name: String,
+    /// As it was given: without a prefix it is in the context of the schema that refers to it.
+    pub subject: String,
+    pub version: i32,
+}
+
+/// All that an id stands for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Definition {
+    /// `schemaType`. A topic of another registry may have types that a plugin added there.
+    pub kind: String,
+    pub text: String,
+    pub references: Vec<Reference>,
+    pub metadata: Option<Value>,
+    pub rules: Option<Value>,
+}
+
+impl Definition {
+    /// The definition in a request's body or a record's value.
+    pub fn read(object: &Value) -> Result<Definition> {
+        let kind = text(object, "schemaType")?.filter(|kind| !kind.is_empty()).unwrap_or("AVRO");
+        let in_quotes = |_| invalid("'schema' must be a string: put the schema's JSON in quotes");
+        Ok(Definition {
+            kind: Format::from_name(kind).map_or(kind, |format| format.name()).to_owned(),
+            text: text(object, "schema").map_err(in_quotes)?.unwrap_or_default().to_owned(),
+            references: list(object, "references")?.iter().map(read_reference).collect::<Result<_>>()?,
+            metadata: field(object, "metadata").map(read_metadata).transpose()?,
+            rules: field(object, "ruleSet").map(read_rules).transpose()?,
+        })
+    }
+
+    /// Its fields, as answers and records have them.
+    pub fn to_fields(&self) -> Map<String, Value> {
+        let reference =
+            |one: &Reference| json!({"name": one.name, "subject": one.subject, "version": one.version});
+        let references =
+            (!self.references.is_empty()).then(|| self.references.iter().map(reference).collect());
+        let all = [
+            ("schemaType", Some(self.kind.as_str().into())),
+            ("schema", Some(self.text.as_str().into())),
+            ("references", references),
+            ("metadata", self.metadata.clone()),
+            ("ruleSet", self.rules.clone()),
+        ];
+        let mut fields = Map::new();
+        fields.extend(all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+        fields
+    }
+
+    /// The GUID. It is the original's, since records that name it in a header outlive a move.
+    pub fn guid(&self) -> u128 {
+        let mut digest = Md5::new_with_prefix(&self.text);
+        for reference in &self.references {
+            digest.update(&reference.name);
+            digest.update(&reference.subject);
+            digest.update(reference.version.to_be_bytes());
+        }
+        contract::hash(&mut digest, self.metadata.as_ref(), self.rules.as_ref());
+        u128::from_be_bytes(digest.finalize().into())
+    }
+
+    /// Parses it as a schema of that subject. `takes_deleted`: it may refer to soft-deleted versions.
+    pub fn parse(&self, registry: &Registry, subject: &str, takes_deleted: bool) -> Result<Schema> {
+        let unknown =
+            || invalid(format!("Invalid schema type {}: AVRO, JSON and PROTOBUF are known", self.kind));
+        let format = Format::from_name(&self.kind).ok_or_else(unknown)?;
+        let mut resolver = Resolver { registry, takes_deleted, seen: BTreeSet::new(), found: Vec::new() };
+        resolver.resolve(subject, &self.references, 0)?;
+        Schema::parse(format, &self.text, &resolver.found).map_err(|error| self.invalid(&error))
+    }
+
+    /// The refusal of this schema.
+    pub fn invalid(&self, error: &milena_schemas::Error) -> Error {
+        invalid(format!("Invalid schema of type {}, details: {error}", self.kind))
+    }
+}
+
+/// The refusal of a schema.
+pub fn invalid(message: impl std::fmt::Display) -> Error {
+    Error::new(Error::INVALID_SCHEMA, message)
+}
+
+/// The refusal of a reference that leads nowhere.
+pub fn missing_reference(subject: &str, version: i32) -> Error {
+    invalid(format!(
+        "Invalid schema: No schema reference found for subject \"{subject}\" and version {version}"
+    ))
+}
+
+fn read_reference(given: &Value) -> Result<Reference> {
+    match (text(given, "name")?, text(given, "subject")?, number(given, "version")?) {
+        (Some(name), Some(subject), Some(version)) => {
+            Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
+        }
+        _ => Err(invalid(format!("Invalid reference {given}: it needs name, subject and version"))),
+    }
+}
+
+/// Collects referenced schemas, each before those that use it.
+struct Resolver<'a> {
+    registry: &'a Registry,
+    takes_deleted: bool,
+    seen: BTreeSet<&'a str>,
+    found: Vec<milena_schemas::Reference>,
+}
+
+impl<'a> Resolver<'a> {
+    fn resolve(&mut self, parent: &str, references: &'a [Reference], depth: usize) -> Result<()> {
+        if depth > MAX_REFERENCE_DEPTH || self.seen.len() > MAX_REFERENCES {
+            return Err(invalid(format!(
+                "Invalid schema: references may be {MAX_REFERENCE_DEPTH} deep and reach {MAX_REFERENCES} schemas"
+            )));
+        }
+        for reference in references {
+            let subject = qualify(context_of(parent), &reference.subject);
+            let found = self.registry.version(&subject, reference.version, self.takes_deleted);
+            let found = found.ok_or_else(|| missing_reference(&subject, reference.version))?;
+            if self.seen.insert(&reference.name) {
+                self.resolve(&subject, &found.definition.references, depth + 1)?;
+                let (name, text) = (reference.name.clone(), found.definition.text.clone());
+                self.found.push(milena_schemas::Reference { name, text });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// One version of a subject.
+#[derive(Clone, Debug)]
+pub struct Version {
+    pub subject: std::sync::Arc<str>,
+    pub number: i32,
+    pub id: i32,
+    pub guid: u128,
+    pub definition: Definition,
+    pub is_deleted: bool,
+    /// When its record was written, in milliseconds; 0 before that.
+    pub timestamp: i64,
+    /// Found out when first needed. Parsed schemas are not kept: they take many times the memory of their text.
+    pub summary: OnceLock<Summary>,
+}
+
+/// What is remembered of a stored schema once it was parsed.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    /// [`hash_text`] of its text as this registry would have stored it.
+    pub text_hash: u128,
+    /// The name of its record, its title, or its first message.
+    pub name: Option<String>,
+}
+
+impl Version {
+    /// Parses it.
+    pub fn parse(&self, registry: &Registry) -> Result<Schema> {
+        self.definition.parse(registry, &self.subject, true)
+    }
+
+    /// Its summary; none if it cannot be parsed.
+    pub fn summary(&self, registry: &Registry) -> Option<&Summary> {
+        if let Some(known) = self.summary.get() {
+            return Some(known);
+        }
+        let schema = self.parse(registry).ok()?;
+        let summary = Summary { text_hash: hash_text(schema.text()), name: schema.name().map(str::to_owned) };
+        Some(self.summary.get_or_init(|| summary))
+    }
+
+    /// Its fields, as answers and records have them.
+    pub fn to_fields(&self) -> Map<String, Value> {
+        let mut fields = self.definition.to_fields();
+        fields.insert("subject".to_owned(), (*self.subject).into());
+        fields.insert("version".to_owned(), self.number.into());
+        fields.insert("id".to_owned(), self.id.into());
+        fields.insert("deleted".to_owned(), self.is_deleted.into());
+        fields
+    }
+}
+
+/// Stands for a text.
+pub fn hash_text(text: &str) -> u128 {
+    u128::from_be_bytes(Md5::digest(text).into())
+}

@@ -1,0 +1,76 @@
+//! The records of `_schemas`. Compaction compares keys by their bytes, so they are spelled as the original spells them.
+
+use serde_json::{Value, json};
+
+use crate::request::{number, text};
+
+/// A record for the topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// JSON.
+    pub key: String,
+    /// JSON; none for a tombstone.
+    pub value: Option<String>,
+}
+
+/// What a record is about. An empty subject is the default context.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Key<'a> {
+    Schema(&'a str, i32),
+    Config(&'a str),
+    Mode(&'a str),
+    /// Soft-deletes the versions of a subject up to that of the value.
+    DeleteSubject(&'a str),
+    /// Forgets soft-deleted versions.
+    ClearSubject(&'a str),
+    Context(&'a str),
+    /// Other registries pass over its value. Here it keeps the highest ids, which compaction would lose with the
+    /// records of hard-deleted schemas.
+    Noop,
+}
+
+impl<'a> Key<'a> {
+    /// The key in that JSON; none for a type that is not known here.
+    pub fn read(key: &'a Value) -> Option<Key<'a>> {
+        let subject = text(key, "subject").ok()?.unwrap_or_default();
+        Some(match text(key, "keytype").ok()?? {
+            "SCHEMA" => Key::Schema(subject, number(key, "version").ok()??),
+            "CONFIG" => Key::Config(subject),
+            "MODE" => Key::Mode(subject),
+            "DELETE_SUBJECT" => Key::DeleteSubject(subject),
+            "CLEAR_SUBJECT" => Key::ClearSubject(subject),
+            "CONTEXT" => Key::Context(text(key, "context").ok()??),
+            "NOOP" => Key::Noop,
+            _ => return None,
+        })
+    }
+
+    /// Its bytes in the topic.
+    pub fn spell(self) -> String {
+        let of_subject = |kind: &str, subject: &str| match subject {
+            "" => format!(r#"{{"keytype":"{kind}","magic":0}}"#),
+            _ => format!(r#"{{"keytype":"{kind}","subject":{},"magic":0}}"#, json!(subject)),
+        };
+        match self {
+            Key::Schema(subject, version) => {
+                format!(
+                    r#"{{"keytype":"SCHEMA","subject":{},"version":{version},"magic":1}}"#,
+                    json!(subject)
+                )
+            }
+            Key::Config(subject) => of_subject("CONFIG", subject),
+            Key::Mode(subject) => of_subject("MODE", subject),
+            Key::DeleteSubject(subject) => of_subject("DELETE_SUBJECT", subject),
+            Key::ClearSubject(subject) => of_subject("CLEAR_SUBJECT", subject),
+            Key::Context(name) => {
+                format!(r#"{{"keytype":"CONTEXT","tenant":"default","context":{},"magic":0}}"#, json!(name))
+            }
+            Key::Noop => of_subject("NOOP", ""),
+        }
+    }
+
+    /// The record with this key and that value.
+    pub fn with(self, value: impl Into<Value>) -> Record {
+        Record { key: self.spell(), value: Some(value.into().to_string()) }
+    }
+}

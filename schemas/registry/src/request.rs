@@ -1,0 +1,156 @@
+//! A request of HTTP, taken apart.
+
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+
+use crate::{
+    error::{Error, Result},
+    subject::{self, ANY_CONTEXT, DEFAULT_CONTEXT},
+};
+
+/// The methods that routes have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// Also HEAD.
+    Get,
+    /// Registers, looks up or checks a schema.
+    Post,
+    /// Sets a config or a mode.
+    Put,
+    /// Deletes.
+    Delete,
+}
+
+/// A request to the REST interface.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// Its method.
+    pub method: Method,
+    /// The context that a path beginning with `/contexts/NAME` names.
+    pub(crate) context: Option<String>,
+    /// The rest of the path, decoded.
+    pub(crate) path: Vec<String>,
+    query: Vec<(String, String)>,
+    pub(crate) body: Value,
+}
+
+impl Request {
+    /// Reads a request. `target` is path and query, percent-encoded.
+    ///
+    /// # Errors
+    /// No route has that method, or the body is no JSON object.
+    pub fn parse(method: &str, target: &str, body: &[u8]) -> Result<Request> {
+        let method = match method {
+            "GET" | "HEAD" => Method::Get,
+            "POST" => Method::Post,
+            "PUT" => Method::Put,
+            "DELETE" => Method::Delete,
+            _ => return Err(Error::new(405, "HTTP 405 Method Not Allowed")),
+        };
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let decode = |part: &str| percent_decode_str(part).decode_utf8_lossy().into_owned();
+        let mut path: Vec<String> = path.split('/').filter(|part| !part.is_empty()).map(decode).collect();
+        let context = match path.as_slice() {
+            [first, name, ..] if first == "contexts" => Some(context_name(name)?),
+            _ => None,
+        };
+        if context.is_some() {
+            path.drain(..2);
+        }
+        let body = match method {
+            Method::Post | Method::Put if !body.is_empty() => read_object(body)?,
+            _ => Value::Null,
+        };
+        let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        Ok(Request { method, context, path, query, body })
+    }
+
+    /// Whether it reads a schema by id or GUID. What those name never changes, so an old answer is right.
+    pub fn reads_by_id(&self) -> bool {
+        matches!(self.path.as_slice(), [schemas, _, _] if schemas == "schemas")
+    }
+
+    /// The full name of a subject that the request names.
+    pub(crate) fn qualify(&self, name: &str) -> String {
+        match name.starts_with(ANY_CONTEXT) {
+            true => name.to_owned(),
+            false => subject::qualify(self.context.as_deref().unwrap_or(DEFAULT_CONTEXT), name),
+        }
+    }
+
+    pub(crate) fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn parameter(&self, name: &'static str) -> Option<&str> {
+        self.parameters(name).next()
+    }
+
+    /// Python's clients write `True`.
+    pub(crate) fn flag(&self, name: &'static str) -> bool {
+        self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// The places in a list of that length which `offset` and `limit` ask for.
+    pub(crate) fn window(&self, length: usize) -> std::ops::Range<usize> {
+        let number = |name| self.parameter(name).and_then(|text| text.parse::<usize>().ok());
+        let (offset, limit) = (number("offset").unwrap_or(0), number("limit").filter(|limit| *limit > 0));
+        offset..offset.saturating_add(limit.unwrap_or(usize::MAX)).min(length)
+    }
+}
+
+fn read_object(body: &[u8]) -> Result<Value> {
+    match serde_json::from_slice::<Value>(body) {
+        Ok(value) if value.is_object() => Ok(value),
+        Ok(_) => Err(Error::new(Error::BAD_REQUEST, "The body must be a JSON object")),
+        Err(error) => Err(Error::new(Error::BAD_REQUEST, format!("The body is not JSON: {error}"))),
+    }
+}
+
+/// `team`, `.team` and `:.team:` are the same context.
+fn context_name(text: &str) -> Result<String> {
+    let name = text.trim_matches(':');
+    if name.contains(':') {
+        return Err(Error::new(Error::BAD_REQUEST, format!("Context name '{name}' cannot contain a colon")));
+    }
+    Ok(format!(".{}", name.strip_prefix('.').unwrap_or(name)))
+}
+
+/// A field of an object, unless it is null.
+pub(crate) fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+    object.get(name).filter(|value| !value.is_null())
+}
+
+/// A field that is text.
+pub(crate) fn text<'a>(object: &'a Value, name: &str) -> Result<Option<&'a str>> {
+    field(object, name)
+        .map(|value| value.as_str().ok_or_else(|| Error::wrong_type(name, "a string")))
+        .transpose()
+}
+
+/// A field that is a number, also in quotes.
+pub(crate) fn number(object: &Value, name: &str) -> Result<Option<i32>> {
+    let read = |value: &Value| match value {
+        Value::String(text) => text.parse().ok(),
+        other => i32::try_from(other.as_i64()?).ok(),
+    };
+    field(object, name)
+        .map(|value| read(value).ok_or_else(|| Error::wrong_type(name, "an integer")))
+        .transpose()
+}
+
+/// A field that is true or false, also in quotes.
+pub(crate) fn boolean(object: &Value, name: &str) -> Result<Option<bool>> {
+    let read = |value: &Value| value.as_bool().or_else(|| value.as_str()?.parse().ok());
+    let wrong = || Error::wrong_type(name, "true or false");
+    field(object, name).map(|value| read(value).ok_or_else(wrong)).transpose()
+}
+
+/// The items of a field that is a list.
+pub(crate) fn list<'a>(object: &'a Value, name: &str) -> Result<&'a [Value]> {
+    match field(object, name) {
+        None => Ok(&[]),
+        Some(Value::Array(items)) => Ok(items),
+        Some(_) => Err(Error::wrong_type(name, "a list")),
+    }
+}

@@ -1,0 +1,221 @@
+//! The table of routes, and what their handlers share.
+
+mod delete;
+mod read;
+mod register;
+mod settings;
+
+use serde_json::{Value, json};
+
+use crate::{
+    Method::{Delete, Get, Post, Put},
+    Record, Registry, Request,
+    config::Mode,
+    definition::{LATEST, Version},
+    error::{Error, Result},
+    subject::{self, context_of, is_context},
+};
+
+/// What a client wants to do with a subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// See it and its schemas.
+    Read,
+    /// Add a version.
+    Register,
+    /// Change its config or mode.
+    Configure,
+    /// Delete versions.
+    Delete,
+}
+
+/// Says whether the client may do that with a subject, or, without one, with the whole registry.
+pub type Rights<'a> = &'a dyn Fn(Access, Option<&str>) -> bool;
+
+/// An answer of HTTP.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reply {
+    /// Its status.
+    pub status: u16,
+    /// JSON, or the text of a schema.
+    pub body: String,
+}
+
+/// What a request comes to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outcome {
+    /// For the client, once the records are committed.
+    pub reply: Reply,
+    /// To be appended together, directly behind the last record that the registry has taken. Mostly none.
+    pub records: Vec<Record>,
+}
+
+impl Outcome {
+    fn text(body: String) -> Outcome {
+        Outcome { reply: Reply { status: 200, body }, records: Vec::new() }
+    }
+
+    fn json(body: impl Into<Value>) -> Outcome {
+        Outcome::text(body.into().to_string())
+    }
+
+    fn after(self, records: Vec<Record>) -> Outcome {
+        Outcome { records, ..self }
+    }
+}
+
+/// Answers a request from that state.
+pub fn answer(registry: &Registry, request: &Request, rights: Rights<'_>) -> Outcome {
+    let call = Call { registry, request, rights };
+    call.route().unwrap_or_else(|error| Outcome { reply: error.into(), records: Vec::new() })
+}
+
+/// A request that is being answered.
+struct Call<'a> {
+    registry: &'a Registry,
+    request: &'a Request,
+    rights: Rights<'a>,
+}
+
+impl Call<'_> {
+    fn route(&self) -> Result<Outcome> {
+        let path: Vec<&str> = self.request.path.iter().map(String::as_str).collect();
+        let subject = |name: &str| self.registry.resolve_alias(self.request.qualify(name));
+        let scope = |name: &[&str]| self.request.qualify(name.first().unwrap_or(&""));
+        match (self.request.method, path.as_slice()) {
+            (Get | Post, []) => Ok(Outcome::json(json!({}))),
+            (Get, ["schemas"]) => self.list_schemas(),
+            (Get, ["schemas", "types"]) => Ok(Outcome::json(json!(["JSON", "PROTOBUF", "AVRO"]))),
+            (Get, ["schemas", "ids", id]) => self.schema_by_id(id),
+            (Get, ["schemas", "ids", id, "schema"]) => self.formatted(self.find_id(id)?).map(Outcome::text),
+            (Get, ["schemas", "ids", id, "subjects"]) => self.subjects_of_id(id),
+            (Get, ["schemas", "ids", id, "versions"]) => self.versions_of_id(id),
+            (Get, ["schemas", "guids", guid]) => self.schema_by_guid(guid),
+            (Get, ["schemas", "guids", guid, "ids"]) => Ok(self.ids_of_guid(guid)),
+            (Get, ["subjects"]) => Ok(self.list_subjects()),
+            (Post, ["subjects", name]) => self.look_up(&subject(name)),
+            (Delete, ["subjects", name]) => self.delete_subject(&subject(name)),
+            (Get, ["subjects", name, "metadata"]) => self.latest_with_metadata(&subject(name)),
+            (Get, ["subjects", name, "versions"]) => self.list_versions(&subject(name)),
+            (Post, ["subjects", name, "versions"]) => self.register(&subject(name)),
+            (Get, ["subjects", name, "versions", number]) => {
+                let version = self.find_version(&subject(name), number, self.request.flag("deleted"))?;
+                self.describe(version).map(Outcome::json)
+            }
+            (Get, ["subjects", name, "versions", number, "schema"]) => {
+                let version = self.find_version(&subject(name), number, self.request.flag("deleted"))?;
+                self.formatted(version).map(Outcome::text)
+            }
+            (Get, ["subjects", name, "versions", number, "referencedby"]) => {
+                Ok(self.referenced_by(self.find_version(&subject(name), number, true)?))
+            }
+            (Delete, ["subjects", name, "versions", number]) => self.delete_version(&subject(name), number),
+            (Post, ["compatibility", "subjects", name, "versions", number @ ..]) if number.len() < 2 => {
+                self.check_compatibility(&subject(name), number.first().copied())
+            }
+            (Get, ["config", name @ ..]) if name.len() < 2 => self.config(&scope(name)),
+            (Put, ["config", name @ ..]) if name.len() < 2 => self.set_config(&scope(name)),
+            (Delete, ["config", name @ ..]) if name.len() < 2 => self.delete_config(&scope(name)),
+            (Get, ["mode", name @ ..]) if name.len() < 2 => self.mode(&scope(name)),
+            (Put, ["mode", name @ ..]) if name.len() < 2 => self.set_mode(&scope(name)),
+            (Delete, ["mode", name @ ..]) if name.len() < 2 => self.delete_mode(&scope(name)),
+            (Get, ["contexts"]) => Ok(self.list_contexts()),
+            (Delete, []) if self.request.context.is_some() => self.delete_context(&scope(&[])),
+            _ => Err(Error::no_route()),
+        }
+    }
+
+    fn may_read(&self, subject: &str) -> bool {
+        (self.rights)(Access::Read, Some(subject))
+    }
+
+    /// Refuses a client that may not do that with a subject or a context. Everybody may read the settings of contexts.
+    fn require(&self, access: Access, scope: &str) -> Result<()> {
+        let subject = Some(scope).filter(|scope| !is_context(scope));
+        if (access == Access::Read && subject.is_none()) || (self.rights)(access, subject) {
+            return Ok(());
+        }
+        let operation = match (access, subject) {
+            (Access::Configure, _) | (_, None) => "AlterConfigs",
+            (Access::Read, _) => "Describe",
+            (Access::Register, _) => "Write",
+            (Access::Delete, _) => "Delete",
+        };
+        let message = match subject {
+            Some(subject) => format!(
+                "User is denied operation on Subject '{subject}': it needs {operation} on the topic '{}'",
+                subject::topic_of(subject)
+            ),
+            None => format!("User is denied operation on the registry: it needs {operation} on the cluster"),
+        };
+        Err(Error::new(Error::FORBIDDEN, message))
+    }
+
+    fn require_writable(&self, subject: &str) -> Result<()> {
+        match self.registry.mode_for(subject) {
+            Mode::ReadOnly | Mode::ReadOnlyOverride => Err(not_permitted(subject, "is in read-only mode")),
+            Mode::ReadWrite | Mode::Import => Ok(()),
+        }
+    }
+
+    /// The subject itself; then, for one in the default context, its namesakes in the others that the client may read.
+    fn namesakes(&self, name: &str) -> Vec<String> {
+        let others =
+            self.registry.contexts().skip(1).filter(|_| context_of(name) == subject::DEFAULT_CONTEXT);
+        let others = others.map(|context| subject::join(context, name)).filter(|other| self.may_read(other));
+        [name.to_owned()].into_iter().chain(others).collect()
+    }
+
+    /// The text of a schema in the `format` that the request asks for.
+    fn formatted(&self, version: &Version) -> Result<String> {
+        let formatted = match self.request.parameter("format").filter(|format| !format.is_empty()) {
+            Some(format) => version.parse(self.registry)?.formatted_text(format),
+            None => None,
+        };
+        Ok(formatted.unwrap_or_else(|| version.definition.text.clone()))
+    }
+
+    /// A version as answers have it.
+    fn describe(&self, version: &Version) -> Result<serde_json::Map<String, Value>> {
+        let mut fields = version.to_fields();
+        fields.insert("guid".to_owned(), uuid::Uuid::from_u128(version.guid).to_string().into());
+        if version.timestamp > 0 {
+            fields.insert("ts".to_owned(), version.timestamp.into());
+        }
+        if self.request.parameter("format").is_some() {
+            fields.insert("schema".to_owned(), self.formatted(version)?.into());
+        }
+        if self.request.parameter("referenceFormat") == Some("qualified") {
+            let references = fields.get_mut("references").and_then(Value::as_array_mut).into_iter().flatten();
+            for name in references.filter_map(|reference| reference.get_mut("subject")) {
+                *name =
+                    subject::qualify(context_of(&version.subject), name.as_str().unwrap_or_default()).into();
+            }
+        }
+        Ok(fields)
+    }
+}
+
+fn not_permitted(subject: &str, why: &str) -> Error {
+    let what = if is_context(subject) {
+        format!("Context {}", context_of(subject))
+    } else {
+        format!("Subject {subject}")
+    };
+    Error::new(Error::NOT_PERMITTED, format!("{what} {why}"))
+}
+
+/// The version that a path names.
+fn version_number(text: &str) -> Result<i32> {
+    match text.trim().parse() {
+        Ok(number) if number > 0 || number == LATEST => Ok(number),
+        _ if text.trim().eq_ignore_ascii_case("latest") => Ok(LATEST),
+        _ => Err(Error::new(
+            Error::INVALID_VERSION,
+            format!(
+                "The specified version '{text}' is not a valid version id. Allowed values are between [1, 2^31-1] and the \
+                 string \"latest\""
+            ),
+        )),
+    }
+}

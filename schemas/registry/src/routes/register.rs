@@ -1,0 +1,348 @@
+//! Routes that bring a schema: to register it, to look it up, or to check it against earlier versions.
+
+use std::sync::{Arc, OnceLock};
+
+use milena_schemas::{Level, Schema, find_incompatibilities, find_lenient_incompatibilities};
+use serde_json::json;
+
+use super::{Access, Call, Outcome, not_permitted, version_number};
+use crate::{
+    config::{Config, Mode},
+    contract::{VERSION_PROPERTY, check_rules, merge, property, read_metadata, read_rules, without_version},
+    definition::{Definition, LATEST, Version, hash_text, invalid, missing_reference},
+    error::{Error, Result},
+    record::Key,
+    request::number,
+    subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, is_context, qualify},
+};
+
+impl<'a> Call<'a> {
+    pub(super) fn register(&self, subject: &str) -> Result<Outcome> {
+        subject::check_name(subject)?;
+        if is_context(subject) || subject.starts_with(ALL_CONTEXTS) {
+            return Err(subject::invalid(subject));
+        }
+        self.require(Access::Register, subject)?;
+        let body = &self.request.body;
+        let wanted_id = number(body, "id")?.filter(|id| *id >= 0);
+        let wanted_number = number(body, "version")?.unwrap_or(0);
+        let given = self.given_definition(subject)?;
+        given.rules.as_ref().map_or(Ok(()), check_rules)?;
+        let config = self.registry.config_for(subject);
+        // Before the mode counts: serialisers register at each start, also where a subject is read-only.
+        if let Ok(Some(known)) = self.find_definition(subject, &given, &config, false)
+            && wanted_id.is_none_or(|id| id == known.id)
+            && [0, known.number].contains(&wanted_number)
+        {
+            return self.registered(known);
+        }
+        self.require_writable(subject)?;
+        let imports = self.registry.mode_for(subject) == Mode::Import;
+        match (imports, wanted_id) {
+            (true, None) => return Err(not_permitted(subject, "is not in read-write mode")),
+            (false, Some(_)) => return Err(not_permitted(subject, "is not in import mode")),
+            _ => {}
+        }
+        let last = self.registry.versions(subject).last().map_or(0, |version| version.number);
+        let number = match (wanted_number, last.checked_add(1)) {
+            (1.., _) if imports => wanted_number,
+            (_, Some(next)) if wanted_number <= 0 || wanted_number == next => next,
+            _ => return Err(invalid("Version is not one more than previous version")),
+        };
+        let definition = match imports {
+            true => self.prepare_import(subject, given)?,
+            false => self.prepare_version(subject, given, &config, number, wanted_number != 0)?,
+        };
+        self.add_version(subject, number, wanted_id, definition)
+    }
+
+    /// What is imported was accepted elsewhere: it is neither normalised nor compared.
+    fn prepare_import(&self, subject: &str, given: Definition) -> Result<Definition> {
+        let text = given.parse(self.registry, subject, true)?.text().to_owned();
+        Ok(Definition { text, ..given })
+    }
+
+    /// The definition of a new version, if it may follow the earlier ones.
+    fn prepare_version(
+        &self,
+        subject: &str,
+        mut given: Definition,
+        config: &Config,
+        number: i32,
+        is_numbered: bool,
+    ) -> Result<Definition> {
+        let latest = self.registry.version(subject, LATEST, false);
+        if let Some(latest) = latest.filter(|_| given.text.trim().is_empty()) {
+            // A new version of the metadata or the rules alone.
+            given = Definition { metadata: given.metadata, rules: given.rules, ..latest.definition.clone() };
+        }
+        let mut definition = inherit(given, latest, config);
+        if is_numbered || property(definition.metadata.as_ref(), VERSION_PROPERTY).is_some() {
+            let version = json!({"properties": {VERSION_PROPERTY: number.to_string()}});
+            definition.metadata = merge(definition.metadata, Some(&version));
+        }
+        let schema = self.canonicalize(subject, &mut definition, config, true)?;
+        if self.request.flag("force") {
+            return self.require(Access::Configure, subject).map(|()| definition);
+        }
+        let live: Vec<_> = self.registry.versions(subject).iter().filter(|it| !it.is_deleted).collect();
+        let reasons = self.incompatibilities(&definition, &schema, config, live);
+        if reasons.is_empty() {
+            return Ok(definition);
+        }
+        let message = format!(
+            "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]",
+            reasons.join(", ")
+        );
+        Err(Error::new(Error::INCOMPATIBLE, message))
+    }
+
+    fn add_version(
+        &self,
+        subject: &str,
+        number: i32,
+        id: Option<i32>,
+        definition: Definition,
+    ) -> Result<Outcome> {
+        let (context, guid) = (context_of(subject), definition.guid());
+        let mut same = self.registry.with_guid(guid).filter(|other| other.definition == definition);
+        let id = match id.or_else(|| Some(same.find(|other| context_of(&other.subject) == context)?.id)) {
+            Some(id) => id,
+            None => self.registry.highest_id(context).checked_add(1).ok_or_else(|| {
+                Error::new(
+                    Error::NOT_PERMITTED,
+                    format!("Context {context} has no id left: use another context"),
+                )
+            })?,
+        };
+        if self.registry.with_id(context, id).next().is_some_and(|other| other.definition != definition) {
+            let message = format!("Overwrite new schema with id {id} in context {context} is not permitted.");
+            return Err(Error::new(Error::NOT_PERMITTED, message));
+        }
+        match self.registry.version(subject, number, false) {
+            Some(other) if other.id == id => return self.registered(other),
+            Some(other) => {
+                return Err(not_permitted(
+                    subject,
+                    &format!("has a version {number} already, with id {}", other.id),
+                ));
+            }
+            None => {}
+        }
+        let mut records = Vec::new();
+        if context != DEFAULT_CONTEXT && !self.registry.contexts().any(|known| known == context) {
+            records.push(Key::Context(context).with(json!({"tenant": "default", "context": context})));
+        }
+        // The new version takes the place of soft-deleted ones with its id.
+        for old in self.registry.versions(subject) {
+            if old.is_deleted
+                && old.id == id
+                && old.number < number
+                && self.registry.referring_to(old).next().is_none()
+            {
+                records.extend(self.registry.tombstones(Key::Schema(subject, old.number)));
+            }
+        }
+        let (name, summary) = (subject.into(), OnceLock::new());
+        let version =
+            Version { subject: name, number, id, guid, definition, is_deleted: false, timestamp: 0, summary };
+        records.push(Key::Schema(subject, number).with(version.to_fields()));
+        Ok(self.registered(&version)?.after(records))
+    }
+
+    fn registered(&self, version: &Version) -> Result<Outcome> {
+        let mut fields = self.describe(version)?;
+        fields.retain(|name, _| !matches!(name.as_str(), "subject" | "deleted" | "ts"));
+        Ok(Outcome::json(fields))
+    }
+
+    pub(super) fn look_up(&self, subject: &str) -> Result<Outcome> {
+        self.require(Access::Read, subject)?;
+        let takes_deleted = self.request.flag("deleted");
+        let mut failure = None;
+        for name in
+            self.namesakes(subject).iter().filter(|name| self.registry.has_subject(name, takes_deleted))
+        {
+            let config = self.registry.config_for(name);
+            match self
+                .given_definition(name)
+                .and_then(|it| self.find_definition(name, &it, &config, takes_deleted))
+            {
+                Ok(Some(found)) => return self.describe(found).map(Outcome::json),
+                Err(error) if name == subject => failure = Some(error),
+                _ => {}
+            }
+        }
+        Err(failure.unwrap_or_else(|| self.no_match(subject)))
+    }
+
+    pub(super) fn check_compatibility(&self, subject: &str, number: Option<&str>) -> Result<Outcome> {
+        self.require(Access::Read, subject)?;
+        let earlier = match number.map(version_number).transpose()? {
+            None => self.registry.versions(subject).iter().filter(|it| !it.is_deleted).collect(),
+            Some(LATEST) => self.registry.version(subject, LATEST, false).into_iter().collect(),
+            Some(number) => {
+                vec![self.registry.version(subject, number, false).ok_or_else(|| Error::no_version(number))?]
+            }
+        };
+        let config = self.registry.config_for(subject);
+        let checked = self.given_definition(subject).and_then(|given| {
+            let mut definition = inherit(given, self.registry.version(subject, LATEST, false), &config);
+            let schema = self.canonicalize(subject, &mut definition, &config, true)?;
+            Ok(self.incompatibilities(&definition, &schema, &config, earlier))
+        });
+        Ok(Outcome::json(match (checked, self.request.flag("verbose")) {
+            (Ok(reasons), true) => json!({"is_compatible": reasons.is_empty(), "messages": reasons}),
+            (Ok(reasons), false) => json!({"is_compatible": reasons.is_empty()}),
+            (Err(error), true) if error.code == Error::INVALID_SCHEMA => {
+                json!({"is_compatible": false, "messages": [error.message]})
+            }
+            (Err(error), _) => return Err(error),
+        }))
+    }
+
+    /// The definition in the body, with numbers in the place of references to the latest version.
+    fn given_definition(&self, subject: &str) -> Result<Definition> {
+        let mut given = Definition::read(&self.request.body)?;
+        let mut allowed = Ok(());
+        for reference in &mut given.references {
+            let name = qualify(context_of(subject), &reference.subject);
+            // Each one is asked about, so that the caller can learn all rights at once.
+            allowed = allowed.and(self.require(Access::Read, &name));
+            if reference.version == LATEST && allowed.is_ok() {
+                let latest = self.registry.version(&name, LATEST, false);
+                reference.version = latest.ok_or_else(|| missing_reference(&name, LATEST))?.number;
+            }
+        }
+        allowed.map(|()| given)
+    }
+
+    fn normalizes(&self, config: &Config) -> bool {
+        self.request.flag("normalize") || config.flag("normalize") == Some(true)
+    }
+
+    /// Parses a definition, and spells it as it is stored.
+    fn canonicalize(
+        &self,
+        subject: &str,
+        definition: &mut Definition,
+        config: &Config,
+        is_new: bool,
+    ) -> Result<Schema> {
+        if definition.text.trim().is_empty() {
+            return Err(invalid("Empty schema"));
+        }
+        let is_strict = is_new && config.flag("validateNewSchemas") != Some(false);
+        let schema = definition.parse(self.registry, subject, !is_strict)?;
+        if is_strict {
+            schema.check_defaults().map_err(|error| definition.invalid(&error))?;
+        }
+        if self.normalizes(config) {
+            definition.text = schema.normalized_text();
+            definition.references.sort();
+            definition.references.dedup();
+        } else {
+            definition.text = schema.text().to_owned();
+        }
+        Ok(schema)
+    }
+
+    /// The newest version of a subject that is this definition, as it was given or with what it would inherit.
+    fn find_definition(
+        &self,
+        subject: &str,
+        given: &Definition,
+        config: &Config,
+        takes_deleted: bool,
+    ) -> Result<Option<&'a Arc<Version>>> {
+        let registry = self.registry;
+        let versions =
+            || registry.versions(subject).iter().rev().filter(|it| takes_deleted || !it.is_deleted);
+        // Most clients send the text that is stored, which needs no parser.
+        let exact =
+            versions().find(|version| version.definition == *given).filter(|_| !self.normalizes(config));
+        if exact.is_some() || versions().next().is_none() {
+            return Ok(exact);
+        }
+        let mut canonical = given.clone();
+        self.canonicalize(subject, &mut canonical, config, false)?;
+        let text_hash = hash_text(&canonical.text);
+        // Another registry may have stored it in its own spelling.
+        let has_text = |version: &Version| {
+            version.definition.text == canonical.text
+                || version.summary(registry).is_some_and(|summary| summary.text_hash == text_hash)
+        };
+        let inherited = inherit(canonical.clone(), registry.version(subject, LATEST, false), config);
+        let find = |wanted: &Definition| versions().find(|it| has_same_parts(wanted, it) && has_text(it));
+        Ok(find(&canonical).or_else(|| find(&inherited)))
+    }
+
+    /// The original's messages on why a schema may not follow these versions; none if it may.
+    fn incompatibilities(
+        &self,
+        definition: &Definition,
+        schema: &Schema,
+        config: &Config,
+        mut earlier: Vec<&Arc<Version>>,
+    ) -> Vec<String> {
+        let level = config.level();
+        if let Some(group) = config.text("compatibilityGroup") {
+            let own = property(definition.metadata.as_ref(), group);
+            earlier.retain(|version| property(version.definition.metadata.as_ref(), group) == own);
+        }
+        let count = match level {
+            Level::None => 0,
+            _ if level.is_transitive() => usize::MAX,
+            _ => 1,
+        };
+        let is_lenient = config.text("compatibilityPolicy") == Some("LENIENT");
+        let compare = if is_lenient { find_lenient_incompatibilities } else { find_incompatibilities };
+        // One at a time, the newest first: a subject may have thousands.
+        for version in earlier.into_iter().rev().take(count) {
+            let mut reasons = match version.parse(self.registry) {
+                Ok(old) => compare(level, schema, &[(version.number, &old)]),
+                Err(error) => {
+                    vec![format!("Version {} cannot be compared: {}", version.number, error.message)]
+                }
+            };
+            if !reasons.is_empty() {
+                reasons.push(format!("{{validateFields: 'false', compatibility: '{}'}}", level.name()));
+                return reasons;
+            }
+        }
+        Vec::new()
+    }
+}
+
+/// A definition with the metadata and rules of the latest version where it has none, between the config's defaults and
+/// overrides.
+fn inherit(given: Definition, latest: Option<&Arc<Version>>, config: &Config) -> Definition {
+    let latest = latest.map(|version| &version.definition);
+    let metadata = given.metadata.as_ref().or(latest.and_then(|latest| latest.metadata.as_ref()));
+    let rules = given.rules.as_ref().or(latest.and_then(|latest| latest.rules.as_ref()));
+    let set_metadata = |name: &str| read_metadata(config.0.get(name)?).ok();
+    let set_rules = |name: &str| read_rules(config.0.get(name)?).ok();
+    Definition {
+        metadata: merge(
+            merge(set_metadata("defaultMetadata"), metadata),
+            set_metadata("overrideMetadata").as_ref(),
+        ),
+        rules: merge(merge(set_rules("defaultRuleSet"), rules), set_rules("overrideRuleSet").as_ref()),
+        ..given
+    }
+}
+
+/// Whether a version is what a client asks for, the text aside. A client may leave out the references, and the version in
+/// the metadata.
+fn has_same_parts(wanted: &Definition, version: &Version) -> bool {
+    let own = &version.definition;
+    let (wanted_metadata, own_metadata) = (wanted.metadata.as_ref(), own.metadata.as_ref());
+    wanted.kind == own.kind
+        && wanted.rules == own.rules
+        && (wanted.references.is_empty() || wanted.references == own.references)
+        && without_version(wanted_metadata) == without_version(own_metadata)
+        && property(wanted_metadata, VERSION_PROPERTY).is_none_or(|number| {
+            property(own_metadata, VERSION_PROPERTY)
+                .map_or(number == version.number.to_string(), |own| own == number)
+        })
+}

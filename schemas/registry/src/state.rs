@@ -1,0 +1,319 @@
+//! What the records of `_schemas` add up to.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::{Arc, OnceLock},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use imbl::OrdMap;
+use serde_json::{Value, json};
+
+use crate::{
+    config::{Config, LEVEL, Mode},
+    definition::{Definition, LATEST, Version, hash_text},
+    record::{Key, Record},
+    request::{boolean, number, text},
+    subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, covers, qualify},
+};
+
+/// Subjects, versions, configs and modes at one offset of the topic. A clone is cheap, and shares what does not change.
+#[derive(Clone, Debug, Default)]
+pub struct Registry {
+    /// By full name, with entries for contexts that have a config or a mode.
+    subjects: OrdMap<Arc<str>, Arc<Subject>>,
+    by_id: Index,
+    by_guid: Index,
+    /// Versions by each version that they refer to.
+    by_reference: Index,
+    /// Contexts other than the default one.
+    contexts: Arc<BTreeSet<String>>,
+    /// The highest id that each context has ever had.
+    highest_ids: Arc<BTreeMap<String, i32>>,
+    /// Keys that another registry spelled otherwise, after our spelling. Each needs a tombstone of its own, or what was
+    /// deleted comes back after compaction.
+    spellings: Arc<BTreeSet<(String, String)>>,
+}
+
+/// What there is under one name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Subject {
+    /// In order of their numbers.
+    pub versions: Vec<Arc<Version>>,
+    pub config: Option<Config>,
+    pub mode: Option<Mode>,
+}
+
+/// Versions by a number that several may share, then by subject and version.
+#[derive(Clone, Debug, Default)]
+struct Index(OrdMap<(u128, Arc<str>, i32), Arc<Version>>);
+
+impl Index {
+    fn set(&mut self, key: u128, version: &Arc<Version>, is_there: bool) {
+        let key = (key, version.subject.clone(), version.number);
+        match is_there {
+            true => self.0.insert(key, version.clone()),
+            false => self.0.remove(&key),
+        };
+    }
+
+    fn find(&self, key: u128) -> impl Iterator<Item = &Arc<Version>> {
+        let from = self.0.range((key, Arc::<str>::default(), i32::MIN)..);
+        from.take_while(move |((own, ..), _)| *own == key).map(|(_, version)| version)
+    }
+}
+
+/// Each context counts its own ids.
+fn id_key(context: &str, id: i32) -> u128 {
+    let context = if context == DEFAULT_CONTEXT { 0 } else { hash_text(context) };
+    (context << 32) | u128::from(id.cast_unsigned())
+}
+
+fn reference_key(subject: &str, version: i32) -> u128 {
+    (hash_text(subject) << 32) | u128::from(version.cast_unsigned())
+}
+
+impl Registry {
+    /// Takes the next record of the topic. A type of key that is not known here is passed over.
+    ///
+    /// # Errors
+    /// Why the record is left out. The registry stays usable.
+    pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>, timestamp: i64) -> Result<(), String> {
+        let json =
+            |bytes| serde_json::from_slice::<Value>(bytes).map_err(|error| format!("no JSON: {error}"));
+        let key_json = json(key)?;
+        let Some(known) = Key::read(&key_json) else { return Ok(()) };
+        let value = value.map(json).transpose()?.filter(|value| !value.is_null());
+        let spelled = known.spell();
+        if spelled.as_bytes() != key {
+            let both = (spelled, String::from_utf8_lossy(key).into_owned());
+            let spellings = Arc::make_mut(&mut self.spellings);
+            if value.is_some() {
+                spellings.insert(both)
+            } else {
+                spellings.remove(&both)
+            };
+        }
+        self.change(known, value.as_ref(), timestamp).map_err(|error| error.message)
+    }
+
+    fn change(&mut self, key: Key<'_>, value: Option<&Value>, timestamp: i64) -> crate::error::Result<()> {
+        match (key, value) {
+            (Key::Schema(subject, number), Some(value)) => {
+                self.add_version(subject, number, value, timestamp)?
+            }
+            (Key::Schema(subject, number), None) => self.set_version(subject, number, None),
+            (Key::Config(subject), value) => {
+                self.edit(subject, &mut |it| it.config = value.map(Config::read))
+            }
+            (Key::Mode(subject), value) => {
+                let name = value.map(|value| text(value, "mode")).transpose()?.flatten();
+                // A mode that only a newer registry knows allows no change here.
+                let mode = name.map(|name| Mode::from_name(name).unwrap_or(Mode::ReadOnly));
+                self.edit(subject, &mut |it| it.mode = mode);
+            }
+            (Key::DeleteSubject(subject), Some(value)) => {
+                let last = number(value, "version")?.unwrap_or(0);
+                let live = self.versions(subject).iter().filter(|it| !it.is_deleted && it.number <= last);
+                for version in live.cloned().collect::<Vec<_>>() {
+                    let deleted = Version { is_deleted: true, ..Version::clone(&version) };
+                    self.set_version(subject, version.number, Some(deleted));
+                }
+            }
+            (Key::ClearSubject(scope), Some(_)) => {
+                let deleted: Vec<_> = self.versions_in(scope).filter(|it| it.is_deleted).cloned().collect();
+                deleted.iter().for_each(|version| self.set_version(&version.subject, version.number, None));
+            }
+            (Key::Context(name), Some(_)) => self.add_context(name),
+            (Key::Context(name), None) => drop(Arc::make_mut(&mut self.contexts).remove(name)),
+            (Key::Noop, Some(value)) => {
+                let ids = value.get("highestIds").unwrap_or(&Value::Null);
+                for context in ids.as_object().into_iter().flat_map(serde_json::Map::keys) {
+                    self.note_id(context, number(ids, context)?.unwrap_or(0));
+                }
+            }
+            (Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Noop, None) => {}
+        }
+        Ok(())
+    }
+
+    fn add_version(
+        &mut self,
+        subject: &str,
+        version: i32,
+        value: &Value,
+        timestamp: i64,
+    ) -> crate::error::Result<()> {
+        let id = number(value, "id")?.ok_or_else(|| crate::Error::wrong_type("id", "an integer"))?;
+        let context = context_of(subject);
+        // Before anything can fail: the id is taken even if the rest cannot be read.
+        self.note_id(context, id);
+        let definition = Definition::read(value)?;
+        // The original keeps the hash beside metadata that it has encrypted.
+        let kept = text(value, "md5")?.and_then(|text| STANDARD.decode(text).ok()?.try_into().ok());
+        let guid = kept.map_or_else(|| definition.guid(), u128::from_be_bytes);
+        let is_deleted = boolean(value, "deleted")?.unwrap_or(false);
+        let (name, summary) = (subject.into(), OnceLock::new());
+        let new =
+            Version { subject: name, number: version, id, guid, definition, is_deleted, timestamp, summary };
+        self.add_context(context);
+        self.set_version(subject, version, Some(new));
+        Ok(())
+    }
+
+    fn add_context(&mut self, name: &str) {
+        if name != DEFAULT_CONTEXT && !self.contexts.contains(name) {
+            Arc::make_mut(&mut self.contexts).insert(name.to_owned());
+        }
+    }
+
+    fn note_id(&mut self, context: &str, id: i32) {
+        if id > self.highest_id(context) {
+            Arc::make_mut(&mut self.highest_ids).insert(context.to_owned(), id);
+        }
+    }
+
+    fn set_version(&mut self, subject: &str, number: i32, new: Option<Version>) {
+        let (new, mut old) = (new.map(Arc::new), None);
+        self.edit(subject, &mut |it| {
+            let place = it.versions.partition_point(|version| version.number < number);
+            let is_there = it.versions.get(place).is_some_and(|version| version.number == number);
+            old = it.versions.splice(place..place + usize::from(is_there), new.clone()).next();
+        });
+        for (version, is_there) in [(old, false), (new, true)] {
+            let Some(version) = version else { continue };
+            let context = context_of(subject);
+            self.by_id.set(id_key(context, version.id), &version, is_there);
+            self.by_guid.set(version.guid, &version, is_there);
+            for reference in &version.definition.references {
+                let key = reference_key(&qualify(context, &reference.subject), reference.version);
+                self.by_reference.set(key, &version, is_there);
+            }
+        }
+    }
+
+    fn edit(&mut self, name: &str, change: &mut dyn FnMut(&mut Subject)) {
+        let mut subject = self.subjects.remove(name).map(Arc::unwrap_or_clone).unwrap_or_default();
+        change(&mut subject);
+        if !subject.versions.is_empty() || subject.config.is_some() || subject.mode.is_some() {
+            self.subjects.insert(name.into(), Arc::new(subject));
+        }
+    }
+
+    /// How many versions there are, soft-deleted ones included.
+    pub fn version_count(&self) -> usize {
+        self.by_id.0.len()
+    }
+
+    pub(crate) fn subject(&self, name: &str) -> Option<&Subject> {
+        self.subjects.get(name).map(Arc::as_ref)
+    }
+
+    /// The entries whose full names begin with `prefix`, in order.
+    pub(crate) fn subjects_from<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a Subject)> {
+        let from = self.subjects.range::<_, str>((Bound::Included(prefix), Bound::Unbounded));
+        from.map(|(name, subject)| (&**name, &**subject))
+            .take_while(move |(name, _)| name.starts_with(prefix))
+    }
+
+    pub(crate) fn versions(&self, subject: &str) -> &[Arc<Version>] {
+        self.subject(subject).map_or(&[], |subject| &subject.versions)
+    }
+
+    /// The versions of a subject, or of all subjects of a context.
+    pub(crate) fn versions_in<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = &'a Arc<Version>> {
+        let subjects = self.subjects_from(if scope == ALL_CONTEXTS { "" } else { scope });
+        subjects.filter(move |(name, _)| covers(scope, name)).flat_map(|(_, subject)| &subject.versions)
+    }
+
+    pub(crate) fn has_subject(&self, subject: &str, takes_deleted: bool) -> bool {
+        self.versions(subject).iter().any(|version| takes_deleted || !version.is_deleted)
+    }
+
+    /// That version. The latest is never a soft-deleted one.
+    pub(crate) fn version(&self, subject: &str, number: i32, takes_deleted: bool) -> Option<&Arc<Version>> {
+        let versions = self.versions(subject);
+        if number == LATEST {
+            return versions.iter().rfind(|version| !version.is_deleted);
+        }
+        let place = versions.binary_search_by_key(&number, |version| version.number).ok()?;
+        versions.get(place).filter(|version| takes_deleted || !version.is_deleted)
+    }
+
+    pub(crate) fn with_id(&self, context: &str, id: i32) -> impl Iterator<Item = &Arc<Version>> + use<'_> {
+        self.by_id.find(id_key(context, id))
+    }
+
+    pub(crate) fn with_guid(&self, guid: u128) -> impl Iterator<Item = &Arc<Version>> {
+        self.by_guid.find(guid)
+    }
+
+    /// The versions that refer to that one.
+    pub(crate) fn referring_to(&self, version: &Version) -> impl Iterator<Item = &Arc<Version>> + use<'_> {
+        self.by_reference.find(reference_key(&version.subject, version.number))
+    }
+
+    /// All contexts, the default one first.
+    pub(crate) fn contexts(&self) -> impl Iterator<Item = &str> {
+        [DEFAULT_CONTEXT].into_iter().chain(self.contexts.iter().map(String::as_str))
+    }
+
+    pub(crate) fn highest_id(&self, context: &str) -> i32 {
+        self.highest_ids.get(context).copied().unwrap_or(0)
+    }
+
+    /// The subject that a name stands for: its alias, or itself.
+    pub(crate) fn resolve_alias(&self, name: String) -> String {
+        let alias = self.subject(&name).and_then(|subject| subject.config.as_ref()?.text("alias"));
+        alias.map_or_else(|| name.clone(), |alias| qualify(context_of(&name), alias))
+    }
+
+    /// What has a say on a subject, the most general first.
+    fn scopes(&self, name: &str) -> impl DoubleEndedIterator<Item = &Subject> + use<'_> {
+        let context = subject::join(context_of(name), "");
+        [self.subject(ALL_CONTEXTS), self.subject(&context), self.subject(name)].into_iter().flatten()
+    }
+
+    /// The config in force for a subject.
+    pub(crate) fn config_for(&self, name: &str) -> Config {
+        let mut all = Config::default();
+        self.scopes(name).filter_map(|scope| scope.config.clone()).for_each(|config| all.0.extend(config.0));
+        all.0.insert(LEVEL.to_owned(), all.level().name().into());
+        all
+    }
+
+    /// The mode in force for a subject.
+    pub(crate) fn mode_for(&self, name: &str) -> Mode {
+        let modes = || self.scopes(name).filter_map(|scope| scope.mode);
+        modes()
+            .find(|mode| *mode == Mode::ReadOnlyOverride)
+            .or_else(|| modes().next_back())
+            .unwrap_or_default()
+    }
+
+    /// The records that delete a key in each of its spellings.
+    pub(crate) fn tombstones(&self, key: Key<'_>) -> Vec<Record> {
+        let ours = key.spell();
+        let others =
+            self.spellings.range((ours.clone(), String::new())..).take_while(|(key, _)| *key == ours);
+        let all = others.map(|(_, other)| other).chain([&ours]);
+        all.map(|key| Record { key: key.clone(), value: None }).collect()
+    }
+
+    /// The records that delete versions for good, and keep their ids from being given again.
+    pub(crate) fn hard_delete(&self, versions: &[&Arc<Version>]) -> Vec<Record> {
+        let mut records = Vec::new();
+        if versions.iter().any(|version| version.id == self.highest_id(context_of(&version.subject))) {
+            records.push(Key::Noop.with(json!({"highestIds": *self.highest_ids})));
+        }
+        // The newest first: it may refer to an older one.
+        for version in versions.iter().rev() {
+            records.extend(self.tombstones(Key::Schema(&version.subject, version.number)));
+        }
+        records
+    }
+}

@@ -1,0 +1,456 @@
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::*;
+
+/// A registry and its topic.
+#[derive(Default)]
+struct Server {
+    registry: Registry,
+    log: Vec<Record>,
+}
+
+impl Server {
+    fn append(&mut self, record: Record) {
+        self.registry.apply(record.key.as_bytes(), record.value.as_deref().map(str::as_bytes), 1).unwrap();
+        self.log.push(record);
+    }
+
+    fn load(records: &[(&str, Option<Value>)]) -> Server {
+        let mut server = Server::default();
+        for (key, value) in records {
+            server.append(Record { key: (*key).to_owned(), value: value.as_ref().map(Value::to_string) });
+        }
+        server
+    }
+
+    /// What a broker has that starts after compaction has dropped all that it may.
+    fn compacted(&self) -> Server {
+        let last: BTreeMap<_, _> = self.log.iter().enumerate().map(|(place, it)| (&it.key, place)).collect();
+        let mut server = Server::default();
+        for (place, record) in self.log.iter().enumerate() {
+            if last[&record.key] == place && record.value.is_some() {
+                server.append(record.clone());
+            }
+        }
+        server
+    }
+
+    fn ask_with(&mut self, line: &str, body: &Value, rights: Rights<'_>) -> Value {
+        let (method, target) = line.split_once(' ').unwrap();
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let Outcome { reply, records } = match Request::parse(method, target, body.as_bytes()) {
+            Ok(request) => answer(&self.registry, &request, rights),
+            Err(error) => Outcome { reply: error.into(), records: Vec::new() },
+        };
+        assert!(reply.status < 300 || records.is_empty(), "{line}");
+        records.into_iter().for_each(|record| self.append(record));
+        let body = serde_json::from_str(&reply.body).unwrap_or(Value::Null);
+        if reply.status < 300 { body } else { json!({"error": body["error_code"]}) }
+    }
+
+    fn ask(&mut self, line: &str, body: &Value) -> Value {
+        self.ask_with(line, body, &|_, _| true)
+    }
+
+    /// Each request gets that answer; of an object, at least those fields.
+    #[track_caller]
+    fn play(&mut self, script: &[(&str, Value, Value)]) {
+        for (line, body, expected) in script {
+            let got = self.ask(line, body);
+            match expected.as_object() {
+                Some(fields) => {
+                    fields.iter().for_each(|(name, value)| assert_eq!(&got[name], value, "{line}: {got}"))
+                }
+                None => assert_eq!(&got, expected, "{line}"),
+            }
+        }
+    }
+}
+
+const NONE: Value = Value::Null;
+
+fn error(code: u32) -> Value {
+    json!({"error": code})
+}
+
+fn id(id: i32) -> Value {
+    json!({"id": id})
+}
+
+/// A record of fields of type int. Those in upper case have no default.
+fn avro(fields: &str) -> Value {
+    let field = |name: char| match name.is_uppercase() {
+        true => json!({"name": name, "type": "int"}),
+        false => json!({"name": name, "type": "int", "default": 0}),
+    };
+    let fields: Vec<_> = fields.chars().map(field).collect();
+    json!({"schema": json!({"type": "record", "name": "R", "fields": fields}).to_string()})
+}
+
+fn with(mut body: Value, more: Value) -> Value {
+    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    body
+}
+
+#[test]
+fn schemas_get_ids_and_versions() {
+    Server::default().play(&[
+        ("GET /subjects", NONE, json!([])),
+        ("POST /subjects/a/versions", avro("A"), json!({"id": 1, "version": 1})),
+        ("POST /subjects/a/versions", avro("A"), json!({"id": 1, "version": 1})),
+        ("POST /subjects/a/versions", avro("Ab"), json!({"id": 2, "version": 2})),
+        ("POST /subjects/b%2Fc+d/versions/", avro("Ab"), json!({"id": 2, "version": 1})),
+        ("POST /subjects/a/versions", avro("AbC"), error(40901)),
+        ("POST /subjects/a/versions", json!({"schema": "{"}), error(42201)),
+        ("POST /subjects/a/versions", json!({"schema": {"type": "int"}}), error(42201)),
+        ("POST /subjects/a/versions", json!({"schema": "\"int\"", "schemaType": "XML"}), error(42201)),
+        ("POST /subjects/new/versions", json!({}), error(42201)),
+        ("POST /subjects/__GLOBAL/versions", avro("A"), error(42208)),
+        ("POST /subjects/a", avro("A"), json!({"subject": "a", "id": 1, "version": 1})),
+        ("POST /subjects/a", avro("z"), error(40403)),
+        ("POST /subjects/z", avro("A"), error(40401)),
+        ("GET /subjects", NONE, json!(["a", "b/c+d"])),
+        ("GET /subjects?offset=1&limit=5", NONE, json!(["b/c+d"])),
+        ("GET /subjects?subjectPrefix=a", NONE, json!(["a"])),
+        ("GET /subjects/a/versions", NONE, json!([1, 2])),
+        ("GET /subjects/a/versions/latest", NONE, json!({"id": 2, "schemaType": "AVRO"})),
+        ("GET /subjects/a/versions/1/schema", NONE, json!({"name": "R"})),
+        ("GET /subjects/a/versions/3", NONE, error(40402)),
+        ("GET /subjects/a/versions/0", NONE, error(42202)),
+        ("GET /schemas/ids/1?fetchMaxId=True", NONE, json!({"maxId": 2, "subject": null})),
+        ("GET /schemas/ids/1?subject=other", NONE, json!({"subject": "a"})),
+        ("GET /schemas/ids/2/subjects", NONE, json!(["a", "b/c+d"])),
+        ("GET /schemas/ids/1/versions", NONE, json!([{"subject": "a", "version": 1}])),
+        ("GET /schemas/ids/3", NONE, error(40403)),
+        ("GET /schemas?offset=9", NONE, json!([])),
+        ("GET /nothing", NONE, error(404)),
+        ("PATCH /config", NONE, error(405)),
+    ]);
+}
+
+#[test]
+fn the_level_in_force_decides() {
+    let level = |name: &str| json!({"compatibility": name});
+    let stored = |name: &str| json!({"compatibilityLevel": name});
+    let fits = |fits: bool| json!({"is_compatible": fits});
+    Server::default().play(&[
+        ("GET /config", NONE, stored("BACKWARD")),
+        ("GET /config/a", NONE, error(40408)),
+        ("POST /compatibility/subjects/a/versions/latest", avro("A"), fits(true)),
+        ("POST /subjects/a/versions", avro(""), id(1)),
+        ("PUT /config", level("none"), level("NONE")),
+        ("PUT /config/a", json!({"normalize": false}), json!({"normalize": false})),
+        ("GET /config/a?defaultToGlobal=true", NONE, stored("NONE")),
+        ("POST /subjects/a/versions", avro("A"), id(2)),
+        ("PUT /config/a", level("BACKWARD"), json!({"compatibility": "BACKWARD", "normalize": false})),
+        ("POST /compatibility/subjects/a/versions", avro("Ab"), fits(true)),
+        ("POST /compatibility/subjects/a/versions/1", avro("Ab"), fits(false)),
+        ("POST /compatibility/subjects/a/versions/7", avro("Ab"), error(40402)),
+        ("PUT /config/a", level("BACKWARD_TRANSITIVE"), level("BACKWARD_TRANSITIVE")),
+        ("POST /compatibility/subjects/a/versions?verbose=true", avro("Ab"), fits(false)),
+        ("POST /compatibility/subjects/a/versions?verbose=true", json!({"schema": "x"}), fits(false)),
+        ("POST /subjects/a/versions", avro("Ab"), error(40901)),
+        ("DELETE /subjects/a/versions/1", NONE, json!(1)),
+        ("POST /subjects/a/versions", avro("Ab"), id(3)),
+        ("PUT /config/a", level("SIDEWAYS"), error(42203)),
+        ("PUT /config/a", stored("FULL"), error(42203)),
+        ("DELETE /config/a", NONE, stored("BACKWARD_TRANSITIVE")),
+        ("DELETE /config/a", NONE, error(40401)),
+        ("DELETE /config", NONE, stored("NONE")),
+        ("GET /config", NONE, stored("BACKWARD")),
+    ]);
+}
+
+#[test]
+fn a_hard_deletion_follows_a_soft_one_and_frees_no_id() {
+    let mut server = Server::default();
+    server.play(&[
+        ("POST /subjects/a/versions", avro("a"), id(1)),
+        ("POST /subjects/a/versions", avro("b"), id(2)),
+        ("PUT /config/a", json!({"compatibility": "FULL"}), json!({})),
+        ("DELETE /subjects/a/versions/1?permanent=true", NONE, error(40407)),
+        ("DELETE /subjects/a/versions/1", NONE, json!(1)),
+        ("DELETE /subjects/a/versions/1", NONE, error(40406)),
+        ("GET /subjects/a/versions/1", NONE, error(40402)),
+        ("GET /subjects/a/versions/1?deleted=true", NONE, json!({"deleted": true})),
+        ("GET /subjects/a/versions?deletedAsNegative=true", NONE, json!([-1, 2])),
+        ("GET /schemas/ids/1", NONE, json!({"schemaType": "AVRO"})),
+        ("POST /subjects/a/versions", avro("a"), json!({"id": 1, "version": 3})),
+        ("GET /subjects/a/versions?deleted=true", NONE, json!([2, 3])),
+        ("DELETE /subjects/a?permanent=true", NONE, error(40405)),
+        ("DELETE /subjects/a", NONE, json!([2, 3])),
+        ("DELETE /subjects/a", NONE, error(40404)),
+        ("GET /subjects", NONE, json!([])),
+        ("GET /subjects?deletedOnly=true", NONE, json!(["a"])),
+        ("DELETE /subjects/a?permanent=true", NONE, json!([2, 3])),
+        ("GET /schemas/ids/2", NONE, error(40403)),
+        ("GET /config/a", NONE, error(40408)),
+    ]);
+    server.compacted().play(&[("POST /subjects/a/versions", avro("c"), json!({"id": 3, "version": 1}))]);
+}
+
+#[test]
+fn what_is_referred_to_stays() {
+    let schema =
+        json!({"type": "record", "name": "Outer", "fields": [{"name": "r", "type": "R"}]}).to_string();
+    let outer = |version: i32| json!({"schema": schema, "references": [{"name": "R", "subject": "r", "version": version}]});
+    Server::default().play(&[
+        ("POST /subjects/o/versions", outer(1), error(42201)),
+        ("POST /subjects/r/versions", avro("a"), id(1)),
+        ("POST /subjects/o/versions", outer(-1), json!({"id": 2, "references": outer(1)["references"]})),
+        ("POST /subjects/o", outer(1), id(2)),
+        ("POST /subjects/:.other:o/versions", outer(1), error(42201)),
+        ("GET /subjects/r/versions/1/referencedby", NONE, json!([2])),
+        ("DELETE /subjects/r", NONE, error(42206)),
+        ("DELETE /subjects/r/versions/latest", NONE, error(42206)),
+        ("DELETE /subjects/o", NONE, json!([1])),
+        ("DELETE /subjects/r", NONE, json!([1])),
+        ("POST /subjects/p/versions", outer(1), error(42201)),
+        ("DELETE /subjects/r?permanent=true", NONE, error(42206)),
+        ("DELETE /subjects/o?permanent=true", NONE, json!([1])),
+        ("DELETE /subjects/r?permanent=true", NONE, json!([1])),
+    ]);
+}
+
+#[test]
+fn modes_say_what_may_change() {
+    let mode = |name: &str| json!({"mode": name});
+    let import =
+        |fields: &str, id: i32, version: i32| with(avro(fields), json!({"id": id, "version": version}));
+    Server::default().play(&[
+        ("GET /mode", NONE, mode("READWRITE")),
+        ("GET /mode/a", NONE, error(40409)),
+        ("PUT /mode", mode("SOMETIMES"), error(42204)),
+        ("POST /subjects/a/versions", import("A", 50, 7), error(42205)),
+        ("PUT /mode", mode("IMPORT"), mode("IMPORT")),
+        ("POST /subjects/a/versions", avro("A"), error(42205)),
+        ("POST /subjects/a/versions", import("A", 50, 7), json!({"id": 50, "version": 7})),
+        ("POST /subjects/a/versions", import("A", 50, 7), id(50)),
+        ("POST /subjects/a/versions", import("B", 50, 8), error(42205)),
+        ("POST /subjects/a/versions", import("B", 51, 7), error(42205)),
+        ("POST /subjects/a/versions", import("B", 20, 3), id(20)),
+        ("PUT /mode", mode("READONLY"), mode("READONLY")),
+        ("POST /subjects/a/versions", avro("A"), id(50)),
+        ("POST /subjects/a/versions", avro("Ab"), error(42205)),
+        ("DELETE /subjects/a", NONE, error(42205)),
+        ("PUT /config/a", json!({"compatibility": "FULL"}), error(42205)),
+        ("PUT /mode/a", mode("READWRITE"), mode("READWRITE")),
+        ("POST /subjects/a/versions", avro("Ab"), json!({"id": 51, "version": 8})),
+        ("PUT /mode", mode("READONLY_OVERRIDE"), json!({})),
+        ("POST /subjects/a/versions", avro("Ac"), error(42205)),
+        ("PUT /mode", mode("IMPORT"), error(42205)),
+        ("PUT /mode?force=true", mode("IMPORT"), mode("IMPORT")),
+        ("DELETE /mode?recursive=true", NONE, mode("IMPORT")),
+        ("GET /mode/a", NONE, error(40409)),
+    ]);
+}
+
+#[test]
+fn contexts_count_their_own_ids_and_aliases_lead_elsewhere() {
+    Server::default().play(&[
+        ("POST /subjects/a/versions", avro("a"), id(1)),
+        ("POST /subjects/:.team:b/versions", avro("b"), id(1)),
+        ("POST /contexts/.team/subjects/b/versions", avro("c"), id(2)),
+        ("GET /contexts", NONE, json!([".", ".team"])),
+        ("GET /subjects", NONE, json!([":.team:b", "a"])),
+        ("GET /contexts/team/subjects", NONE, json!([":.team:b"])),
+        ("GET /subjects?subjectPrefix=:*:b", NONE, json!([":.team:b"])),
+        ("GET /schemas/ids/2", NONE, error(40403)),
+        ("GET /schemas/ids/1?subject=b", NONE, json!({"subject": ":.team:b"})),
+        ("GET /contexts/.team/schemas/ids/2/subjects", NONE, json!([":.team:b"])),
+        ("GET /subjects/:.:a/versions", NONE, json!([1])),
+        ("PUT /contexts/.team/config", json!({"compatibility": "FULL"}), json!({})),
+        ("GET /config/:.team:b?defaultToGlobal=true", NONE, json!({"compatibilityLevel": "FULL"})),
+        ("GET /config", NONE, json!({"compatibilityLevel": "BACKWARD"})),
+        ("PUT /config/other", json!({"alias": "a"}), json!({"alias": "a"})),
+        ("GET /subjects/other/versions/1", NONE, json!({"subject": "a"})),
+        ("DELETE /contexts/.team", NONE, error(42211)),
+        ("DELETE /subjects/:.team:b", NONE, json!([1, 2])),
+        ("DELETE /subjects/:.team:b?permanent=true", NONE, json!([1, 2])),
+        ("DELETE /contexts/.team", NONE, NONE),
+        ("GET /contexts", NONE, json!(["."])),
+    ]);
+}
+
+#[test]
+fn metadata_and_rules_are_inherited_and_belong_to_the_id() {
+    let major = |major: &str| json!({"metadata": {"properties": {"major": major}}});
+    let rule = |mode: &str| json!({"ruleSet": {"domainRules": [{"name": "r", "type": "CEL", "mode": mode}]}});
+    Server::default().play(&[
+        ("PUT /config/a", json!({"compatibilityGroup": "major"}), json!({})),
+        ("POST /subjects/a/versions", with(avro("A"), major("1")), id(1)),
+        ("POST /subjects/a/versions", avro("A"), id(1)),
+        ("POST /subjects/a/versions", avro("Ab"), with(id(2), major("1"))),
+        ("POST /subjects/a/versions", avro("C"), error(40901)),
+        ("POST /subjects/a/versions", with(avro("C"), major("2")), id(3)),
+        ("GET /subjects/a/metadata?key=major&value=1", NONE, id(2)),
+        ("POST /subjects/a/versions", rule("UPGRADE"), error(42210)),
+        ("POST /subjects/a/versions", rule("WRITE"), with(id(4), major("2"))),
+        ("POST /subjects/a", avro("C"), id(4)),
+        ("POST /subjects/b/versions", with(avro("A"), json!({"version": 2})), error(42201)),
+        ("POST /subjects/b/versions", with(avro("A"), json!({"version": 1})), id(5)),
+        ("GET /subjects/b/metadata?key=confluent:version&value=1", NONE, id(5)),
+        ("POST /subjects/b", avro("A"), id(5)),
+    ]);
+}
+
+#[test]
+fn normalised_schemas_are_the_same_in_any_order() {
+    let schema = |text: &str| json!({"schemaType": "JSON", "schema": text});
+    let (one, other) =
+        (schema(r#"{"type":"string","title":"t"}"#), schema(r#"{"title":"t","type":"string"}"#));
+    Server::default().play(&[
+        ("POST /subjects/a/versions?normalize=true", one.clone(), id(1)),
+        ("POST /subjects/a/versions?normalize=true", other.clone(), id(1)),
+        ("PUT /config", json!({"normalize": true}), json!({})),
+        ("POST /subjects/a", one, id(1)),
+        ("POST /subjects/b/versions", other, id(1)),
+    ]);
+}
+
+#[test]
+fn keys_and_guids_are_the_originals() {
+    let mut server = Server::default();
+    // The MD5 of the eight bytes "string", quotes included.
+    let guid = "095d71cf-1255-6b9d-5e33-0ad575b3df5d";
+    server.play(&[
+        ("POST /subjects/:.c:a/versions", json!({"schema": "{\"type\": \"string\"}"}), json!({"guid": guid})),
+        (&format!("GET /schemas/guids/{guid}"), NONE, json!({"schema": "\"string\""})),
+        (&format!("GET /schemas/guids/{guid}/ids"), NONE, json!([{"context": ".c", "id": 1}])),
+        ("PUT /config/a", json!({"compatibility": "FULL"}), json!({})),
+        ("PUT /mode", json!({"mode": "READWRITE"}), json!({})),
+        ("DELETE /subjects/:.c:a", NONE, json!([1])),
+    ]);
+    let lines: Vec<_> =
+        server.log.iter().map(|it| format!("{} {}", it.key, it.value.as_ref().unwrap())).collect();
+    let expected = [
+        r#"{"keytype":"CONTEXT","tenant":"default","context":".c","magic":0} {"context":".c","tenant":"default"}"#,
+        r#"{"keytype":"SCHEMA","subject":":.c:a","version":1,"magic":1} {"deleted":false,"id":1,"schema":"\"string\"","schemaType":"AVRO","subject":":.c:a","version":1}"#,
+        r#"{"keytype":"CONFIG","subject":"a","magic":0} {"compatibilityLevel":"FULL","subject":"a"}"#,
+        r#"{"keytype":"MODE","magic":0} {"mode":"READWRITE"}"#,
+        r#"{"keytype":"DELETE_SUBJECT","subject":":.c:a","magic":0} {"subject":":.c:a","version":1}"#,
+    ];
+    assert_eq!(lines, expected);
+}
+
+#[test]
+fn the_topic_of_another_registry_is_read_in_its_spelling() {
+    let stored = |subject: &str, id: i32, more: Value| {
+        Some(with(json!({"subject": subject, "version": 1, "id": id, "deleted": false}), more))
+    };
+    let mut server = Server::load(&[
+        (r#"{"keytype":"NOOP","magic":0}"#, None),
+        (r#"{"keytype":"ASSOC","resourceName":"a"}"#, Some(json!({"subject": "a"}))),
+        (r#"{"subject":"a","version":1,"magic":0,"keytype":"SCHEMA"}"#, stored("a", 7, avro("A"))),
+        (
+            r#"{"keytype":"SCHEMA","subject":"x","version":1,"magic":1}"#,
+            stored("x", 9, json!({"schemaType": "XML", "schema": "<a/>", "references": null})),
+        ),
+        (r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, Some(json!({"compatibilityLevel": "FULL"}))),
+    ]);
+    assert!(server.registry.apply(b"\xff", None, 0).is_err());
+    assert!(
+        server.registry.apply(br#"{"keytype":"SCHEMA","subject":"y","version":1}"#, Some(b"{}"), 0).is_err()
+    );
+    let spaced = r#"{"type": "record", "name": "R", "fields": [{"type": "int", "name": "A"}]}"#;
+    server.play(&[
+        ("GET /schemas/ids/9", NONE, json!({"schemaType": "XML", "schema": "<a/>"})),
+        ("POST /subjects/a/versions", json!({"schema": spaced}), json!({"id": 7, "version": 1})),
+        ("POST /subjects/b/versions", avro("b"), id(10)),
+        ("DELETE /config", NONE, json!({"compatibilityLevel": "FULL"})),
+        ("DELETE /subjects/a", NONE, json!([1])),
+        ("DELETE /subjects/a?permanent=true", NONE, json!([1])),
+    ]);
+    server.compacted().play(&[
+        ("GET /subjects?deleted=true", NONE, json!(["b", "x"])),
+        ("GET /config", NONE, json!({"compatibilityLevel": "BACKWARD"})),
+    ]);
+}
+
+#[test]
+fn rights_are_asked_for_the_subject_that_is_meant() {
+    let mut server = Server::default();
+    server.play(&[
+        ("POST /subjects/mine-value/versions", avro("a"), id(1)),
+        ("POST /subjects/secret-value/versions", avro("b"), id(2)),
+        ("PUT /config/mine-key", json!({"alias": "secret-value"}), json!({})),
+    ]);
+    let mine = |_, subject: Option<&str>| subject.map(topic_of) == Some("mine");
+    let refers =
+        json!({"schema": "\"R\"", "references": [{"name": "R", "subject": "secret-value", "version": 1}]});
+    for (line, body) in [
+        ("GET /schemas/ids/2", NONE),
+        ("GET /schemas/ids/2/schema?subject=mine-value", NONE),
+        ("GET /subjects/secret-value/versions/1", NONE),
+        ("GET /subjects/mine-key/versions/1", NONE),
+        ("POST /subjects/mine-value/versions", refers),
+        ("POST /subjects/secret-value/versions", avro("b")),
+        ("POST /compatibility/subjects/secret-value/versions", avro("B")),
+        ("DELETE /subjects/secret-value", NONE),
+        ("PUT /config", json!({"compatibility": "NONE"})),
+        ("PUT /mode/mine-value?force=true", json!({"mode": "IMPORT"})),
+    ] {
+        assert_eq!(server.ask_with(line, &body, &mine), error(40301), "{line}");
+    }
+    assert_eq!(server.ask_with("GET /subjects", &NONE, &mine), json!(["mine-value"]));
+    assert_eq!(server.ask_with("GET /schemas", &NONE, &mine).as_array().unwrap().len(), 1);
+    assert_eq!(server.ask_with("POST /subjects/mine-value/versions", &avro("c"), &mine)["id"], 3);
+}
+
+#[test]
+fn a_topic_takes_the_live_schemas_of_its_subject() {
+    let mut server = Server::default();
+    let file = json!({"schemaType": "PROTOBUF", "schema": "syntax = \"proto3\"; package p; message A {} message B {}"});
+    server.play(&[
+        ("POST /subjects/t-value/versions", avro("a"), id(1)),
+        ("POST /subjects/t-value/versions", avro("b"), id(2)),
+        ("DELETE /subjects/t-value/versions/2", NONE, json!(2)),
+        ("POST /subjects/R/versions", avro("c"), id(3)),
+        ("POST /subjects/t-p.B/versions", file, id(4)),
+    ]);
+    let known = |part, strategy| -> Vec<i32> {
+        (0..6).filter(|id| server.registry.knows(SchemaId::Id(*id), "t", part, strategy)).collect()
+    };
+    assert_eq!(known("value", Strategy::TopicName), [1]);
+    assert_eq!(known("key", Strategy::TopicName), [0; 0]);
+    assert_eq!(known("value", Strategy::RecordName), [3]);
+    assert_eq!(known("value", Strategy::TopicRecordName), [4]);
+}
+
+#[test]
+fn compaction_changes_no_answer_and_no_id_is_given_twice() {
+    for seed in 1..=20_u64 {
+        let mut random = seed;
+        let mut pick = |count: u64| {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (random >> 33) % count
+        };
+        let (mut server, mut given) = (Server::default(), BTreeMap::new());
+        for _ in 0..150 {
+            let (subject, hard) = (format!("s{}", pick(3)), pick(2) == 0);
+            match pick(8) {
+                0 | 1 => drop(server.ask(&format!("DELETE /subjects/{subject}?permanent={hard}"), &NONE)),
+                2 | 3 => {
+                    server.ask(
+                        &format!("DELETE /subjects/{subject}/versions/{}?permanent={hard}", pick(4) + 1),
+                        &NONE,
+                    );
+                }
+                4 => {
+                    let before = server.ask("GET /schemas?deleted=true", &NONE);
+                    server = server.compacted();
+                    assert_eq!(server.ask("GET /schemas?deleted=true", &NONE), before, "seed {seed}");
+                }
+                _ => {
+                    let schema = avro(["a", "b", "c", "d", "e", "f"][usize::try_from(pick(6)).unwrap()]);
+                    let id = server.ask(&format!("POST /subjects/{subject}/versions"), &schema)["id"]
+                        .as_i64()
+                        .unwrap();
+                    assert_eq!(*given.entry(id).or_insert_with(|| schema.clone()), schema, "seed {seed}");
+                }
+            }
+        }
+    }
+}

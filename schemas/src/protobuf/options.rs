@@ -91,6 +91,8 @@ pub const METHOD: Known = &[
     (34, "idempotency_level", Shape::Words(&["IDEMPOTENCY_UNKNOWN", "NO_SIDE_EFFECTS", "IDEMPOTENT"])),
 ];
 
+/// The only member of a map that stands for a list, which the parser would not take as an option's value.
+pub const LIST: &str = "_list_";
 /// Where the parser leaves the options of a file.
 const UNINTERPRETED: i32 = 999;
 /// Levels of braces and brackets in a value, and parts of a name.
@@ -164,7 +166,12 @@ fn read_uninterpreted(option: &Raw<'_>) -> Option<Constant> {
         5 => Constant::Word(value.bits().cast_signed().to_string()),
         6 => Constant::Word(format!("{:?}", f64::from_bits(value.bits()))),
         7 => Constant::Text(value.text()),
-        _ => Tokens(&(value.text() + " }")).parse_map("}", 0)?,
+        _ => match Tokens(&(value.text() + " }")).parse_map("}", 0)? {
+            Constant::Map(mut members) if members.len() == 1 && members.first()?.0 == LIST => {
+                members.pop()?.1
+            }
+            map => map,
+        },
     })
 }
 
@@ -227,7 +234,9 @@ impl<'a> Tokens<'a> {
                 }
                 Some(Constant::Text(String::from_utf8_lossy(&bytes).into_owned()))
             }
-            word => word.starts_with(char::is_alphanumeric).then(|| Constant::Word(word.to_owned())),
+            word => word
+                .starts_with(|first: char| first.is_alphanumeric() || first == '_')
+                .then(|| Constant::Word(word.to_owned())),
         }
     }
 }

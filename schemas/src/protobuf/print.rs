@@ -273,7 +273,16 @@ impl Printer<'_> {
         options.retain(|(name, _)| {
             self.with_extensions || !name.starts_with('(') || name.starts_with("(confluent.")
         });
-        options.iter().map(|(name, value)| format!("{name} = {}", self.print_constant(value))).collect()
+        let print = |(name, value): &(String, Constant)| match value {
+            Constant::List(items) if items.len() == 1 => {
+                format!(
+                    "{name} = [{}]",
+                    String::from_iter(items.iter().map(|item| self.print_constant(item)))
+                )
+            }
+            _ => format!("{name} = {}", self.print_constant(value)),
+        };
+        options.iter().map(print).collect()
     }
 
     /// Sorts them, names extensions in full, and makes one value of the assignments to an extension's fields.

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use prost::Message;
 
+use super::options::LIST;
 use super::raw::Raw;
 use crate::Error;
 use crate::json::blank_comments;
@@ -33,8 +34,10 @@ impl Source {
         {
             return Ok(Self { descriptor, ..Self::default() });
         }
-        let text = blank_comments(text);
-        check_size(&text)?;
+        let text = adapt_dialect(&blank_comments(text));
+        if text.matches([';', ',', '{']).count() > MAX_ELEMENTS {
+            return Err(Error(format!("it has more than {MAX_ELEMENTS} declarations and list items")));
+        }
         let mut file = protox_parse::parse("", &text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start));
             let line = before.map(|before| format!("line {}: ", before.matches('\n').count() + 1));
@@ -61,16 +64,47 @@ impl Source {
     }
 }
 
-fn check_size(text: &str) -> Result<(), Error> {
-    if text.matches([';', ',', '{']).count() > MAX_ELEMENTS {
-        return Err(Error(format!("it has more than {MAX_ELEMENTS} declarations and list items")));
-    }
-    // The parser copies the options of `extensions` for each range.
-    for statement in text.split(';') {
-        let ranges = statement.split_once('[').and_then(|(before, _)| before.split_once("extensions"));
-        if ranges.is_some_and(|(_, ranges)| ranges.matches(',').count() >= 16) {
-            return Err(Error("an \"extensions\" with options has more than 16 ranges: split it".to_owned()));
+/// Rewrites two things that the original's parser takes and ours does not. A list as an option's value is put
+/// into braces. The options of `extensions` are dropped: they mean nothing to a record, and the parser would copy
+/// them for each range.
+fn adapt_dialect(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    // For each open bracket: whether it was put into braces.
+    let mut brackets = Vec::new();
+    let (mut statement, mut last, mut quote, mut is_escaped, mut is_dropping) = (0, ' ', None, false, false);
+    for character in text.chars() {
+        let mut suffix = "";
+        match (quote, character) {
+            (Some(open), _) => {
+                quote = quote.filter(|_| character != '\n' && (is_escaped || character != open));
+                is_escaped = character == '\\' && !is_escaped;
+            }
+            (None, '"' | '\'') => quote = Some(character),
+            (None, ';' | '{' | '}') if brackets.is_empty() => statement = out.len() + 1,
+            (None, '[') => {
+                if brackets.is_empty() {
+                    is_dropping = is_extension_range(out.get(statement..).unwrap_or_default());
+                    statement = out.len();
+                }
+                brackets.push(last == '=' && !is_dropping);
+                if brackets.last() == Some(&true) {
+                    out.extend(["{", LIST, ":"]);
+                }
+            }
+            (None, ']') if brackets.pop() == Some(true) => suffix = "}",
+            _ => {}
         }
+        if !is_dropping || character == '\n' {
+            out.push(character);
+            out.push_str(suffix);
+        }
+        is_dropping &= !brackets.is_empty();
+        last = if character.is_whitespace() { last } else { character };
     }
-    Ok(())
+    out
+}
+
+fn is_extension_range(statement: &str) -> bool {
+    let mut words = statement.split_whitespace();
+    words.next() == Some("extensions") && words.next().is_some_and(|word| word.starts_with(char::is_numeric))
 }

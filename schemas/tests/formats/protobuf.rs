@@ -78,6 +78,13 @@ fn the_stored_text_is_that_of_the_original() {
 }
 
 #[test]
+fn what_only_the_parser_of_the_original_takes_is_taken() {
+    let text = "option (a) = ['= [', {b: [1]}]; message M { extensions 5 [declaration = {name: ']'}]; }";
+    let stored = "option (a) = [ '= [', { b: [ 1 ] } ]; message M { extensions 5; }";
+    assert_eq!(parse(Protobuf, text).text().split_whitespace().collect::<Vec<_>>().join(" "), quoted(stored));
+}
+
+#[test]
 fn a_descriptor_and_its_file_are_the_same_when_normalised() {
     let order = parse(Protobuf, ORDER);
     let described = parse(Protobuf, &order.formatted_text("serialized").unwrap());

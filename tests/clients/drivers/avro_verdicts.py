@@ -1,0 +1,15 @@
+"""Reads pairs of a writer's and a reader's schema, and prints for each whether Avro's own library lets them resolve."""
+
+import json
+import sys
+
+from avro.compatibility import ReaderWriterCompatibilityChecker, SchemaCompatibilityType
+from avro.schema import parse
+
+
+def reads(writer, reader):
+    result = ReaderWriterCompatibilityChecker().get_compatibility(parse(reader), parse(writer))
+    return result.compatibility is SchemaCompatibilityType.compatible
+
+
+json.dump([reads(*pair) for pair in json.load(sys.stdin)], sys.stdout)

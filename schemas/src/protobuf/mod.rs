@@ -32,7 +32,7 @@ pub struct Schema {
     types: HashMap<String, Kind>,
     /// The full names of extensions, and whether each is repeated.
     extensions: HashMap<String, bool>,
-    /// Files that `file` does not import, but whose types it may pass on with `import public`.
+    /// The files of references by their paths. `file` may pass one on with `import public`.
     others: Vec<(String, Scope)>,
 }
 

@@ -27,6 +27,7 @@ impl Schema {
             return Err(Error("only the syntaxes proto2 and proto3 are supported, no edition".to_owned()));
         }
         let package = raw.text(2).unwrap_or_default();
+        check_levels(&package)?;
         let is_proto3 = syntax.as_deref() == Some("proto3");
         let mut reader =
             FileReader { schema: self, source: &source, package: &package, is_proto3, names: HashSet::new() };
@@ -52,7 +53,7 @@ struct FileReader<'a> {
     source: &'a Source,
     package: &'a str,
     is_proto3: bool,
-    /// The full names of this file's types.
+    /// The full names of this file's types and extensions.
     names: HashSet<String>,
 }
 
@@ -65,6 +66,15 @@ fn read_name(raw: &Raw<'_>) -> Result<String, Error> {
     Ok(name)
 }
 
+/// A name is looked up in each level around it.
+fn check_levels(name: &str) -> Result<(), Error> {
+    check_name_length(name)?;
+    if name.matches('.').count() > 2 * MAX_NESTING {
+        return Err(Error(format!("the name {name} has too many parts")));
+    }
+    Ok(())
+}
+
 fn extend_path(path: &[i32], list: i32, index: i32) -> Vec<i32> {
     [path, &[list, index]].concat()
 }
@@ -72,9 +82,9 @@ fn extend_path(path: &[i32], list: i32, index: i32) -> Vec<i32> {
 impl FileReader<'_> {
     fn declare(&mut self, raw: &Raw<'_>, outer: &str) -> Result<String, Error> {
         let name = qualify(outer, &read_name(raw)?);
-        check_name_length(&name)?;
-        if name.matches('.').count() > 2 * MAX_NESTING || self.schema.types.len() > MAX_TYPES {
-            return Err(Error(format!("{name} is one type or one level too many")));
+        check_levels(&name)?;
+        if self.schema.types.len() + self.schema.extensions.len() > MAX_TYPES {
+            return Err(Error(format!("it has more than {MAX_TYPES} types and extensions")));
         }
         if !self.names.insert(name.clone()) {
             return Err(Error(format!("{name} is defined twice")));
@@ -106,7 +116,8 @@ impl FileReader<'_> {
         }
         for inner in raw.messages(extensions)? {
             let field = self.read_field(&inner, 0)?;
-            self.schema.extensions.insert(qualify(name, &field.name), field.is_repeated());
+            let full = self.declare(&inner, name)?;
+            self.schema.extensions.insert(full, field.is_repeated());
             scope.extensions.push((inner.text(2).unwrap_or_default(), field));
         }
         Ok(scope)

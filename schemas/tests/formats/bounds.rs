@@ -21,6 +21,7 @@ fn deep_schemas_work_up_to_the_limit_and_are_refused_beyond() {
         assert!(Schema::parse(format, &quoted(&nest(open, middle, close, 400)), &[]).is_err());
     }
     assert_refused(Format::Protobuf, &format!("option (a) = {};", nest("{a:", "1", "}", 5000)), "malformed");
+    assert_refused(Format::Protobuf, &format!("package {}a;", "a.".repeat(100)), "too many parts");
     parse(Format::Protobuf, &format!("option a = '{}';", "é".repeat(30_000)));
     assert_refused(Format::Protobuf, &"\u{1}é;".repeat(10_000), "line 1");
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod backup;
+mod connect;
 #[path = "../../../crds/tests/api/control_plane.rs"]
 mod control_plane;
 mod definitions;
@@ -15,6 +16,7 @@ mod paused;
 mod restore;
 mod rights;
 mod rivals;
+mod schemas;
 mod users;
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -48,6 +50,7 @@ async fn listeners_and_users() {
     world.tokens_are_reviewed_while_clients_are_service_accounts().await;
     world.without_listeners_all_is_as_before().await;
     paused::elections_go_on_and_moves_wait(&plane.client).await;
+    schemas::each_says_what_stands_in_its_way(&plane.client).await;
 }
 
 /// Seconds since 1970.

@@ -76,12 +76,12 @@ pub fn streams_member(group: &str, source: &str, changelogs: &[&str]) -> newer::
     }
 }
 
-/// The first fetch of a share session.
+/// The first fetch of a share session, each of another member: Kafka ends a session some time after its connection.
 fn share_fetch(group: &str, topics: &[Uuid]) -> newer::ShareFetchRequest {
     use newer::share_fetch_request::*;
     let topics =
         topics.iter().map(|id| FetchTopic { topic_id: *id, partitions: vec![FetchPartition::default()] });
-    let (group_id, member_id) = (Some(text(group)), Some(text("member")));
+    let (group_id, member_id) = (Some(text(group)), Some(text(&Uuid::new_v4().to_string())));
     ShareFetchRequest { group_id, member_id, max_records: 1, topics: topics.collect(), ..Default::default() }
 }
 
@@ -104,12 +104,13 @@ cases! {
     };
     ShareAcknowledge "in a group, and of a topic" => [GROUP, TOPIC], |client, topics| {
         use newer::share_acknowledge_request::*;
-        client.ask(2, &share_fetch("readers", &[]));
+        let fetch = share_fetch("readers", &[]);
+        client.ask(2, &fetch);
         let batch = AcknowledgementBatch { first_offset: 0, last_offset: 0, acknowledge_types: vec![1] };
         let partitions = vec![AcknowledgePartition { partition_index: 0, acknowledgement_batches: vec![batch] }];
         let topics = vec![AcknowledgeTopic { topic_id: topics.seen_id, partitions }];
         let mut ask = |group| {
-            let (group_id, member_id, topics) = (Some(text(group)), Some(text("member")), topics.clone());
+            let (group_id, member_id, topics) = (Some(text(group)), fetch.member_id.clone(), topics.clone());
             client.ask(2, &ShareAcknowledgeRequest { group_id, member_id, share_session_epoch: 1, is_renew_ack: false, topics })
         };
         vec![ask("hidden").error_code, ask("readers").responses[0].partitions[0].error_code]

@@ -1181,6 +1181,20 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                  milena.max.share.version:
+                    description: 'The highest level of share.version that is used: 0 switches share groups off, 1 their dead-letter topics. kafka-features.sh sets it. Default: 2.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 0 to 2'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 2
+                  milena.max.streams.version:
+                    description: 'The highest level of streams.version that is used: 0 switches Streams groups off. kafka-features.sh sets it. Default: 1.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 0 to 1'
+                      rule: int(string(self)) >= 0 && int(string(self)) <= 1
                   milena.page.changes:
                     description: 'Let people change something on the page, with the rights that they have: produce records, make and alter topics, reset groups. Without Kubernetes it is `true` while the page listens on loopback. Default: false.'
                     enum:
@@ -1752,6 +1766,17 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   unstable.api.versions.enable:
                     description: 'Offer versions of requests that Apache Kafka may still change: InitProducerId 6, which two-phase commits need. Default: false.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
+                  unstable.feature.versions.enable:
+                    description: 'Offer levels of features that Apache Kafka may still change. Without effect: no feature has such a level here. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -4467,6 +4492,23 @@ spec:
                 required:
                 - url
                 type: object
+              schemaRegistry:
+                description: With {} brokers serve a schema registry at the Service <name>-bootstrap. A change restarts them one by one.
+                properties:
+                  listener:
+                    description: 'The listener whose encryption and login alone the registry takes. Left out: those of any listener.'
+                    maxLength: 11
+                    minLength: 1
+                    type: string
+                  port:
+                    default: 8081
+                    description: Its port.
+                    format: uint16
+                    maximum: 65535.0
+                    minimum: 1024.0
+                    type: integer
+                type: object
+                x-kubernetes-map-type: atomic
               storage:
                 description: The volumes of each broker.
                 properties:
@@ -4576,6 +4618,10 @@ spec:
               rule: '!has(self.zookeeper) || !has(self.authorization)'
             - message: beside spec.zookeeper no listener can be named zookeeper or have port 2181
               rule: '!has(self.zookeeper) || !has(self.listeners) || self.listeners.all(one, one.name != ''zookeeper'' && one.port != 2181)'
+            - message: 'spec.schemaRegistry needs a port of its own: not that of a listener, nor 2181, 9091, 9092 or 9404'
+              rule: '!has(self.schemaRegistry) || !(self.schemaRegistry.port in [2181, 9091, 9092, 9404]) && (!has(self.listeners) || self.listeners.all(one, one.port != self.schemaRegistry.port))'
+            - message: spec.schemaRegistry.listener must be the name of one of spec.listeners
+              rule: '!has(self.schemaRegistry) || !has(self.schemaRegistry.listener) || has(self.listeners) && self.listeners.exists(one, one.name == self.schemaRegistry.listener)'
             - message: 'spec.restoreFrom and spec.copyOf exclude each other: the first is for a cluster that stays'
               rule: '!has(self.restoreFrom) || !has(self.copyOf)'
             - message: 'spec.restoreFrom needs spec.objectStorage with another url: a restored cluster writes to a prefix of its own'
@@ -4764,6 +4810,9 @@ spec:
                   have joined. A few move at a time.
                 format: int32
                 type: integer
+              schemaRegistryUrl:
+                description: What clients take as schema.registry.url, where spec.schemaRegistry is set.
+                type: string
               selector:
                 description: Label selector of the brokers' pods, for the scale subresource.
                 type: string

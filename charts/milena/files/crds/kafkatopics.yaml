@@ -113,6 +113,44 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: -131072 to 22'
                       rule: int(string(self)) >= -131072 && int(string(self)) <= 22
+                  confluent.key.schema.validation:
+                    description: 'Refuse records whose key does not carry the id of a schema that its subject has in the cluster''s registry. Default: false.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
+                  confluent.key.subject.name.strategy:
+                    description: 'How the subject of a key is named. Default: io.confluent.kafka.serializers.subject.TopicNameStrategy.'
+                    enum:
+                    - io.confluent.kafka.serializers.subject.TopicNameStrategy
+                    - io.confluent.kafka.serializers.subject.RecordNameStrategy
+                    - io.confluent.kafka.serializers.subject.TopicRecordNameStrategy
+                    maxLength: 32767
+                    type: string
+                  confluent.value.schema.validation:
+                    description: 'Refuse records whose value does not carry the id of a schema that its subject has in the cluster''s registry. Default: false.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
+                  confluent.value.subject.name.strategy:
+                    description: 'How the subject of a value is named. Default: io.confluent.kafka.serializers.subject.TopicNameStrategy.'
+                    enum:
+                    - io.confluent.kafka.serializers.subject.TopicNameStrategy
+                    - io.confluent.kafka.serializers.subject.RecordNameStrategy
+                    - io.confluent.kafka.serializers.subject.TopicRecordNameStrategy
+                    maxLength: 32767
+                    type: string
                   delete.retention.ms:
                     description: 'How long a compacted topic keeps the marker of a deleted key. A consumer that reads from the start within this time sees every deletion. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$

@@ -1,0 +1,216 @@
+# Generated from crds/src by `cargo run -p milena-crds --bin gen`; do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: kafkaschemas.milena.dev
+spec:
+  group: milena.dev
+  names:
+    categories:
+    - milena
+    kind: KafkaSchema
+    plural: kafkaschemas
+    shortNames:
+    - ksc
+    singular: kafkaschema
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Its KafkaCluster
+      jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - description: Its subject
+      jsonPath: .status.subject
+      name: Subject
+      type: string
+    - description: The version that was registered last
+      jsonPath: .status.version
+      name: Version
+      type: integer
+    - description: The id that records carry
+      jsonPath: .status.id
+      name: Id
+      type: integer
+    - description: Whether the registry has the schema
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - description: Why, in one word
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: 'A schema in the registry of a KafkaCluster. Each change becomes a version of its subject, unless it would break readers. The versions stay when the object is deleted: records refer to them.'
+        properties:
+          spec:
+            description: What the user wants registered.
+            properties:
+              cluster:
+                description: Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
+                maxLength: 253
+                minLength: 1
+                type: string
+              compatibility:
+                description: Which changes a subject takes.
+                enum:
+                - NONE
+                - BACKWARD
+                - BACKWARD_TRANSITIVE
+                - FORWARD
+                - FORWARD_TRANSITIVE
+                - FULL
+                - FULL_TRANSITIVE
+                type: string
+              normalize:
+                description: Whether the schema is registered in its normal form, as by serialisers with normalize.schemas=true.
+                type: boolean
+              part:
+                description: A part of a record.
+                enum:
+                - key
+                - value
+                type: string
+              references:
+                description: Schemas of other subjects that this one uses.
+                items:
+                  description: A schema that another one uses.
+                  properties:
+                    name:
+                      description: 'What the schema calls it: Avro''s full name of the type, the $ref of JSON Schema, the file that Protobuf imports.'
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    subject:
+                      description: Its subject.
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    version:
+                      description: 'Its version. Left out: the latest, so that a new version there makes one here.'
+                      format: int32
+                      minimum: 1.0
+                      type: integer
+                  required:
+                  - name
+                  - subject
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              schema:
+                description: 'The schema as text: in YAML, lines under `schema: |`.'
+                maxLength: 1000000
+                minLength: 1
+                type: string
+              subject:
+                description: 'The subject, where no topic gives it. Left out, with topic: the name of this object.'
+                maxLength: 1024
+                minLength: 1
+                type: string
+              topic:
+                description: 'Kafka''s name of the topic whose records have this schema: the subject is TOPIC-value, or TOPIC-key.'
+                maxLength: 249
+                minLength: 1
+                pattern: ^[a-zA-Z0-9._-]+$
+                type: string
+              type:
+                default: AVRO
+                description: The language of the schema.
+                enum:
+                - AVRO
+                - JSON
+                - PROTOBUF
+                type: string
+            required:
+            - cluster
+            - schema
+            type: object
+            x-kubernetes-validations:
+            - message: 'spec.subject and spec.topic exclude each other: a topic gives the subject TOPIC-value or TOPIC-key'
+              rule: '!has(self.subject) || !has(self.topic)'
+            - message: spec.part needs spec.topic
+              rule: '!has(self.part) || has(self.topic)'
+          status:
+            description: What the registry has of a KafkaSchema.
+            properties:
+              compatibility:
+                description: Which changes a subject takes.
+                enum:
+                - NONE
+                - BACKWARD
+                - BACKWARD_TRANSITIVE
+                - FORWARD
+                - FORWARD_TRANSITIVE
+                - FULL
+                - FULL_TRANSITIVE
+                type: string
+              conditions:
+                description: Conditions; the one of type Ready says whether the registry has the schema, and if not why it was refused.
+                items:
+                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              id:
+                description: Its id, which records carry.
+                format: int32
+                type: integer
+              observedGeneration:
+                description: The generation of the spec that this status speaks of.
+                format: int64
+                type: integer
+              subject:
+                description: The subject.
+                type: string
+              version:
+                description: The version that was registered last; it stays where a change is refused.
+                format: int32
+                type: integer
+            type: object
+        required:
+        - spec
+        title: KafkaSchema
+        type: object
+    selectableFields:
+    - jsonPath: .spec.cluster
+    served: true
+    storage: true
+    subresources:
+      status: {}

@@ -127,7 +127,8 @@ fn booleans(setting: &Setting) -> Vec<Value> {
 
 /// A whole number, as a number or as text. CEL reads both alike, and says what is allowed in our words.
 fn integer(setting: &Setting, range: Range) -> Value {
-    let number = "int(string(self))";
+    // Not by way of string(): the API server estimates that for 3 MB, and refuses a definition with so many of them.
+    let number = "int(self)";
     let (rule, message) = match (setting.effect, setting.default) {
         (Effect::DefaultOnly(why), Some(default)) => (format!("{number} == {default}"), why.to_owned()),
         _ => (bounds(number, range), format!("allowed: {}", range.describe())),

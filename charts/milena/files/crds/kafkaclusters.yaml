@@ -169,21 +169,21 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   compression.gzip.level:
                     description: 'The default of compression.gzip.level for topics that do not set it. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: -1 to 9, not 0'
-                      rule: int(string(self)) >= -1 && int(string(self)) <= 9 && int(string(self)) != 0
+                      rule: int(self) >= -1 && int(self) <= 9 && int(self) != 0
                   compression.lz4.level:
                     description: 'The default of compression.lz4.level for topics that do not set it. Default: 9.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1 to 17'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 17
+                      rule: int(self) >= 1 && int(self) <= 17
                   compression.type:
                     description: 'The default of compression.type for topics that do not set it. Default: producer.'
                     enum:
@@ -201,14 +201,14 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: -131072 to 22'
-                      rule: int(string(self)) >= -131072 && int(string(self)) <= 22
+                      rule: int(self) >= -131072 && int(self) <= 22
                   connection.failed.authentication.delay.ms:
                     description: 'A login that has failed is answered after this long. Default: 100.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   connections.max.idle.ms:
                     description: 'A connection without a request for this long is closed. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -219,7 +219,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   controlled.shutdown.enable:
                     description: 'Move leadership away before a broker stops. Restricted: brokers always do; leave it out. Default: true.'
                     enum:
@@ -235,7 +235,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   delete.topic.enable:
                     description: 'Let Kafka clients delete topics. Default: true.'
                     enum:
@@ -268,28 +268,28 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1024, at most 2147483647'
-                      rule: int(string(self)) >= 1024 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1024 && int(self) <= 2147483647
                   fetch.purgatory.purge.interval.requests:
                     description: 'When waiting fetches are purged. Without effect: waiting requests need no purging. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   follower.replication.throttled.rate:
                     description: 'Most bytes a second that a broker takes as a follower that is not in sync, of replicas which topics name in follower.replication.throttled.replicas. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   group.consumer.assignment.interval.ms:
                     description: 'Partitions of a group of the consumer protocol are shared out again only so long after the last time. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.consumer.assignor.offload.enable:
                     description: 'Whether partitions are shared out in a thread of its own. Without effect: assignors always run in a thread of their own. Default: true.'
                     enum:
@@ -312,35 +312,35 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.max.assignment.interval.ms:
                     description: 'Longest consumer.assignment.interval.ms that a group may have. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.consumer.max.heartbeat.interval.ms:
                     description: 'Longest consumer.heartbeat.interval.ms that a group may have. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.max.session.timeout.ms:
                     description: 'Longest consumer.session.timeout.ms that a group may have. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.max.size:
                     description: 'Most members of a group of the consumer protocol. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.migration.policy:
                     description: 'Whether groups at work go over to the consumer protocol with the first member that speaks it, and back with the last. Default: bidirectional.'
                     enum:
@@ -356,98 +356,98 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.consumer.min.heartbeat.interval.ms:
                     description: 'Shortest consumer.heartbeat.interval.ms that a group may have. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.min.session.timeout.ms:
                     description: 'Shortest consumer.session.timeout.ms that a group may have. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.regex.refresh.interval.ms:
                     description: 'How often topics are looked through for regular expressions that members subscribe to, though there are no new ones. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 10000, at most 2147483647'
-                      rule: int(string(self)) >= 10000 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 10000 && int(self) <= 2147483647
                   group.consumer.session.timeout.ms:
                     description: 'A member of the consumer protocol that is not heard of for this long is given up. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.coordinator.append.linger.ms:
                     description: 'How long the coordinator collects records for one write. Without effect: a coordinator writes what has come together at once. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1, at most 2147483647'
-                      rule: int(string(self)) >= -1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -1 && int(self) <= 2147483647
                   group.coordinator.background.threads:
                     description: 'Threads for assignors and regular expressions. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.coordinator.cached.buffer.max.bytes:
                     description: 'Largest buffer that the coordinator keeps. Without effect: buffers size themselves. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 524288, at most 2147483647'
-                      rule: int(string(self)) >= 524288 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 524288 && int(self) <= 2147483647
                   group.coordinator.threads:
                     description: 'Threads of the group coordinator. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 4.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.initial.rebalance.delay.ms:
                     description: 'How long an empty group waits for more members before its first assignment. Default: 3000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.max.session.timeout.ms:
                     description: 'Longest session that a group member may ask for. Default: 1800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.max.size:
                     description: 'Most members of a group. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.min.session.timeout.ms:
                     description: 'Shortest session that a group member may ask for. Default: 6000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.share.assignment.interval.ms:
                     description: 'The default of share.assignment.interval.ms for groups that do not set it. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.share.assignor.offload.enable:
                     description: 'The default of share.assignor.offload.enable for groups that do not set it. Without effect: the coordinator chooses where an assignor runs. Default: true.'
                     enum:
@@ -470,154 +470,154 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 2 to 10'
-                      rule: int(string(self)) >= 2 && int(string(self)) <= 10
+                      rule: int(self) >= 2 && int(self) <= 10
                   group.share.heartbeat.interval.ms:
                     description: 'The default of share.heartbeat.interval.ms for groups that do not set it. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.initialize.retry.interval.ms:
                     description: 'After this long a share group''s coordinator asks again for a partition''s state to be made. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.max.assignment.interval.ms:
                     description: 'Greatest share.assignment.interval.ms that a group may have. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.share.max.delivery.count.limit:
                     description: 'Greatest share.delivery.count.limit that a group may have. Default: 10.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 5 to 25'
-                      rule: int(string(self)) >= 5 && int(string(self)) <= 25
+                      rule: int(self) >= 5 && int(self) <= 25
                   group.share.max.heartbeat.interval.ms:
                     description: 'Greatest share.heartbeat.interval.ms that a group may have. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.max.partition.max.record.locks:
                     description: 'Greatest share.partition.max.record.locks that a group may have. Default: 4000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 2000 to 10000'
-                      rule: int(string(self)) >= 2000 && int(string(self)) <= 10000
+                      rule: int(self) >= 2000 && int(self) <= 10000
                   group.share.max.record.lock.duration.ms:
                     description: 'Greatest share.record.lock.duration.ms that a group may have. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 30000 to 3600000'
-                      rule: int(string(self)) >= 30000 && int(string(self)) <= 3600000
+                      rule: int(self) >= 30000 && int(self) <= 3600000
                   group.share.max.session.timeout.ms:
                     description: 'Greatest share.session.timeout.ms that a group may have. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.max.share.sessions:
                     description: 'Most share sessions that one broker keeps: one for each share consumer that fetches from it. Default: 2000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.max.size:
                     description: 'Most members of a share group. Default: 200.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1 to 1000'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 1000
+                      rule: int(self) >= 1 && int(self) <= 1000
                   group.share.min.assignment.interval.ms:
                     description: 'Least share.assignment.interval.ms that a group may have. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.share.min.delivery.count.limit:
                     description: 'Least share.delivery.count.limit that a group may have. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 2 to 5'
-                      rule: int(string(self)) >= 2 && int(string(self)) <= 5
+                      rule: int(self) >= 2 && int(self) <= 5
                   group.share.min.heartbeat.interval.ms:
                     description: 'Least share.heartbeat.interval.ms that a group may have. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.min.partition.max.record.locks:
                     description: 'Least share.partition.max.record.locks that a group may have. Default: 100.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 100 to 2000'
-                      rule: int(string(self)) >= 100 && int(string(self)) <= 2000
+                      rule: int(self) >= 100 && int(self) <= 2000
                   group.share.min.record.lock.duration.ms:
                     description: 'Least share.record.lock.duration.ms that a group may have. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1000 to 30000'
-                      rule: int(string(self)) >= 1000 && int(string(self)) <= 30000
+                      rule: int(self) >= 1000 && int(self) <= 30000
                   group.share.min.session.timeout.ms:
                     description: 'Least share.session.timeout.ms that a group may have. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.partition.max.record.locks:
                     description: 'The default of share.partition.max.record.locks for groups that do not set it. Default: 2000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 100 to 10000'
-                      rule: int(string(self)) >= 100 && int(string(self)) <= 10000
+                      rule: int(self) >= 100 && int(self) <= 10000
                   group.share.record.lock.duration.ms:
                     description: 'The default of share.record.lock.duration.ms for groups that do not set it. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1000 to 3600000'
-                      rule: int(string(self)) >= 1000 && int(string(self)) <= 3600000
+                      rule: int(self) >= 1000 && int(self) <= 3600000
                   group.share.session.timeout.ms:
                     description: 'The default of share.session.timeout.ms for groups that do not set it. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.acceptable.recovery.lag:
                     description: 'The default of streams.acceptable.recovery.lag for groups that do not set it. Default: 10000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   group.streams.assignment.interval.ms:
                     description: 'The default of streams.assignment.interval.ms for groups that do not set it. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.assignor.offload.enable:
                     description: 'The default of streams.assignor.offload.enable for groups that do not set it. Without effect: the coordinator chooses where an assignor runs. Default: true.'
                     enum:
@@ -640,98 +640,98 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.initial.rebalance.delay.ms:
                     description: 'The default of streams.initial.rebalance.delay.ms for groups that do not set it. Default: 3000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.max.assignment.interval.ms:
                     description: 'Greatest streams.assignment.interval.ms that a group may have. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.max.heartbeat.interval.ms:
                     description: 'Greatest streams.heartbeat.interval.ms that a group may have. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.max.session.timeout.ms:
                     description: 'Greatest streams.session.timeout.ms that a group may have. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.max.size:
                     description: 'Most members of a Streams group. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.max.standby.replicas:
                     description: 'Greatest streams.num.standby.replicas that a group may have. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.max.warmup.replicas:
                     description: 'Greatest streams.num.warmup.replicas that a group may have. Default: 20.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.min.assignment.interval.ms:
                     description: 'Least streams.assignment.interval.ms that a group may have. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.min.heartbeat.interval.ms:
                     description: 'Least streams.heartbeat.interval.ms that a group may have. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.min.session.timeout.ms:
                     description: 'Least streams.session.timeout.ms that a group may have. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.min.task.offset.interval.ms:
                     description: 'Least streams.task.offset.interval.ms that a group may have. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.num.standby.replicas:
                     description: 'The default of streams.num.standby.replicas for groups that do not set it. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.num.warmup.replicas:
                     description: 'The default of streams.num.warmup.replicas for groups that do not set it. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.rack.aware.assignment.tags:
                     description: The default of streams.rack.aware.assignment.tags for groups that do not set it.
                     maxLength: 32767
@@ -742,14 +742,14 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.task.offset.interval.ms:
                     description: 'The default of streams.task.offset.interval.ms for groups that do not set it. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.topology.description.plugin.class:
                     description: With Kafka's plugin named here, coordinators keep the descriptions of Streams topologies in memory.
                     enum:
@@ -763,35 +763,35 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   leader.replication.throttled.rate:
                     description: 'Most bytes a second that a broker sends to followers that are not in sync, of replicas which topics name in leader.replication.throttled.replicas. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.cleaner.backoff.ms:
                     description: 'Pause of the cleaner when nothing needs compaction; it looks once a second at most. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.cleaner.dedupe.buffer.size:
                     description: 'Memory of the cleaner''s threads for keys, 24 bytes each. A log with more new keys is compacted in several passes. Default: 134217728.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.cleaner.delete.retention.ms:
                     description: 'The default of delete.retention.ms for topics that do not set it. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.cleaner.enable:
                     description: 'Compact the topics whose cleanup.policy says so. Default: true.'
                     enum:
@@ -822,7 +822,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   log.cleaner.io.max.bytes.per.second:
                     description: 'Most bytes a second that the cleaner''s threads read and write, together and on average. Default: 1.7976931348623157E308.'
                     maxItems: 0
@@ -842,7 +842,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   log.cleaner.min.cleanable.ratio:
                     description: 'The default of min.cleanable.dirty.ratio for topics that do not set it. Default: 0.5.'
                     maxItems: 0
@@ -862,14 +862,14 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.cleaner.threads:
                     description: 'How many logs are compacted at a time. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   log.cleanup.policy:
                     description: 'The default of cleanup.policy for topics that do not set it. Default: delete.'
                     maxLength: 32767
@@ -881,84 +881,84 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
-                      rule: int(string(self)) >= -1
+                      rule: int(self) >= -1
                   log.flush.interval.messages:
                     description: 'The default of flush.messages for topics that do not set it. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   log.flush.interval.ms:
                     description: The default of flush.ms for topics that do not set it.
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.flush.offset.checkpoint.interval.ms:
                     description: 'How often the recovery points are written down. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   log.flush.scheduler.interval.ms:
                     description: 'How often logs are looked at for flush.ms, which takes its default from here too. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.flush.start.offset.checkpoint.interval.ms:
                     description: 'How often the log start offsets are written down. Without effect: log start offsets are written down together with the recovery points. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   log.index.interval.bytes:
                     description: 'The default of index.interval.bytes for topics that do not set it. Default: 4096.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   log.index.size.max.bytes:
                     description: 'The default of segment.index.bytes for topics that do not set it. Default: 10485760.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 4, at most 2147483647'
-                      rule: int(string(self)) >= 4 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 4 && int(self) <= 2147483647
                   log.local.retention.bytes:
                     description: 'The default of local.retention.bytes for topics that do not set it. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2'
-                      rule: int(string(self)) >= -2
+                      rule: int(self) >= -2
                   log.local.retention.ms:
                     description: 'The default of local.retention.ms for topics that do not set it. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2'
-                      rule: int(string(self)) >= -2
+                      rule: int(self) >= -2
                   log.message.timestamp.after.max.ms:
                     description: 'The default of message.timestamp.after.max.ms for topics that do not set it. Default: 3600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.message.timestamp.before.max.ms:
                     description: 'The default of message.timestamp.before.max.ms for topics that do not set it. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.message.timestamp.type:
                     description: 'The default of message.timestamp.type for topics that do not set it. Default: CreateTime.'
                     enum:
@@ -983,14 +983,14 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
-                      rule: int(string(self)) >= -1
+                      rule: int(self) >= -1
                   log.remote.copy.lag.ms:
                     description: 'The default of remote.copy.lag.ms for topics that do not set it. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
-                      rule: int(string(self)) >= -1
+                      rule: int(self) >= -1
                   log.remote.storage.enable:
                     description: 'The default of remote.storage.enable for topics that do not set it. Default: false.'
                     enum:
@@ -1012,189 +1012,189 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   log.retention.hours:
                     description: 'The default of retention.ms, in hours, where neither minutes nor milliseconds are set. Default: 168.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   log.retention.minutes:
                     description: The default of retention.ms, in minutes, where milliseconds are not set.
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   log.retention.ms:
                     description: The default of retention.ms for topics that do not set it.
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
-                      rule: int(string(self)) >= -1
+                      rule: int(self) >= -1
                   log.roll.hours:
                     description: 'The default of segment.ms, in hours, where milliseconds are not set. Default: 168.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   log.roll.jitter.hours:
                     description: 'The default of segment.jitter.ms, in hours, where milliseconds are not set. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   log.roll.jitter.ms:
                     description: The default of segment.jitter.ms for topics that do not set it.
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   log.roll.ms:
                     description: The default of segment.ms for topics that do not set it.
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   log.segment.bytes:
                     description: 'The default of segment.bytes for topics that do not set it. Default: 1073741824.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1048576, at most 2147483647'
-                      rule: int(string(self)) >= 1048576 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1048576 && int(self) <= 2147483647
                   log.segment.delete.delay.ms:
                     description: 'The default of file.delete.delay.ms for topics that do not set it. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   max.connection.creation.rate:
                     description: 'Most new connections a second to one broker. Without effect: max.connections and max.connections.per.ip alone are looked at. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   max.connections:
                     description: 'Most connections to one broker. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   max.connections.per.ip:
                     description: 'Most connections to one broker from one address. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   max.decompressed.message.bytes:
                     description: 'The default of max.decompressed.message.bytes for topics that do not set it. Default: 2147483639.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1 to 2147483639'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483639
+                      rule: int(self) >= 1 && int(self) <= 2147483639
                   max.incremental.fetch.session.cache.slots:
                     description: 'Most fetch sessions that one broker keeps; consumers beyond it send full requests. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   max.request.partition.size.limit:
                     description: 'Most partitions in one answer to DescribeTopicPartitions. Without effect: an answer has room for every partition of the topics that it is about. Default: 2000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   message.max.bytes:
                     description: 'The default of max.message.bytes for topics that do not set it. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   milena.backup.interval.ms:
                     description: 'How often topics, settings, rights and groups'' offsets are written to the bucket, as a moment to restore. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 100'
-                      rule: int(string(self)) >= 100
+                      rule: int(self) >= 100
                   milena.backup.retention.ms:
                     description: 'How long one moment of each hour is kept. Those of the last hour are all kept. Default: 604800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   milena.deleted.topics.retention.ms:
                     description: 'How long a topic that was deleted through Kubernetes can be brought back; 0: it goes at once. Its logs go earlier where a disk needs the room. What Kafka clients delete goes at once. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   milena.fetch.session.cache.partitions:
                     description: 'Most partitions of all fetch sessions that one broker keeps, about 200 bytes each; consumers beyond it send full requests. Default: 1000000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   milena.fetch.tail.bytes:
                     description: 'Memory for what was appended last. Without effect: consumers at the ends of logs read the page cache. Default: 4194304.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   milena.log.writeback.inflight.bytes:
                     description: 'Appended records go to the disk early and steadily, so many bytes at a time: the more, the faster, and the longer others wait for the disk; 0 leaves it to the kernel when they go. Default: 1048576.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   milena.login.max.connections:
                     description: 'Most connections to one broker whose clients have not logged in yet. One more closes the oldest of them. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   milena.login.timeout.ms:
                     description: 'A connection is closed whose client has not logged in within this time. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   milena.max.share.version:
                     description: 'The highest level of share.version that is used: 0 switches share groups off, 1 their dead-letter topics. kafka-features.sh sets it. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 0 to 2'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2
+                      rule: int(self) >= 0 && int(self) <= 2
                   milena.max.streams.version:
                     description: 'The highest level of streams.version that is used: 0 switches Streams groups off. kafka-features.sh sets it. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 0 to 1'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 1
+                      rule: int(self) >= 0 && int(self) <= 1
                   milena.page.changes:
                     description: 'Let people change something on the page, with the rights that they have: produce records, make and alter topics, reset groups. Without Kubernetes it is `true` while the page listens on loopback. Default: false.'
                     enum:
@@ -1216,245 +1216,245 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   milena.queued.max.unsent.bytes:
                     description: 'What the system takes of the answers of all connections before it can send them: a new connection gets no more of it than an equal part, and no less than 16 KiB (see milena.socket.unsent.bytes). Default: 67108864.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   milena.reassignment.max.bytes.per.second:
                     description: 'What one broker sends at most to replicas that copy a whole log, because partitions move or a broker began on an empty disk. What producers write meanwhile is sent on top, so that each catches up. Moves by hand may have a limit of their own (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   milena.remote.delete.delay.ms:
                     description: 'How long an object stays in the bucket after its manifest has ceased to name it. Default: 3600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   milena.remote.segment.ms:
                     description: 'A segment of a tiered topic is closed so long after its first record, so that the bucket is never far behind. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   milena.replica.silence.max.ms:
                     description: 'A follower of which its leader has heard nothing for this long, and that is behind for as long, leaves the ISR where min.insync.replicas others are left; otherwise replica.lag.time.max.ms counts. Default: 4000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 500'
-                      rule: int(string(self)) >= 500
+                      rule: int(self) >= 500
                   milena.request.progress.ms:
                     description: 'A request that has begun to arrive is given up, and its connection closed, where less than 64 KiB of it (or its rest) come in so long: it holds memory that others wait for. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   milena.socket.unsent.bytes:
                     description: 'Most bytes that the system takes of a connection''s answers before it can send them; 0: as many as it likes, which is some megabytes for each client that reads slowly. All connections together: milena.queued.max.unsent.bytes. Default: 262144.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   min.insync.replicas:
                     description: 'The default of min.insync.replicas for topics that do not set it. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   num.io.threads:
                     description: 'Threads for requests. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 8.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   num.network.threads:
                     description: 'Threads for connections. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   num.partitions:
                     description: 'Partitions of topics that are made without a number of partitions. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   num.recovery.threads.per.data.dir:
                     description: 'Threads that open logs at the start. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   num.replica.fetchers:
                     description: 'Fetchers of a follower for each leader. Without effect: each pair of brokers has one connection, on which records are sent as they come. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   offset.metadata.max.bytes:
                     description: 'Longest text that a consumer may store with an offset. Default: 4096.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   offsets.commit.timeout.ms:
                     description: 'How long a commit of offsets waits to be replicated. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.load.buffer.size:
                     description: 'Bytes that are read at once when the offsets of groups are loaded. Without effect: buffers size themselves. Default: 5242880.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.retention.check.interval.ms:
                     description: 'How often forgotten offsets are looked for. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   offsets.retention.minutes:
                     description: 'How long offsets are kept after a group became empty. Default: 10080.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.topic.num.partitions:
                     description: 'Partitions of __consumer_offsets when it is made; not to be changed later. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.topic.replication.factor:
                     description: 'Replicas of __consumer_offsets when it is made. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 32767'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 32767
+                      rule: int(self) >= 1 && int(self) <= 32767
                   offsets.topic.segment.bytes:
                     description: 'segment.bytes of __consumer_offsets when it is made. Default: 104857600.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   producer.id.expiration.check.interval.ms:
                     description: 'How often idempotent producers to forget are looked for. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   producer.id.expiration.ms:
                     description: 'An idempotent producer that sent nothing for this long is forgotten. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   producer.purgatory.purge.interval.requests:
                     description: 'When waiting writes are purged. Without effect: waiting requests need no purging. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   queued.max.request.bytes:
                     description: 'Most bytes of requests in hand in one broker; -1 is a quarter of the memory that it may use. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
-                      rule: int(string(self)) >= -1
+                      rule: int(self) >= -1
                   queued.max.requests:
                     description: 'Most requests that wait for a thread. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 500.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   remote.fetch.max.wait.ms:
                     description: 'How long a fetch waits for records from the bucket. Default: 500.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   remote.list.offsets.request.timeout.ms:
                     description: 'How long a search by time waits for the bucket. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   remote.log.index.file.cache.total.size.bytes:
                     description: 'Most bytes of indexes and records from the bucket that a broker keeps on its disk. Default: 1073741824.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   remote.log.manager.copier.thread.pool.size:
                     description: 'Most segments that a broker copies at a time. Default: 10.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   remote.log.manager.copy.max.bytes.per.second:
                     description: 'Most bytes a second that a broker copies to the bucket. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   remote.log.manager.fetch.max.bytes.per.second:
                     description: 'Most bytes a second that a broker reads from the bucket for consumers. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   remote.log.manager.task.interval.ms:
                     description: 'How often segments to copy or delete are looked for. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   remote.log.reader.threads:
                     description: 'Most reads from the bucket that a broker has under way. Default: 10.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   remote.log.storage.system.enable:
                     description: 'Whether there is tiered storage. Without effect: spec.objectStorage, or --object-storage, switches it on. Default: false.'
                     enum:
@@ -1472,35 +1472,35 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   replica.fetch.max.bytes:
                     description: 'Most bytes of one partition that a follower fetches at once. Default: 1048576.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   replica.fetch.min.bytes:
                     description: 'Least bytes that a follower''s fetch waits for. Without effect: each pair of brokers has one connection, on which records are sent as they come. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   replica.fetch.response.max.bytes:
                     description: 'Most bytes that a follower fetches at once. Default: 10485760.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   replica.fetch.wait.max.ms:
                     description: 'How long a follower''s fetch waits. Without effect: each pair of brokers has one connection, on which records are sent as they come. Default: 500.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   replica.lag.time.max.ms:
                     description: 'A follower that has not caught up for this long leaves the ISR. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -1518,7 +1518,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   sasl.kerberos.min.time.before.relogin:
                     description: 'Pause between two logins by Kerberos. Without effect: there is no Kerberos. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -1555,7 +1555,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   security.inter.broker.protocol:
                     description: 'How records go from broker to broker: in plain text, or encrypted. Left out: encrypted where a listener for clients is. Brokers prove their identity to each other with either.'
                     enum:
@@ -1569,133 +1569,133 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1, at most 2147483647'
-                      rule: int(string(self)) >= -1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -1 && int(self) <= 2147483647
                   share.coordinator.cached.buffer.max.bytes:
                     description: 'Largest buffer that the coordinator keeps. Without effect: buffers size themselves. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 524288, at most 2147483647'
-                      rule: int(string(self)) >= 524288 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 524288 && int(self) <= 2147483647
                   share.coordinator.cold.partition.snapshot.interval.ms:
                     description: 'How often the state of idle share partitions is written again, so that old records can go. Default: 300000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.load.buffer.size:
                     description: 'Bytes that are read at once when share state is loaded. Without effect: buffers size themselves. Default: 5242880.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.snapshot.update.records.per.snapshot:
                     description: 'After so many changes a share partition''s whole state is written. Default: 500.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 0 to 500'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 500
+                      rule: int(self) >= 0 && int(self) <= 500
                   share.coordinator.state.topic.compression.codec:
                     description: 'Codec of __share_group_state. Without effect: the records of coordinators are not compressed. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   share.coordinator.state.topic.min.isr:
                     description: 'min.insync.replicas of __share_group_state when it is made. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 32767'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 32767
+                      rule: int(self) >= 1 && int(self) <= 32767
                   share.coordinator.state.topic.num.partitions:
                     description: 'Partitions of __share_group_state when it is made; not to be changed later. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.state.topic.prune.interval.ms:
                     description: 'How often records of __share_group_state that nothing needs are deleted. Default: 300000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.state.topic.replication.factor:
                     description: 'Replicas of __share_group_state when it is made. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 32767'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 32767
+                      rule: int(self) >= 1 && int(self) <= 32767
                   share.coordinator.state.topic.segment.bytes:
                     description: 'segment.bytes of __share_group_state when it is made. Default: 104857600.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.threads:
                     description: 'Threads of the share coordinator. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.write.timeout.ms:
                     description: 'How long a change of share state waits to be replicated. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   share.fetch.purgatory.purge.interval.requests:
                     description: 'When waiting share fetches are purged. Without effect: waiting requests need no purging. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
-                      rule: int(string(self)) >= -2147483648 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   socket.listen.backlog.size:
                     description: 'Connections that the system holds before they are accepted. Without effect: the size that the operating system chooses is used. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   socket.receive.buffer.bytes:
                     description: 'The system''s receive buffer of a connection; -1 is what the system chooses, which grows with the connection. Connections to come have it. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1, at most 2147483647'
-                      rule: int(string(self)) >= -1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -1 && int(self) <= 2147483647
                   socket.request.max.bytes:
                     description: 'Largest request that is read. Default: 104857600.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   socket.send.buffer.bytes:
                     description: 'The system''s send buffer of a connection; -1 is what the system chooses, which grows with the connection. Connections to come have it. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1, at most 2147483647'
-                      rule: int(string(self)) >= -1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= -1 && int(self) <= 2147483647
                   transaction.max.timeout.ms:
                     description: 'Longest time that a transaction may ask for. Default: 900000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.partition.verification.enable:
                     description: 'Check that a partition belongs to the transaction in which it is written to. Default: true.'
                     enum:
@@ -1713,28 +1713,28 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.state.log.num.partitions:
                     description: 'Partitions of __transaction_state when it is made. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.state.log.replication.factor:
                     description: 'Replicas of __transaction_state when it is made. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 32767'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 32767
+                      rule: int(self) >= 1 && int(self) <= 32767
                   transaction.state.log.segment.bytes:
                     description: 'segment.bytes of __transaction_state when it is made. Default: 104857600.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.two.phase.commit.enable:
                     description: 'Let producers leave it to a coordinator of their own when their transactions end: those have no time limit (KIP-939). Default: false.'
                     enum:
@@ -1752,7 +1752,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   unclean.leader.election.enable:
                     description: 'The default of unclean.leader.election.enable for topics that do not set it. Default: false.'
                     enum:

@@ -87,14 +87,14 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: -1 to 9, not 0'
-                      rule: int(string(self)) >= -1 && int(string(self)) <= 9 && int(string(self)) != 0
+                      rule: int(self) >= -1 && int(self) <= 9 && int(self) != 0
                   compression.lz4.level:
                     description: 'Level of lz4 where compression.type is lz4. Default: 9.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1 to 17'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 17
+                      rule: int(self) >= 1 && int(self) <= 17
                   compression.type:
                     description: 'How records are compressed on disk. `producer` keeps what the producer sent, which costs least. Default: producer.'
                     enum:
@@ -112,7 +112,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: -131072 to 22'
-                      rule: int(string(self)) >= -131072 && int(string(self)) <= 22
+                      rule: int(self) >= -131072 && int(self) <= 22
                   confluent.key.schema.validation:
                     description: 'Refuse records whose key does not carry the id of a schema that its subject has in the cluster''s registry. Default: false.'
                     enum:
@@ -157,7 +157,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   errors.deadletterqueue.group.enable:
                     description: 'Let share groups use this topic as their dead-letter topic. Default: false.'
                     enum:
@@ -175,21 +175,21 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   flush.messages:
                     description: 'Sync to disk after this many records. By default the operating system decides; 1 syncs every write. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   flush.ms:
                     description: 'Sync to disk what is unsynced for this long. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   follower.replication.throttled.replicas:
                     description: Replicas whose fetching is throttled, as partition:broker; * is all.
                     maxLength: 32767
@@ -201,7 +201,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   leader.replication.throttled.replicas:
                     description: Replicas whose sending is throttled, as partition:broker; * is all.
                     maxLength: 32767
@@ -213,49 +213,49 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2'
-                      rule: int(string(self)) >= -2
+                      rule: int(self) >= -2
                   local.retention.ms:
                     description: 'Time that a tiered topic keeps on the broker; -2 stands for retention.ms. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2'
-                      rule: int(string(self)) >= -2
+                      rule: int(self) >= -2
                   max.compaction.lag.ms:
                     description: 'A record is compacted at the latest after this time. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   max.decompressed.message.bytes:
                     description: 'Largest record that is taken in a compressed batch, in bytes after decompression. Default: 2147483639.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1 to 2147483639'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483639
+                      rule: int(self) >= 1 && int(self) <= 2147483639
                   max.message.bytes:
                     description: 'Largest batch of records that is taken, after compression, with its header. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
-                      rule: int(string(self)) >= 0 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 0 && int(self) <= 2147483647
                   message.timestamp.after.max.ms:
                     description: 'How far the time of a record may be ahead of the broker''s clock, where the producer gives the time. Default: 3600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   message.timestamp.before.max.ms:
                     description: 'How far the time of a record may be behind the broker''s clock, where the producer gives the time. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   message.timestamp.type:
                     description: 'Whose time a record carries: the producer''s (`CreateTime`) or the broker''s at the append (`LogAppendTime`). Default: CreateTime.'
                     enum:
@@ -282,14 +282,14 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   min.insync.replicas:
                     description: 'How many replicas must have a record before a producer with acks=all hears that it is safe. With fewer in sync such writes are refused. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
-                      rule: int(string(self)) >= 1 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1 && int(self) <= 2147483647
                   preallocate:
                     description: 'Take all of a segment''s space on disk with its first records, rather than bit by bit as it grows. What is not used is given back when the segment is complete. Default: false.'
                     enum:
@@ -307,14 +307,14 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
-                      rule: int(string(self)) >= -1
+                      rule: int(self) >= -1
                   remote.copy.lag.ms:
                     description: 'A closed segment goes to the bucket once its last record is so old, or by remote.copy.lag.bytes; -1 stands for local.retention.ms. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
-                      rule: int(string(self)) >= -1
+                      rule: int(self) >= -1
                   remote.log.copy.disable:
                     description: 'Copy nothing more to the bucket; what is there is still read. Default: false.'
                     enum:
@@ -358,35 +358,35 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
-                      rule: int(string(self)) >= -1
+                      rule: int(self) >= -1
                   segment.bytes:
                     description: 'Size of a segment''s file. Retention drops whole segments, so smaller ones follow it more closely. Default: 1073741824.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1048576, at most 2147483647'
-                      rule: int(string(self)) >= 1048576 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 1048576 && int(self) <= 2147483647
                   segment.index.bytes:
                     description: 'Largest index of a segment; a full index begins a new segment. Default: 10485760.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 4, at most 2147483647'
-                      rule: int(string(self)) >= 4 && int(string(self)) <= 2147483647
+                      rule: int(self) >= 4 && int(self) <= 2147483647
                   segment.jitter.ms:
                     description: 'Up to this much is taken off segment.ms at random, so that segments of many partitions do not end together. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
-                      rule: int(string(self)) >= 0
+                      rule: int(self) >= 0
                   segment.ms:
                     description: 'After this time a new segment begins even if the last is not full. Default: 604800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
-                      rule: int(string(self)) >= 1
+                      rule: int(self) >= 1
                   unclean.leader.election.enable:
                     description: 'Let a replica lead that may lack acknowledged records, when no other is left. Each such election is reported. Default: false.'
                     enum:

@@ -105,7 +105,7 @@ fn errors_name_file_line_field_and_what_is_allowed() {
     let wrong = error(&TOPIC.replace("retention.ms: 604800000", "retention.ms: soon"));
     assert!(wrong.starts_with("topic.yaml:7: spec.config.retention.ms: "), "{wrong}");
     let wrong = error(&format!("{CLUSTER}---\n{}", TOPIC.replace("kind: KafkaTopic", "kind: Topic")));
-    let kinds = "KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, Secret";
+    let kinds = "KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, KafkaSchema, Secret";
     assert_eq!(wrong, format!("topic.yaml:10: kind: 'Topic' is not taken here; allowed: {kinds}"));
     let wrong = error(&TOPIC.replace("  partitions: 3", "  partition: 3"));
     assert!(wrong.starts_with("topic.yaml:6: spec.partition: there is no such field; allowed: "), "{wrong}");

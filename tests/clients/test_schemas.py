@@ -77,7 +77,7 @@ def framed(schema_id):
 @pytest.fixture(scope="module")
 def shared():
     registry = Registry()
-    broker = Broker(arguments=registry.arguments)
+    broker = Broker(config={"transaction.state.log.num.partitions": 1}, arguments=registry.arguments)
     broker.start()
     yield broker, registry
     clients.BY_NAME["confluent-kafka 2.16.1"].close(broker.bootstrap)
@@ -135,6 +135,7 @@ def test_what_a_producer_copies_into_the_topic_is_read(shared, name):
     assert registry.register(f"{name}-next", avro("Next")) == highest + 101
 
 
+@pytest.mark.long
 def test_no_id_is_given_twice_while_leaders_change(start_broker, admin_of):
     """The first broker that runs answers: it leads the topic at times, and passes writes on at others."""
     registry = Registry()
@@ -239,6 +240,17 @@ def test_keys_headers_tombstones_and_compression_under_a_demand(shared, name):
     with pytest.raises(ClientError) as refused:
         admin.produce(name, [Record(framed(value["id"]) * 100, key=framed(value["id"]))], codec="zstd")
     assert refused.value.code == INVALID_RECORD and offset(broker, name) == len(good)
+
+
+def test_a_transaction_passes_a_demand(shared, name):
+    """Its first batch waits twice: for its coordinator, and for a look at the registry."""
+    broker, registry = shared
+    admin = Admin(broker.bootstrap)
+    admin.create(name, confluent_value_schema_validation="true")
+    value = framed(registry.register(f"{name}-value", avro("Order")))
+    written = [Record(value + bytes([number])) for number in range(20)]
+    admin.call("transaction", id=name, topic=name, records=[one.wire() for one in written], offsets=[], commit=True)
+    assert [one.value for one in admin.consume(name, count=20)] == [one.value for one in written]
 
 
 class Guarded(Secured):

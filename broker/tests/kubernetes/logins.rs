@@ -24,7 +24,7 @@ fn listener(audience: Option<&str>) -> ServedListener {
 }
 
 /// A token as the kubelet puts it into a pod.
-async fn token(plane: &ControlPlane, audience: &str) -> String {
+pub async fn token(plane: &ControlPlane, audience: &str) -> String {
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client.clone(), "default");
     let spec = TokenRequestSpec { audiences: vec![audience.to_owned()], ..TokenRequestSpec::default() };
     let request = TokenRequest { spec, ..TokenRequest::default() };
@@ -32,7 +32,7 @@ async fn token(plane: &ControlPlane, audience: &str) -> String {
     answer.status.unwrap().token
 }
 
-async fn make_account(plane: &ControlPlane) {
+pub async fn make_account(plane: &ControlPlane) {
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client.clone(), "default");
     let account = serde_json::from_value(json!({"metadata": {"name": "orders"}})).unwrap();
     // The API server makes the namespace in its first moments.

@@ -13,6 +13,7 @@ mod plugins;
 mod process;
 mod renewals;
 mod scene;
+mod schemas;
 mod snapshots;
 mod strangers;
 #[path = "../support/mod.rs"]

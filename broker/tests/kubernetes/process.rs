@@ -62,6 +62,11 @@ impl Scene {
 
     /// Broker 1, a process as the operator starts it.
     pub fn start_process(&self, internal_port: u16) -> Process {
+        self.start_process_with(internal_port, &[])
+    }
+
+    /// The same with more in its environment.
+    pub fn start_process_with(&self, internal_port: u16, more: &[(&str, &str)]) -> Process {
         let kubeconfig = self.data_dir.path().join("kubeconfig");
         std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
         let settings = self.data_dir.path().join("broker.properties");
@@ -75,7 +80,7 @@ impl Scene {
             ("MILENA_INTERNAL_LISTEN", &format!("127.0.0.1:{internal_port}")),
             ("MILENA_CONFIG_FILE", settings.to_str().unwrap()),
         ];
-        Process::start_with(&[], &variables)
+        Process::start_with(&[], &[&variables, more].concat())
     }
 
     /// Every object is gone, and the volume is in a new cluster of the same name.

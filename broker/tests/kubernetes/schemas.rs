@@ -1,0 +1,116 @@
+//! The schema registry of a broker in a pod: the operator registers, and a ServiceAccount has the rights that RBAC gives it.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+};
+
+use k8s_openapi::api::{
+    core::v1::Secret,
+    rbac::v1::{Role, RoleBinding},
+};
+use kube::{
+    ResourceExt as _,
+    api::{Patch, PatchParams, PostParams},
+};
+use milena_crds::{KafkaCluster, KafkaTopic, listeners::LISTENERS_KEY, names};
+use milena_internal::schemas::{Answer, Question};
+use serde_json::{Value, from_value, json};
+
+use crate::{
+    control_plane,
+    logins::{make_account, token},
+    scene::{Scene, wait_for},
+    support::free_ports,
+};
+
+/// Status and JSON of the answer; null where there is none yet.
+fn ask(port: u16, token: &str, line: &str, body: &str) -> (u16, Value) {
+    let exchange = || {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+        let length = body.len();
+        write!(
+            stream,
+            "{line} HTTP/1.0\r\nAuthorization: Bearer {token}\r\nContent-Length: {length}\r\n\r\n{body}"
+        )
+        .ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).ok()?;
+        let (head, body) = answer.split_once("\r\n\r\n")?;
+        Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).ok()?))
+    };
+    exchange().unwrap_or_default()
+}
+
+impl Scene {
+    /// A listener for ServiceAccounts, of which `orders` may write to the topic of its name.
+    async fn let_orders_write(&self, port: u16) {
+        make_account(&self.plane).await;
+        let params = PostParams::default();
+        let rule = json!({
+            "apiGroups": ["kafka.milena.dev"], "resources": ["topics"], "verbs": ["write"], "resourceNames": ["orders"],
+        });
+        let role = json!({"metadata": {"name": "orders"}, "rules": [rule]});
+        self.api::<Role>().create(&params, &from_value(role).unwrap()).await.unwrap();
+        let binding = json!({
+            "metadata": {"name": "orders"},
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "orders"},
+            "subjects": [{"kind": "ServiceAccount", "name": "orders", "namespace": "default"}],
+        });
+        self.api::<RoleBinding>().create(&params, &from_value(binding).unwrap()).await.unwrap();
+        let way = json!({"type": "serviceaccount", "allowPlainText": true});
+        let listener = json!({"name": "apps", "port": port, "authentication": way});
+        let secret = json!({
+            "metadata": {"name": names::listeners_secret("demo")},
+            "stringData": {LISTENERS_KEY: json!({"listeners": [listener]}).to_string()},
+        });
+        self.api::<Secret>().create(&params, &from_value(secret).unwrap()).await.unwrap();
+        let spec = Patch::Merge(json!({"spec": {"listeners": [listener], "authorization": {}}}));
+        self.api::<KafkaCluster>().patch("demo", &PatchParams::default(), &spec).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_account_has_the_subjects_of_its_topics() {
+    let Some(assets) = control_plane::assets() else { return };
+    let (scene, internal_port) = (Scene::new(&assets).await, free_ports(3));
+    let port = internal_port + 1;
+    scene.let_orders_write(internal_port + 2).await;
+    let _process =
+        scene.start_process_with(internal_port, &[("MILENA_SCHEMAS_LISTEN", &format!("127.0.0.1:{port}"))]);
+    let lease = scene.registered_in("demo-1", 1).await;
+    // As the broker names it, if it is asked before it has seen the topic.
+    let object = names::object_name("_schemas");
+    scene.make(&object, "demo", Some("_schemas")).await;
+    let id = scene.api::<KafkaTopic>().get(&object).await.unwrap().topic_id().unwrap();
+    scene.lead_by(1, &lease.annotations()[names::LOG_GENERATION], id, 1, 1).await;
+
+    let schema = |kind: &str| json!({"schema": json!(kind).to_string()}).to_string();
+    let target = "/subjects/salaries-value/versions".to_owned();
+    let question = Question { method: "POST".to_owned(), target, body: schema("long") }.encode();
+    wait_for("the operator has registered a schema", async || {
+        let answer = Answer::decode(&scene.ask_as_operator(internal_port, &question).await?).unwrap();
+        if answer.status == 200 { Ok(()) } else { Err(answer.body) }
+    })
+    .await;
+
+    let token = token(&scene.plane, "milena").await;
+    for (line, body, status, expected) in [
+        ("POST /subjects/orders-value/versions", schema("string"), 200, None),
+        ("GET /subjects", String::new(), 200, Some(json!(["orders-value"]))),
+        ("GET /schemas/ids/2/schema", String::new(), 200, Some(json!("string"))),
+        ("GET /schemas/ids/1", String::new(), 403, None),
+        ("DELETE /subjects/orders-value?permanent=true", String::new(), 403, None),
+    ] {
+        wait_for(line, async || {
+            let got = ask(port, &token, line, &body);
+            if got.0 == status && expected.as_ref().is_none_or(|json| *json == got.1) {
+                Ok(())
+            } else {
+                Err(got)
+            }
+        })
+        .await;
+    }
+    assert_eq!(ask(port, "other", "GET /subjects", "").0, 401);
+}

@@ -1,4 +1,4 @@
-"""The schema registry in the broker: its port, its topic under faults, logins and rights, and topics that demand schemas."""
+"""The schema registry: its port, its topic under faults, logins and rights, and topics that demand schemas."""
 
 import base64
 import http.client

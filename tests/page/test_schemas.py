@@ -37,8 +37,9 @@ def shop(laptop: Site) -> Site:
     return laptop
 
 
-@pytest.mark.parametrize("person", ["1400-mouse", "390-keyboard"], indirect=True)
-def test_a_record_leads_to_its_schema_and_to_what_uses_that(person: Person, page: Page, shop: Site) -> None:
+def test_a_record_leads_to_its_schema_and_to_what_uses_that(page: Page, shop: Site) -> None:
+    page.set_viewport_size({"width": 390, "height": 800})
+    person = Person(page, by_keyboard=True)
     person.open(shop.url("#/topics/orders"))
     person.sees('{"total":9007199254740993}')
     person.type("Value contains", '"note":"köln')
@@ -55,6 +56,7 @@ def test_a_record_leads_to_its_schema_and_to_what_uses_that(person: Person, page
     expect(page.locator("ins")).to_have_count(0)
     person.use("link", "Schemas")
     expect(page.get_by_role("table", name="Subjects")).to_contain_text("orders-valueAvro")
+    assert page.evaluate("document.documentElement.scrollWidth") == 390
 
 
 def test_records_are_written_and_exported_by_schema(page: Page, shop: Site) -> None:
@@ -92,7 +94,11 @@ def test_the_login_of_the_brokers_is_that_of_the_registry(page: Page, tmp_path: 
                 "oauth": [f"sasl.oauthbearer.token={cluster.tokens.token('alice')}"],
                 "tls": [f"ssl.certificate.location={cluster.alice[0]}", f"ssl.key.location={cluster.alice[1]}"],
             }.get(way, ["sasl.username=alice", f"sasl.password={PASSWORD}"])
-            protocol = ["security.protocol=SASL_SSL", f"sasl.mechanism={mechanism}"] if mechanism else ["security.protocol=SSL"]
+            protocol = (
+                ["security.protocol=SASL_SSL", f"sasl.mechanism={mechanism}"]
+                if mechanism
+                else ["security.protocol=SSL"]
+            )
             settings = [f"-X{one}" for one in [*login, *protocol, f"ssl.ca.location={cluster.authority[0]}"]]
             alice = ["-b", cluster.address(way), *settings]
             assert site.milena("schemas", "-o", "name", *alice) == "alices-orders-value\n", way

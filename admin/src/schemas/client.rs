@@ -120,7 +120,7 @@ impl Registry {
                 match self.ask_once(&method, target, &body).await {
                     Ok((200..300, answer)) => return Ok(answer),
                     Ok((500.., _)) if Instant::now() < end => sleep(REGISTRY_RETRY_WAIT).await,
-                    Ok((status, answer)) => return Err(read_refusal(status, &answer)),
+                    Ok((status, answer)) => return Err(read_refusal(&self.name(), status, &answer)),
                     Err(error) => {
                         self.0.is_lost.store(true, Ordering::Relaxed);
                         return Err(error);
@@ -256,11 +256,11 @@ async fn authorization(login: &Sasl) -> std::result::Result<String, String> {
     Ok(format!("Bearer {}", token.trim()))
 }
 
-fn read_refusal(status: u16, answer: &[u8]) -> Error {
+fn read_refusal(registry: &str, status: u16, answer: &[u8]) -> Error {
     let told: Value = serde_json::from_slice(answer).unwrap_or_default();
     let message = match told.get("message").and_then(Value::as_str) {
         Some(message) => message.to_owned(),
-        None => format!("its answer has the status {status}, and is not one of a schema registry"),
+        None => format!("status {status} without a reason; is {registry} one?"),
     };
     Error::Registry { status, code: told.get("error_code").and_then(Value::as_i64), message }
 }

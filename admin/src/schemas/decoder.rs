@@ -118,9 +118,7 @@ impl Part {
         if let Some((guid, indexes)) = header.and_then(|header| wire::split_guid(header.value.as_ref()?)) {
             return Some((SchemaId::Guid(Uuid::from_bytes(guid)), indexes, bytes));
         }
-        wire::split(bytes)
-            .filter(|(id, _)| *id >= 0)
-            .map(|(id, payload)| (SchemaId::Id(id), &[][..], payload))
+        wire::split(bytes).filter(|(id, _)| *id > 0).map(|(id, payload)| (SchemaId::Id(id), &[][..], payload))
     }
 }
 

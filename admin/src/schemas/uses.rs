@@ -84,6 +84,15 @@ impl Registry {
     }
 }
 
+impl SubjectVersion {
+    fn has_id(&self, id: SchemaId) -> bool {
+        match id {
+            SchemaId::Id(id) => id == self.id,
+            SchemaId::Guid(guid) => self.guid == Some(guid.to_string()),
+        }
+    }
+}
+
 impl SubjectUses {
     /// Adds the topics that the subject is named after, as `TOPIC-value`, `TOPIC-key` or `TOPIC-RECORD`.
     pub async fn add_topics(
@@ -94,6 +103,11 @@ impl SubjectUses {
         groups: &[GroupDetails],
     ) {
         let Some(latest) = self.versions.last() else { return };
+        let (context, plain) = split_context(&latest.subject);
+        // Each context has ids of its own, and readers look in the default one first.
+        if !context.is_empty() && matches!(registry.find_version(plain, None).await, Ok(Some(_))) {
+            return;
+        }
         let parsed = registry.parse(&latest.subject, &latest.text, &[]).await.ok();
         let record_name = parsed.as_ref().and_then(Schema::name);
         let Some((name, parts)) = topic_of(&latest.subject, record_name) else { return };
@@ -103,7 +117,7 @@ impl SubjectUses {
         let count = |record: Record| {
             seen += 1;
             let is_named = |it: &&SubjectVersion| {
-                parts.iter().any(|part| part.schema_of(&record) == Some(SchemaId::Id(it.id)))
+                parts.iter().filter_map(|part| part.schema_of(&record)).any(|id| it.has_id(id))
             };
             if let Some(found) = versions.iter().rfind(is_named) {
                 *records_by_version.entry(found.version).or_default() += 1;

@@ -194,6 +194,7 @@ fn protobuf_json_schema_and_schemas_in_headers() {
         json!({ "value": "\n\u{2}no", "headers": [{ "key": "__value_schema_id", "valueBase64": header }] });
     run(&broker, "produce orders --json", &line.to_string());
     assert_eq!(last_record(&broker, "orders")["value"], json!({ "why": "no" }));
+    assert_says(&run(&broker, "schemas describe orders-value", ""), &["3 of 4"]);
 }
 
 #[test]

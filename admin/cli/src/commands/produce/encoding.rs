@@ -107,7 +107,13 @@ impl<'a> Encoding<'a> {
             };
             let Some(typed) = part_of(&mut record, part).clone() else { continue };
             let choice = chosen.clone().or(schema.map(SchemaChoice::Id)).unwrap_or(SchemaChoice::OfTopic);
-            let Some(encoder) = self.encoder(part, choice).await? else { continue };
+            let Some(encoder) = self.encoder(part, choice).await? else {
+                if old_payload.is_none() {
+                    continue;
+                }
+                let error = format!("the {} is edited, and the topic has no subject for it", part.name());
+                return Err(Stop::advise(error, format!("--{}-schema names one.", part.name())));
+            };
             // The first message of a file has the one index 0.
             let was_first = old_payload
                 .is_none_or(|old| wire::split(&old).is_some_and(|(_, rest)| rest.starts_with(&[0])));

@@ -10,6 +10,7 @@ mod memory;
 #[cfg(test)]
 #[path = "../../../broker/storage/tests/support/mutate.rs"]
 mod mutate;
+mod registry;
 mod repair;
 mod samples;
 mod schemas;

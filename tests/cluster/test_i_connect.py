@@ -1,4 +1,4 @@
-"""Kafka Connect in pods: file connectors and MirrorMaker's, with workers that are killed, Secrets, restarts and offsets."""
+"""Kafka Connect in pods: file connectors, MirrorMaker's and Debezium, with workers that are killed, Secrets, restarts and offsets."""
 import json
 
 import pytest
@@ -24,15 +24,15 @@ CONFIG = {
 FILES = {"volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": "files"}}],
          "volumeMounts": [{"name": "files", "mountPath": "/files"}]}
 # Appends numbers for as long as /files/feed is there.
-FEED = "n=0; while sleep 0.3; do if test -e /files/feed; then seq $((n + 1)) $((n + 50)) >>/files/in; n=$((n + 50)); fi; done"
+FEED = "seq 1 50 >/files/in; n=50; while sleep 0.3; do if test -e /files/feed; then seq $((n + 1)) $((n + 50)) >>/files/in; n=$((n + 50)); fi; done"
 
 
 @pytest.fixture(scope="module")
 def space(operator):
-    """Two workers on a cluster that gives nobody a right by itself but the test's own client."""
+    """A cluster that gives nobody a right by itself but the test's own client, and a volume with a file of lines."""
     if not tools.are_there():
         pytest.skip("MILENA_KAFKA_TOOLS names no program")
-    connect.load_images()
+    connect.load_images(connect.WORKER, connect.PLUGINS)
     with namespace("connect") as space:
         few = {"offsets.topic.num.partitions": 2, "transaction.state.log.num.partitions": 2}
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
@@ -47,9 +47,17 @@ def space(operator):
              "spec": {"containers": [shell], "volumes": FILES["volumes"], "terminationGracePeriodSeconds": 0}},
         )
         space.wait_ready("kafkacluster", "demo")
-        space.apply(connect.connect("work", cluster="demo", replicas=2, config=CONFIG, pod=FILES))
-        space.wait_ready("kafkaconnect", "work")
         yield space
+
+
+@pytest.fixture(scope="module")
+def work(space):
+    """Two workers, on which the connector `source` writes the file to the topic `lines`."""
+    config = {"topic": "lines", "file": "/files/in", "exactly.once.support": "required"}
+    space.apply(connect.connect("work", cluster="demo", replicas=2, config=CONFIG, pod=FILES),
+                connect.connector("source", "work", "FileStreamSource", config))
+    space.wait_ready("kafkaconnect", "work")
+    space.wait_ready("kafkaconnector", "source")
 
 
 def shell(space, script):
@@ -87,9 +95,9 @@ def carry_out(space, name, annotation, text):
     until(f"{annotation} is carried out", lambda: text in status(space, name)["carriedOut"][f"milena.dev/{annotation}"])
 
 
-def test_each_line_arrives_once_although_workers_are_killed(space):
+def test_each_line_arrives_once_although_workers_are_killed(space, work):
     assert space.get("kafkauser", "work-connect")["spec"]["authentication"]["type"] == "scram-sha-512"
-    shell(space, "touch /files/in /files/feed")
+    shell(space, "touch /files/feed")
     servers = "demo-bootstrap:9092"
     mirror = {
         "source.cluster.alias": "old", "source.cluster.bootstrap.servers": servers, "target.cluster.bootstrap.servers": servers,
@@ -98,7 +106,6 @@ def test_each_line_arrives_once_although_workers_are_killed(space):
         "key.converter": BYTES, "value.converter": BYTES,
     }
     space.apply(
-        connect.connector("source", "work", "FileStreamSource", {"topic": "lines", "file": "/files/in", "exactly.once.support": "required"}),
         connect.connector("mirror", "work", "org.apache.kafka.connect.mirror.MirrorSourceConnector", mirror),
         sink("sink", "/files/out"),
     )
@@ -126,16 +133,16 @@ def test_each_line_arrives_once_although_workers_are_killed(space):
     size = sum(len(line) + 1 for line in written)
     until("the status has the source's offset", lambda: status(space, "source")["offsets"][0]["offset"] == {"position": size})
     assert status(space, "source")["topics"] == ["lines"]
-    print(f"{len(written)} lines")
+    space.run("delete", "kafkaconnector", "mirror", "sink")
 
 
-def test_a_connector_is_paused_stopped_and_given_other_offsets(space):
+def test_a_connector_is_paused_stopped_and_given_other_offsets(space, work):
     written = lines(space, "in")
     space.apply(sink("again", "/files/again"))
     until("all is committed", lambda: status(space, "again")["offsets"] and lines(space, "again") == written, every=1)
     space.patch("kafkaconnector", "again", {"spec": {"state": "paused"}})
     space.wait_reason("kafkaconnector", "again", "Paused")
-    shell(space, "seq -100 -1 >>/files/in")
+    shell(space, "seq 1000001 1000100 >>/files/in")
     until("the status has its lag", lambda: status(space, "again")["lag"] >= 100)
     assert lines(space, "again") == written
     space.patch("kafkaconnector", "again", {"spec": {"state": "stopped"}})
@@ -147,12 +154,15 @@ def test_a_connector_is_paused_stopped_and_given_other_offsets(space):
     carry_out(space, "again", "reset-offsets", "true")
     until("it begins anew", lambda: lines(space, "again") == written * 2, every=1)
     # The last of those hundred lines.
-    offsets = [{"partition": {"filename": "/files/in"}, "offset": {"position": sum(len(line) + 1 for line in written) - len("-1\n")}}]
+    offsets = [{"partition": {"filename": "/files/in"}, "offset": {"position": sum(len(line) + 1 for line in written) - len("1000100\n")}}]
     carry_out(space, "source", "alter-offsets", json.dumps(offsets))
-    until("the source reads it again", lambda: lines(space, "again") == [*written, *written, "-1"], every=1)
+    until("the source reads it again", lambda: lines(space, "again") == [*written, *written, "1000100"], every=1)
+    carry_out(space, "again", "restart-task", "0")
+    carry_out(space, "again", "restart", "true")
+    space.delete("kafkaconnector", "again")
 
 
-def test_secrets_failures_and_deletions_leave_others_alone(space):
+def test_secrets_failures_and_deletions_leave_others_alone(space, work):
     def secret(path):
         space.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "place"}, "stringData": {"file": f"{path}\n"}})
 
@@ -178,9 +188,8 @@ def test_secrets_failures_and_deletions_leave_others_alone(space):
     space.patch("kafkaconnector", "hidden", {"spec": {"config": {"topics": None}}})
     assert "keeps its former settings" in space.wait_reason("kafkaconnector", "hidden", "ConfigRefused")["message"]
     assert starts_of_source() == starts
-    for name in ("hidden", "wrong", "again", "mirror"):
-        space.delete("kafkaconnector", name)
-    until("they are deleted", lambda: sorted(rest(space, "connectors")) == ["sink", "source"], every=1)
+    space.run("delete", "kafkaconnector", "hidden", "wrong")
+    until("they are deleted", lambda: rest(space, "connectors") == ["source"], every=1)
     until("the Secret's key is gone", lambda: "place_file" not in space.get("secret", "work-connect-secrets")["data"])
     assert workers(space) == before
 
@@ -194,3 +203,41 @@ def test_workers_log_in_at_each_listener(space, listener):
     until("the lines arrive", lambda: status(space, listener)["offsets"] and records(space, listener) == written, every=2)
     space.delete("kafkaconnect", listener)
     space.wait_reason("kafkaconnector", listener, "ConnectNotFound")
+
+
+@pytest.mark.skipif(not connect.POSTGRES, reason="PostgreSQL is not installed")
+def test_debezium_brings_each_row_once_although_its_worker_is_killed(space):
+    connect.load_images(connect.DEBEZIUM)
+    plugins = [{"name": "postgres", "artifacts": [{"type": "copy", "reference": connect.DEBEZIUM, "path": "/jars"}]}]
+    space.apply(connect.connect("changes", cluster="demo", plugins=plugins, config=CONFIG))
+    with connect.postgres("open sesame") as (address, sql):
+        sql("create table orders (id serial primary key); insert into orders default values")
+        config = {
+            "database.hostname": address, "database.dbname": "postgres", "database.user": "postgres",
+            "database.password": "${secrets:postgres:password}", "plugin.name": "pgoutput", "topic.prefix": "shop",
+            "exactly.once.support": "required", "value.converter": "org.apache.kafka.connect.json.JsonConverter",
+            "value.converter.schemas.enable": False, "transforms": "row",
+            "transforms.row.type": "org.apache.kafka.connect.transforms.ExtractField$Value", "transforms.row.field": "after",
+        }
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "postgres"}, "stringData": {"password": "mistaken"}}
+        space.apply(secret, connect.connector("orders", "changes", "io.debezium.connector.postgresql.PostgresConnector", config))
+        assert "password authentication failed" in space.wait_reason("kafkaconnector", "orders", "ConfigRefused")["message"]
+        space.apply({**secret, "stringData": {"password": "open sesame"}})
+        space.wait_ready("kafkaconnector", "orders")
+
+        def insert():
+            return int(sql("with new as (insert into orders select from generate_series(1, 50) returning id) select max(id) from new"))
+
+        def rows_up_to(last):
+            return until("the rows arrive", lambda: (found := [json.loads(one)["id"] for one in records(space, "shop.public.orders")])
+                         and last in found and found, every=2)
+
+        # A snapshot that is cut short begins anew, and repeats its rows.
+        rows_up_to(1)
+        rows_up_to(insert())
+        for _ in range(10):
+            insert()
+        machine.kill_pod_process("changes-connect-0", space.name)
+        last = insert()
+        assert rows_up_to(last) == list(range(1, last + 1))
+        space.delete("kafkaconnect", "changes")

@@ -38,6 +38,12 @@ const RESERVED: [&str; 3] = ["listeners", "rest.advertised.", "admin.listeners"]
 /// How settings begin that the clients of connectors need as the worker's own does.
 const OF_ALL_CLIENTS: [&str; 3] = ["security.", "ssl.", "sasl."];
 const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
+/// The last one would write a line for each probe, and for each look of the operator.
+const DEFAULT_LEVELS: [(&str, &str); 3] = [
+    ("root", "INFO"),
+    ("org.reflections", "ERROR"),
+    ("org.apache.kafka.connect.runtime.rest.RestServer", "WARN"),
+];
 const LOG_PATTERN: &str = "%d{ISO8601} %p %X{connector.context}%m (%c)%n";
 
 /// Where workers keep what they know.
@@ -139,9 +145,8 @@ pub fn files(
     access: &Access,
     settings: &Settings,
 ) -> Result<BTreeMap<&'static str, String>, Trouble> {
-    let mut levels: Settings = [("root", "INFO"), ("org.reflections", "ERROR")]
-        .map(|(logger, level)| (logger.to_owned(), level.to_owned()))
-        .into();
+    let mut levels: Settings =
+        DEFAULT_LEVELS.map(|(logger, level)| (logger.to_owned(), level.to_owned())).into();
     for (logger, level) in &connect.spec.loggers {
         let Some(level) = LEVELS.iter().find(|known| known.eq_ignore_ascii_case(level.trim())) else {
             let message = format!("spec.loggers {logger}: {level} is none of {}", LEVELS.join(", "));

@@ -82,6 +82,10 @@ fn explain_container(container: &ContainerStatus) -> Option<String> {
     if ended.reason.as_deref() == Some("OOMKilled") {
         return Some("ran out of memory: raise the limit in spec.resources".to_owned());
     }
+    // By SIGKILL, of which its log knows nothing.
+    if ended.exit_code == 137 {
+        return Some("was killed, and starts again".to_owned());
+    }
     // The end of its log.
     let log = ended.message.as_deref().unwrap_or_default();
     let is_told = |line: &&str| !line.starts_with('\t') && !line.trim().is_empty();

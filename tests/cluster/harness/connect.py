@@ -1,15 +1,20 @@
 """Images for Kafka Connect, made from this machine's Java and Kafka's jars, and the objects that use them."""
+import contextlib
 import os
 import re
 import shutil
+import signal
 import subprocess
 import tempfile
 from pathlib import Path
 
 from harness import machine, tools
-from harness.kube import GROUP
+from harness.kube import GROUP, kubectl
+from harness.wait import until
 
 WORKER, PLUGINS = "milena.test/connect:1", "milena.test/connect-plugins:1"
+DEBEZIUM, DEBEZIUM_VERSION = "milena.test/debezium:1", "3.7.1.Final"
+POSTGRES = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
 CACHE = Path(os.environ.get("MILENA_TEST_CACHE", Path.home() / ".cache/milena-tests")) / "connect"
 MODULES = "java.se,jdk.unsupported,jdk.crypto.ec,jdk.management,jdk.zipfs"
 # What brokers and Kafka Streams alone need, and what comes as a plugin.
@@ -50,10 +55,20 @@ def fill_plugins(root):
         fetch(f"org.apache.kafka:{name}:{version()}", root / "plugins/mirror")
 
 
-def load_images():
-    """Builds both, once for each release of Kafka, and gives them to every node."""
+def fill_debezium(root):
+    connector = f"<groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>{DEBEZIUM_VERSION}</version>"
+    pom = root.parent / "pom.xml"
+    pom.write_text("<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</artifactId><version>1</version>"
+                   f"<dependencies><dependency>{connector}</dependency></dependencies></project>")
+    subprocess.run(["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", "-DincludeScope=runtime",
+                    "-DexcludeGroupIds=org.apache.kafka,org.slf4j", f"-DoutputDirectory={root}/jars"], check=True)
+
+
+def load_images(*images):
+    """Builds each, once for a release of Kafka, and gives it to every node."""
     CACHE.mkdir(parents=True, exist_ok=True)
-    for image, fill in ((WORKER, fill_worker), (PLUGINS, fill_plugins)):
+    for image in images:
+        fill = {WORKER: fill_worker, PLUGINS: fill_plugins, DEBEZIUM: fill_debezium}[image]
         archive = CACHE / f"{fill.__name__}-{version()}.tar"
         if not archive.exists():
             with tempfile.TemporaryDirectory() as folder:
@@ -66,6 +81,32 @@ def load_images():
                 machine.tool("image", image, f"{archive}.part", folder)
             Path(f"{archive}.part").rename(archive)
         machine.tool("load", archive)
+
+
+@contextlib.contextmanager
+def postgres(password):
+    """A PostgreSQL that pods reach: its address, and a function that runs SQL there."""
+    address = kubectl("get", "nodes", "-o", "jsonpath={.items[0].status.addresses[0].address}")
+    with tempfile.TemporaryDirectory() as folder:
+        shutil.chown(folder, "nobody")
+        as_nobody = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
+        Path(folder, "password").write_text(password)
+        subprocess.run([*as_nobody, POSTGRES / "initdb", "-U", "postgres", "--no-sync", f"--pwfile={folder}/password", f"{folder}/data"],
+                       check=True, capture_output=True, cwd=folder)
+        Path(folder, "data/pg_hba.conf").write_text("local all all trust\nhost all all all scram-sha-256\n")
+        server = machine.start_inside(*as_nobody, POSTGRES / "postgres", "-D", f"{folder}/data", "-h", address, "-k", folder,
+                                      "-c", "wal_level=logical", "-c", "logging_collector=on")
+
+        def sql(text, check=True):
+            command = [POSTGRES / "psql", "-h", folder, "-U", "postgres", "-Atc", text]
+            return subprocess.run(command, check=check, capture_output=True, text=True).stdout.strip()
+
+        try:
+            until("PostgreSQL serves", lambda: sql("select 1", check=False), every=0.5)
+            yield address, sql
+        finally:
+            server.send_signal(signal.SIGQUIT)
+            server.wait()
 
 
 def connect(name, **spec):

@@ -162,10 +162,14 @@ async fn find_reasons(
         }
     }
     let level_now = Level::from_name(&registry.policy(Policy::Compatibility, Some(&it.subject)).await?.value);
-    verdict.reasons = match waits_for_others || it.level.is_some_and(|level| Some(level) != level_now) {
-        true => judge_here(registry, it, it.level.or(level_now).unwrap_or_default(), pending).await?,
-        false => registry.incompatibilities(&it.subject, &it.text, it.normalize).await?,
-    };
+    if !waits_for_others && it.level.is_none_or(|level| Some(level) == level_now) {
+        match registry.incompatibilities(&it.subject, &it.text, it.normalize).await {
+            // Karapace compares with single versions alone.
+            Err(Error::Registry { status: 404 | 405, .. }) => {}
+            reasons => return reasons.map(|reasons| verdict.reasons = reasons),
+        }
+    }
+    verdict.reasons = judge_here(registry, it, it.level.or(level_now).unwrap_or_default(), pending).await?;
     Ok(())
 }
 

@@ -65,7 +65,9 @@ class Kafka:
         )
         if not self.data_dir.exists():
             cluster = tools.must("java", "kafka.tools.StorageTool", "random-uuid", release=self.release).split()[-1]
-            tools.must("java", "kafka.tools.StorageTool", "format", "-t", cluster, "-c", properties, release=self.release)
+            tools.must(
+                "java", "kafka.tools.StorageTool", "format", "-t", cluster, "-c", properties, release=self.release
+            )
         self.begun = len(self.output())
         with self.log.open("ab") as log:
             self.process = tools.spawn("java", "kafka.Kafka", properties, stdout=log, stderr=log, release=self.release)

@@ -9,7 +9,7 @@ from .clients import DRIVERS
 RESOURCE_TYPES = {"topic": 2, "group": 32, "broker": 4}
 TYPES = ["UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"]
 QUORUM = "there is no metadata quorum: the operator and the API server do its work"
-# Why what Kafka's brokers have is missing here. Anything else that is missing fails the test, as does a reason too many.
+# Why what Kafka's brokers have is missing here. Anything else that is missing fails the test, as does a spare reason.
 MISSING = {
     **dict.fromkeys(
         ["CreateDelegationToken", "RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken"],
@@ -33,8 +33,8 @@ HEAD = """\
 
 # What is spoken of Apache Kafka {release}
 
-The left side of each table comes from Kafka's own message definitions and settings, the right side from a running broker.
-A test in the gate fails when this page is no longer true.
+The left side of each table comes from Kafka's own message definitions and settings, the right side from a running
+broker. A test in the gate fails when this page is no longer true.
 
 - [Requests](#requests)
 - [Features](#features)
@@ -97,8 +97,8 @@ def features(theirs, finalized, unused):
         rows.append([f"`{name}`", level, levels.get(name, "no"), "" if name in levels else unused.pop(name)])
     return (
         "\n## Features\n\nA cluster takes a feature's next level by itself once every broker has it, so there is no "
-        "`metadata.version`. `kafka-features.sh` can lower `share.version` and `streams.version`, and raise them again; "
-        "the levels are kept as `milena.max.share.version` and `milena.max.streams.version`.\n\n"
+        "`metadata.version`. `kafka-features.sh` can lower `share.version` and `streams.version`, and raise them "
+        "again; the levels are kept as `milena.max.share.version` and `milena.max.streams.version`.\n\n"
         + table(["feature", "Kafka", "Milena", "why"], rows)
     )
 

@@ -151,7 +151,7 @@ pub const CASES: &[Case] = &[
     ),
     cluster("g", "{storage: {size: 1Gi}, configByGroup: {a: {consumer.session.timeout.ms: 0}}}")
         .refused("greater than or equal to 1"),
-    cluster("g", "{storage: {size: 1Gi}, configByGroup: {a: {share.session.timeout.ms: 50000}}}")
+    cluster("g", "{storage: {size: 1Gi}, configByGroup: {a: {share.session.timeout: 50000}}}")
         .refused("field not declared"),
     cluster("g", "{storage: {size: 1Gi}, configByGroup: {'': {consumer.session.timeout.ms: 50000}}}")
         .refused("under its id"),

@@ -238,7 +238,7 @@ fn settings_of_one_group_are_checked_and_restart_nobody() {
     assert_eq!(stateful_set(small()).data["spec"]["template"], stateful_set(good).data["spec"]["template"]);
     let wrong = cluster(spec(json!({ "consumer.session.timeout.ms": "70000" })));
     let refused = validate_new(&wrong).unwrap_err();
-    let says = "spec.configByGroup[a b]: consumer.session.timeout.ms must be less than or equal to ";
+    let says = "spec.configByGroup[a b]: consumer.session.timeout.ms must be in the range 45000 to 60000";
     assert!(refused.message.starts_with(says), "{refused}");
 }
 

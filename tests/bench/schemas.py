@@ -70,7 +70,9 @@ def time_start(port, subjects, begun):
     """Until it answers with the version that was written last."""
 
     def has_all():
-        return wait.answers(f"127.0.0.1:{port}") and ask(port, "GET", f"/subjects/s{subjects}-value/versions/2")[0] == 200
+        return (
+            wait.answers(f"127.0.0.1:{port}") and ask(port, "GET", f"/subjects/s{subjects}-value/versions/2")[0] == 200
+        )
 
     wait.until(has_all, "the registry to answer", every=0.005)
     return {"start, ms": (time.monotonic() - begun) * 1000}

@@ -90,7 +90,9 @@ def test_kafkaschemas_of_a_file_are_registered_or_refused(tmp_path):
         # What is referred to comes last.
         specs = {"orders": orders, "money": {"schema": json.dumps(MONEY)}}
         kind = {"apiVersion": "milena.dev/v1alpha1", "kind": "KafkaSchema"}
-        objects = [{**kind, "metadata": {"name": name}, "spec": {"cluster": "demo", **one}} for name, one in specs.items()]
+        objects = [
+            {**kind, "metadata": {"name": name}, "spec": {"cluster": "demo", **one}} for name, one in specs.items()
+        ]
         file.write_text("\n---\n".join(map(json.dumps, objects)))
 
     def start_and_stop():

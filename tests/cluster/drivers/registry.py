@@ -1,5 +1,6 @@
 """A schema registry over TLS: `registry.py URL FOLDER` prints the status and the text of the answer as JSON. The folder has ca.crt,
 and a token where one is to be sent."""
+
 import json
 import os
 import ssl
@@ -10,11 +11,18 @@ from pathlib import Path
 
 url, folder = sys.argv[1], Path(sys.argv[2])
 token = folder / "token"
-headers = {"Authorization": f"Bearer {token.read_text().strip()}"} if token.exists() else {}
+headers = (
+    {"Authorization": f"Bearer {token.read_text().strip()}"} if token.exists() else {}
+)
 trust = ssl.create_default_context(cafile=folder / "ca.crt")
-opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trust))
+opener = urllib.request.build_opener(
+    urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trust)
+)
 try:
-    answer = opener.open(urllib.request.Request(url, headers=headers), timeout=int(os.environ["MILENA_TEST_PATIENCE"]))
+    answer = opener.open(
+        urllib.request.Request(url, headers=headers),
+        timeout=int(os.environ["MILENA_TEST_PATIENCE"]),
+    )
     print(json.dumps([answer.status, answer.read().decode()]))
 except urllib.error.HTTPError as error:
     print(json.dumps([error.code, error.read().decode()]))

@@ -1,4 +1,4 @@
-"""confluent-kafka's serialisers and registry client: `serialisers.py URL FUNCTION ARGUMENTS…` prints its result as JSON."""
+"""confluent-kafka's serialisers and registry client: `serialisers.py URL FUNCTION ARGUMENTS…` prints JSON."""
 
 import json
 import os
@@ -19,7 +19,10 @@ MONEY = {"type": "record", "name": "Money", "fields": [{"name": "cents", "type":
 JSON_ORDER = {"title": "Order", "type": "object", "properties": {"id": {"type": "string"}, "total": {"type": "object"}}}
 # As protoc describes two files, of which one imports the other. Order is the second message, so records carry an index.
 FILES = [
-    {"name": "shop/money.proto", "messageType": [{"name": "Money", "field": [{"name": "cents", "number": 1, "type": 5}]}]},
+    {
+        "name": "shop/money.proto",
+        "messageType": [{"name": "Money", "field": [{"name": "cents", "number": 1, "type": 5}]}],
+    },
     {
         "name": "shop/order.proto",
         "dependency": ["shop/money.proto"],

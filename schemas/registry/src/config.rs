@@ -88,7 +88,10 @@ fn read_field(body: &Value, name: &str, given: &Value, kind: Kind) -> Result<Val
         Kind::Policy => match given.as_str().map(str::to_ascii_uppercase) {
             Some(policy) if policy == "STRICT" || policy == "LENIENT" => policy.into(),
             _ => {
-                return Err(Error::new(Error::INVALID_LEVEL, "compatibilityPolicy must be STRICT or LENIENT"));
+                return Err(Error::new(
+                    Error::INVALID_LEVEL,
+                    "compatibilityPolicy must be STRICT or LENIENT",
+                ));
             }
         },
         Kind::Text => text(body, name)?.into(),

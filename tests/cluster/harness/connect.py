@@ -1,4 +1,5 @@
 """Images for Kafka Connect, made from this machine's Java and Kafka's jars, and the objects that use them."""
+
 import contextlib
 import os
 import re
@@ -15,10 +16,15 @@ from harness.wait import until
 WORKER, PLUGINS = "milena.test/connect:1", "milena.test/connect-plugins:1"
 DEBEZIUM, DEBEZIUM_VERSION = "milena.test/debezium:1", "3.7.1.Final"
 POSTGRES = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
-CACHE = Path(os.environ.get("MILENA_TEST_CACHE", Path.home() / ".cache/milena-tests")) / "connect"
+CACHE = (
+    Path(os.environ.get("MILENA_TEST_CACHE", Path.home() / ".cache/milena-tests"))
+    / "connect"
+)
 MODULES = "java.se,jdk.unsupported,jdk.crypto.ec,jdk.management,jdk.zipfs"
 # What brokers and Kafka Streams alone need, and what comes as a plugin.
-NOT_FOR_WORKERS = re.compile(r"rocksdb|scala|kafka_2|kafka-streams|kafka-.*coordinator|connect-file|slf4j-simple")
+NOT_FOR_WORKERS = re.compile(
+    r"rocksdb|scala|kafka_2|kafka-streams|kafka-.*coordinator|connect-file|slf4j-simple"
+)
 
 
 def version(of="connect-runtime"):
@@ -26,7 +32,17 @@ def version(of="connect-runtime"):
 
 
 def fetch(artifact, folder):
-    subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"], check=True)
+    subprocess.run(
+        [
+            "mvn",
+            "-q",
+            "-B",
+            "dependency:copy",
+            f"-Dartifact={artifact}",
+            f"-DoutputDirectory={folder}",
+        ],
+        check=True,
+    )
 
 
 def copy(source, root, path):
@@ -38,19 +54,44 @@ def copy(source, root, path):
 def fill_worker(root):
     """Laid out as Apache Kafka's own image is."""
     java = root / "opt/java"
-    subprocess.run(["jlink", "--add-modules", MODULES, "--no-man-pages", "--no-header-files", "--output", java], check=True)
-    programs = [java / "bin/java", java / "lib/server/libjvm.so", java / "lib/libzip.so", java / "lib/libnio.so"]
-    needed = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=True).stdout
+    subprocess.run(
+        [
+            "jlink",
+            "--add-modules",
+            MODULES,
+            "--no-man-pages",
+            "--no-header-files",
+            "--output",
+            java,
+        ],
+        check=True,
+    )
+    programs = [
+        java / "bin/java",
+        java / "lib/server/libjvm.so",
+        java / "lib/libzip.so",
+        java / "lib/libnio.so",
+    ]
+    needed = subprocess.run(
+        ["ldd", *programs], capture_output=True, text=True, check=True
+    ).stdout
     for library in set(re.findall(r"\s(/lib\S+)", needed)):
         copy(library, root, library)
     for jar in Path(tools.libs()).glob("*.jar"):
         if not NOT_FOR_WORKERS.match(jar.name):
             copy(jar, root, f"opt/kafka/libs/{jar.name}")
-    fetch(f"org.apache.logging.log4j:log4j-slf4j-impl:{version('log4j-core')}", root / "opt/kafka/libs")
+    fetch(
+        f"org.apache.logging.log4j:log4j-slf4j-impl:{version('log4j-core')}",
+        root / "opt/kafka/libs",
+    )
 
 
 def fill_plugins(root):
-    copy(Path(tools.libs()) / f"connect-file-{version()}.jar", root, "plugins/files/connect-file.jar")
+    copy(
+        Path(tools.libs()) / f"connect-file-{version()}.jar",
+        root,
+        "plugins/files/connect-file.jar",
+    )
     for name in ("connect-mirror", "connect-mirror-client"):
         fetch(f"org.apache.kafka:{name}:{version()}", root / "plugins/mirror")
 
@@ -58,17 +99,33 @@ def fill_plugins(root):
 def fill_debezium(root):
     connector = f"<groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>{DEBEZIUM_VERSION}</version>"
     pom = root.parent / "pom.xml"
-    pom.write_text("<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</artifactId><version>1</version>"
-                   f"<dependencies><dependency>{connector}</dependency></dependencies></project>")
-    subprocess.run(["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", "-DincludeScope=runtime",
-                    "-DexcludeGroupIds=org.apache.kafka,org.slf4j", f"-DoutputDirectory={root}/jars"], check=True)
+    pom.write_text(
+        "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</artifactId><version>1</version>"
+        f"<dependencies><dependency>{connector}</dependency></dependencies></project>"
+    )
+    subprocess.run(
+        [
+            "mvn",
+            "-q",
+            "-B",
+            "-f",
+            pom,
+            "dependency:copy-dependencies",
+            "-DincludeScope=runtime",
+            "-DexcludeGroupIds=org.apache.kafka,org.slf4j",
+            f"-DoutputDirectory={root}/jars",
+        ],
+        check=True,
+    )
 
 
 def load_images(*images):
     """Builds each, once for a release of Kafka, and gives it to every node."""
     CACHE.mkdir(parents=True, exist_ok=True)
     for image in images:
-        fill = {WORKER: fill_worker, PLUGINS: fill_plugins, DEBEZIUM: fill_debezium}[image]
+        fill = {WORKER: fill_worker, PLUGINS: fill_plugins, DEBEZIUM: fill_debezium}[
+            image
+        ]
         archive = CACHE / f"{fill.__name__}-{version()}.tar"
         if not archive.exists():
             with tempfile.TemporaryDirectory() as folder:
@@ -77,7 +134,9 @@ def load_images(*images):
                 for program in ("sh", "cat", "cp", "seq", "sleep", "touch", "test"):
                     (root / "bin" / program).symlink_to("busybox")
                 fill(root)
-                (Path(folder) / "Dockerfile").write_text("FROM scratch\nCOPY root /\nENV JAVA_HOME=/opt/java\nUSER appuser\n")
+                (Path(folder) / "Dockerfile").write_text(
+                    "FROM scratch\nCOPY root /\nENV JAVA_HOME=/opt/java\nUSER appuser\n"
+                )
                 machine.tool("image", image, f"{archive}.part", folder)
             Path(f"{archive}.part").rename(archive)
         machine.tool("load", archive)
@@ -86,20 +145,50 @@ def load_images(*images):
 @contextlib.contextmanager
 def postgres(password):
     """A PostgreSQL that pods reach: its address, and a function that runs SQL there."""
-    address = kubectl("get", "nodes", "-o", "jsonpath={.items[0].status.addresses[0].address}")
+    address = kubectl(
+        "get", "nodes", "-o", "jsonpath={.items[0].status.addresses[0].address}"
+    )
     with tempfile.TemporaryDirectory() as folder:
         shutil.chown(folder, "nobody")
         as_nobody = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
         Path(folder, "password").write_text(password)
-        subprocess.run([*as_nobody, POSTGRES / "initdb", "-U", "postgres", "--no-sync", f"--pwfile={folder}/password", f"{folder}/data"],
-                       check=True, capture_output=True, cwd=folder)
-        Path(folder, "data/pg_hba.conf").write_text("local all all trust\nhost all all all scram-sha-256\n")
-        server = machine.start_inside(*as_nobody, POSTGRES / "postgres", "-D", f"{folder}/data", "-h", address, "-k", folder,
-                                      "-c", "wal_level=logical", "-c", "logging_collector=on")
+        subprocess.run(
+            [
+                *as_nobody,
+                POSTGRES / "initdb",
+                "-U",
+                "postgres",
+                "--no-sync",
+                f"--pwfile={folder}/password",
+                f"{folder}/data",
+            ],
+            check=True,
+            capture_output=True,
+            cwd=folder,
+        )
+        Path(folder, "data/pg_hba.conf").write_text(
+            "local all all trust\nhost all all all scram-sha-256\n"
+        )
+        server = machine.start_inside(
+            *as_nobody,
+            POSTGRES / "postgres",
+            "-D",
+            f"{folder}/data",
+            "-h",
+            address,
+            "-k",
+            folder,
+            "-c",
+            "wal_level=logical",
+            "-c",
+            "logging_collector=on",
+        )
 
         def sql(text, check=True):
             command = [POSTGRES / "psql", "-h", folder, "-U", "postgres", "-Atc", text]
-            return subprocess.run(command, check=check, capture_output=True, text=True).stdout.strip()
+            return subprocess.run(
+                command, check=check, capture_output=True, text=True
+            ).stdout.strip()
 
         try:
             until("PostgreSQL serves", lambda: sql("select 1", check=False), every=0.5)
@@ -110,13 +199,29 @@ def postgres(password):
 
 
 def connect(name, **spec):
-    plugins = [{"name": one, "artifacts": [{"type": "copy", "reference": PLUGINS, "path": f"/plugins/{one}"}]} for one in ("files", "mirror")]
+    plugins = [
+        {
+            "name": one,
+            "artifacts": [
+                {"type": "copy", "reference": PLUGINS, "path": f"/plugins/{one}"}
+            ],
+        }
+        for one in ("files", "mirror")
+    ]
     # The optimising compiler would only keep a core busy.
     options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"]
-    return {"apiVersion": GROUP, "kind": "KafkaConnect", "metadata": {"name": name},
-            "spec": {"image": WORKER, "plugins": plugins, "jvmOptions": options, **spec}}
+    return {
+        "apiVersion": GROUP,
+        "kind": "KafkaConnect",
+        "metadata": {"name": name},
+        "spec": {"image": WORKER, "plugins": plugins, "jvmOptions": options, **spec},
+    }
 
 
 def connector(name, workers, kind, config, **spec):
-    return {"apiVersion": GROUP, "kind": "KafkaConnector", "metadata": {"name": name},
-            "spec": {"connect": workers, "class": kind, "config": config, **spec}}
+    return {
+        "apiVersion": GROUP,
+        "kind": "KafkaConnector",
+        "metadata": {"name": name},
+        "spec": {"connect": workers, "class": kind, "config": config, **spec},
+    }

@@ -56,6 +56,10 @@ impl Config {
 
     /// This config after a PUT: a field that is absent stays, one that is null goes.
     pub fn updated(mut self, body: &Value) -> Result<Config> {
+        // Clients send back what GET has answered, with the level under that name.
+        if let Some(given) = field(body, LEVEL).filter(|_| body.get(LEVEL_IN_UPDATES).is_none()) {
+            self.0.insert(LEVEL.to_owned(), read_field(body, LEVEL, given, Kind::Level)?);
+        }
         for (name, kind) in FIELDS.into_iter().filter(|(name, _)| body.get(name).is_some()) {
             let stored = if name == LEVEL_IN_UPDATES { LEVEL } else { name };
             match field(body, name) {
@@ -69,6 +73,13 @@ impl Config {
     /// The level of compatibility; BACKWARD where none is set.
     pub fn level(&self) -> Level {
         self.text(LEVEL).and_then(Level::from_name).unwrap_or_default()
+    }
+
+    /// Whether it adds metadata or rules to new versions.
+    pub fn has_defaults_or_overrides(&self) -> bool {
+        FIELDS
+            .iter()
+            .any(|(name, kind)| matches!(kind, Kind::Metadata | Kind::Rules) && self.0.contains_key(*name))
     }
 
     /// A field that is text, and not empty.

@@ -95,6 +95,19 @@ impl Definition {
         Schema::parse(format, &self.text, &resolver.found).map_err(|error| self.invalid(&error))
     }
 
+    /// Equal for texts that are the same version within a subject. `canonical` is the text as it would be stored.
+    ///
+    /// For Avro the order of properties does not count, nor whether referenced types are written out, as they are in
+    /// the classes that Avro generates.
+    pub fn text_hash(&self, schema: &Schema, canonical: &str) -> u128 {
+        if self.kind != Format::Avro.name() {
+            return hash_text(canonical);
+        }
+        let write_out = || Schema::parse(Format::Avro, &schema.formatted_text("resolved")?, &[]).ok();
+        let whole = if self.references.is_empty() { None } else { write_out() };
+        hash_text(&whole.as_ref().unwrap_or(schema).normalized_text())
+    }
+
     /// The refusal of this schema.
     pub fn invalid(&self, error: &milena_schemas::Error) -> Error {
         invalid(format!("Invalid schema of type {}, details: {error}", self.kind))
@@ -169,7 +182,7 @@ pub struct Version {
 /// What is remembered of a stored schema once it was parsed.
 #[derive(Clone, Debug)]
 pub struct Summary {
-    /// [`hash_text`] of its text as this registry would have stored it.
+    /// See [`Definition::text_hash`].
     pub text_hash: u128,
     /// The name of its record, its title, or its first message.
     pub name: Option<String>,
@@ -187,7 +200,8 @@ impl Version {
             return Some(known);
         }
         let schema = self.parse(registry).ok()?;
-        let summary = Summary { text_hash: hash_text(schema.text()), name: schema.name().map(str::to_owned) };
+        let text_hash = self.definition.text_hash(&schema, schema.text());
+        let summary = Summary { text_hash, name: schema.name().map(str::to_owned) };
         Some(self.summary.get_or_init(|| summary))
     }
 

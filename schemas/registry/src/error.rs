@@ -68,6 +68,10 @@ impl Error {
         Error::new(404, "HTTP 404 Not Found")
     }
 
+    pub(crate) fn wrong_method() -> Error {
+        Error::new(405, "HTTP 405 Method Not Allowed")
+    }
+
     pub(crate) fn wrong_type(field: &str, expected: &str) -> Error {
         Error::new(Error::BAD_REQUEST, format!("'{field}' must be {expected}"))
     }

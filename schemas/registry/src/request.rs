@@ -45,7 +45,7 @@ impl Request {
             "POST" => Method::Post,
             "PUT" => Method::Put,
             "DELETE" => Method::Delete,
-            _ => return Err(Error::new(405, "HTTP 405 Method Not Allowed")),
+            _ => return Err(Error::wrong_method()),
         };
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let decode = |part: &str| percent_decode_str(part).decode_utf8_lossy().into_owned();
@@ -100,7 +100,8 @@ impl Request {
 }
 
 fn read_object(body: &[u8]) -> Result<Value> {
-    match serde_json::from_slice::<Value>(body) {
+    // Editors on Windows begin a file with a byte order mark.
+    match serde_json::from_slice::<Value>(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
         Ok(value) if value.is_object() => Ok(value),
         Ok(_) => Err(Error::new(Error::BAD_REQUEST, "The body must be a JSON object")),
         Err(error) => Err(Error::new(Error::BAD_REQUEST, format!("The body is not JSON: {error}"))),

@@ -121,6 +121,16 @@ impl Call<'_> {
             (Delete, ["mode", name @ ..]) if name.len() < 2 => self.delete_mode(&scope(name)),
             (Get, ["contexts"]) => Ok(self.list_contexts()),
             (Delete, []) if self.request.context.is_some() => self.delete_context(&scope(&[])),
+            (
+                _,
+                ["schemas" | "subjects" | "config" | "mode" | "contexts"]
+                | ["subjects" | "config" | "mode", _]
+                | ["schemas", "ids" | "guids", _]
+                | ["subjects", _, "versions"]
+                | ["subjects", _, "versions", _]
+                | ["compatibility", "subjects", _, "versions"]
+                | ["compatibility", "subjects", _, "versions", _],
+            ) => Err(Error::wrong_method()),
             _ => Err(Error::no_route()),
         }
     }

@@ -119,7 +119,7 @@ fn schemas_get_ids_and_versions() {
         ("GET /subjects/a/versions/1/schema", NONE, json!({"name": "R"})),
         ("GET /subjects/a/versions/3", NONE, error(40402)),
         ("GET /subjects/a/versions/0", NONE, error(42202)),
-        ("GET /schemas/ids/1?fetchMaxId=True", NONE, json!({"maxId": 2, "subject": null})),
+        ("GET /schemas/ids/1?fetchMaxId=True", NONE, json!({"maxId": 2, "subject": "a", "version": 1})),
         ("GET /schemas/ids/1?subject=other", NONE, json!({"subject": "a"})),
         ("GET /schemas/ids/2/subjects", NONE, json!(["a", "b/c+d"])),
         ("GET /schemas/ids/1/versions", NONE, json!([{"subject": "a", "version": 1}])),
@@ -127,7 +127,11 @@ fn schemas_get_ids_and_versions() {
         ("GET /schemas?offset=9", NONE, json!([])),
         ("GET /nothing", NONE, error(404)),
         ("PATCH /config", NONE, error(405)),
+        ("GET /subjects/a", NONE, error(405)),
+        ("POST /config/a", NONE, error(405)),
+        ("POST /subjects/a", json!({}), error(40403)),
     ]);
+    assert!(Request::parse("PUT", "/config", "\u{feff}{}".as_bytes()).is_ok());
 }
 
 #[test]
@@ -155,8 +159,8 @@ fn the_level_in_force_decides() {
         ("DELETE /subjects/a/versions/1", NONE, json!(1)),
         ("POST /subjects/a/versions", avro("Ab"), id(3)),
         ("PUT /config/a", level("SIDEWAYS"), error(42203)),
-        ("PUT /config/a", stored("FULL"), error(42203)),
-        ("DELETE /config/a", NONE, stored("BACKWARD_TRANSITIVE")),
+        ("PUT /config/a", stored("FULL"), level("FULL")),
+        ("DELETE /config/a", NONE, stored("FULL")),
         ("DELETE /config/a", NONE, error(40401)),
         ("DELETE /config", NONE, stored("NONE")),
         ("GET /config", NONE, stored("BACKWARD")),
@@ -196,11 +200,17 @@ fn what_is_referred_to_stays() {
     let schema =
         json!({"type": "record", "name": "Outer", "fields": [{"name": "r", "type": "R"}]}).to_string();
     let outer = |version: i32| json!({"schema": schema, "references": [{"name": "R", "subject": "r", "version": version}]});
+    let written_out =
+        |fields: &str| json!({"schema": schema.replace(r#""R""#, avro(fields)["schema"].as_str().unwrap())});
     Server::default().play(&[
         ("POST /subjects/o/versions", outer(1), error(42201)),
         ("POST /subjects/r/versions", avro("a"), id(1)),
         ("POST /subjects/o/versions", outer(-1), json!({"id": 2, "references": outer(1)["references"]})),
         ("POST /subjects/o", outer(1), id(2)),
+        ("POST /subjects/o", written_out("a"), id(2)),
+        ("POST /subjects/o?normalize=true", written_out("a"), id(2)),
+        ("POST /subjects/o", written_out("b"), error(40403)),
+        ("POST /subjects/o/versions", written_out("a"), id(2)),
         ("POST /subjects/:.other:o/versions", outer(1), error(42201)),
         ("GET /subjects/r/versions/1/referencedby", NONE, json!([2])),
         ("DELETE /subjects/r", NONE, error(42206)),
@@ -293,6 +303,42 @@ fn metadata_and_rules_are_inherited_and_belong_to_the_id() {
         ("POST /subjects/b/versions", with(avro("A"), json!({"version": 1})), id(5)),
         ("GET /subjects/b/metadata?key=confluent:version&value=1", NONE, id(5)),
         ("POST /subjects/b", avro("A"), id(5)),
+    ]);
+}
+
+#[test]
+fn a_registration_that_is_repeated_adds_no_version() {
+    let numbered = |version: i32| with(avro("a"), json!({"version": version}));
+    let owner = |name: &str| json!({"properties": {"owner": name}});
+    let version = |version: i32| json!({"version": version});
+    Server::default().play(&[
+        ("POST /subjects/a/versions", avro("a"), version(1)),
+        ("POST /subjects/a/versions", numbered(-1), version(1)),
+        ("POST /subjects/a/versions", numbered(2), version(2)),
+        ("POST /subjects/a/versions", numbered(2), error(42201)),
+        ("POST /subjects/a/versions", numbered(-1), version(2)),
+        ("POST /subjects/a", avro("a"), version(1)),
+        ("POST /subjects/a/versions", avro("b"), version(3)),
+        ("POST /subjects/a/versions", numbered(-1), version(4)),
+        ("POST /subjects/b/versions", avro("a"), version(1)),
+        ("POST /subjects/b/versions", json!({"metadata": owner("x")}), version(2)),
+        ("POST /subjects/b/versions", json!({"metadata": owner("x")}), version(2)),
+        ("PUT /config/b", json!({"overrideMetadata": owner("y")}), json!({})),
+        ("POST /subjects/b/versions", avro("a"), json!({"version": 3, "metadata": owner("y")})),
+        ("POST /subjects/b/versions", avro("a"), version(3)),
+    ]);
+}
+
+#[test]
+fn the_order_of_avros_properties_makes_no_new_version() {
+    let fixed = |more: &str| json!({"schema": format!(r#"{{"type":"fixed","name":"F","size":1,{more}}}"#)});
+    Server::default().play(&[
+        ("POST /subjects/a/versions", fixed(r#""x":1,"y":2"#), id(1)),
+        ("POST /subjects/a/versions", fixed(r#""y":2,"x":1"#), id(1)),
+        ("POST /subjects/a", fixed(r#""y":2,"x":1"#), id(1)),
+        ("POST /subjects/a/versions", fixed(r#""x":1,"y":3"#), id(2)),
+        ("POST /subjects/a/versions", fixed(r#""x":1,"y":3,"doc":"d""#), id(3)),
+        ("POST /subjects/a/versions", fixed(r#""x":1,"y":3,"doc":"d","aliases":["G"]"#), id(4)),
     ]);
 }
 

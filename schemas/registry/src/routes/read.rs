@@ -58,10 +58,6 @@ impl<'a> Call<'a> {
         let version = self.find_id(id)?;
         let mut fields = self.describe(version)?;
         fields.remove("id");
-        if self.request.parameter("subject").is_none_or(str::is_empty) {
-            fields.remove("subject");
-            fields.remove("version");
-        }
         if self.request.flag("fetchMaxId") {
             fields.insert("maxId".to_owned(), self.registry.highest_id(context_of(&version.subject)).into());
         }

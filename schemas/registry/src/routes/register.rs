@@ -9,7 +9,7 @@ use super::{Access, Call, Outcome, not_permitted, version_number};
 use crate::{
     config::{Config, Mode},
     contract::{VERSION_PROPERTY, check_rules, merge, property, read_metadata, read_rules, without_version},
-    definition::{Definition, LATEST, Version, hash_text, invalid, missing_reference},
+    definition::{Definition, LATEST, Version, invalid, missing_reference},
     error::{Error, Result},
     record::Key,
     request::number,
@@ -30,9 +30,9 @@ impl<'a> Call<'a> {
         given.rules.as_ref().map_or(Ok(()), check_rules)?;
         let config = self.registry.config_for(subject);
         // Before the mode counts: serialisers register at each start, also where a subject is read-only.
-        if let Ok(Some(known)) = self.find_definition(subject, &given, &config, false)
-            && wanted_id.is_none_or(|id| id == known.id)
-            && [0, known.number].contains(&wanted_number)
+        if let Ok(Some(known)) = self.find_registered(subject, &given, &config, wanted_number)
+            && wanted_id.map_or(wanted_number <= 0, |id| id == known.id)
+            && (wanted_number <= 0 || wanted_number == known.number)
         {
             return self.registered(known);
         }
@@ -53,7 +53,36 @@ impl<'a> Call<'a> {
             true => self.prepare_import(subject, given)?,
             false => self.prepare_version(subject, given, &config, number, wanted_number != 0)?,
         };
-        self.add_version(subject, number, wanted_id, definition)
+        // Metadata or rules that came without a schema, a second time.
+        let is_same = |it: &&Arc<Version>| {
+            !it.is_deleted && it.definition == definition && wanted_id.is_none_or(|id| id == it.id)
+        };
+        match self.registry.versions(subject).iter().rfind(is_same).filter(|_| wanted_number == 0) {
+            Some(known) => self.registered(known),
+            None => self.add_version(subject, number, wanted_id, definition),
+        }
+    }
+
+    /// The version that makes a new one needless. For the number -1 only the latest does.
+    fn find_registered(
+        &self,
+        subject: &str,
+        given: &Definition,
+        config: &Config,
+        wanted_number: i32,
+    ) -> Result<Option<&'a Arc<Version>>> {
+        let latest = self.registry.version(subject, LATEST, false);
+        // A version from before the config got its defaults does not have them.
+        let inherits = config.has_defaults_or_overrides() && self.registry.mode_for(subject) != Mode::Import;
+        let inherited = inherits.then(|| inherit(given.clone(), latest, config));
+        let wanted = inherited.as_ref().unwrap_or(given);
+        if wanted_number != LATEST {
+            return self.find_definition(subject, wanted, config, false);
+        }
+        let mut canonical = wanted.clone();
+        let schema = self.canonicalize(subject, &mut canonical, config, false)?;
+        let text_hash = canonical.text_hash(&schema, &canonical.text);
+        Ok(latest.filter(|it| has_same_parts(&canonical, it) && self.has_text(it, &canonical, text_hash)))
     }
 
     /// What is imported was accepted elsewhere: it is neither normalised nor compared.
@@ -261,20 +290,26 @@ impl<'a> Call<'a> {
         // Most clients send the text that is stored, which needs no parser.
         let exact =
             versions().find(|version| version.definition == *given).filter(|_| !self.normalizes(config));
-        if exact.is_some() || versions().next().is_none() {
+        if exact.is_some() || versions().next().is_none() || given.text.trim().is_empty() {
             return Ok(exact);
         }
         let mut canonical = given.clone();
-        self.canonicalize(subject, &mut canonical, config, false)?;
-        let text_hash = hash_text(&canonical.text);
-        // Another registry may have stored it in its own spelling.
-        let has_text = |version: &Version| {
-            version.definition.text == canonical.text
-                || version.summary(registry).is_some_and(|summary| summary.text_hash == text_hash)
-        };
+        let schema = self.canonicalize(subject, &mut canonical, config, false)?;
+        let text_hash = canonical.text_hash(&schema, &canonical.text);
         let inherited = inherit(canonical.clone(), registry.version(subject, LATEST, false), config);
-        let find = |wanted: &Definition| versions().find(|it| has_same_parts(wanted, it) && has_text(it));
+        let find = |wanted: &Definition| {
+            let same = versions().find(|it| it.definition == *wanted);
+            same.or_else(|| {
+                versions().find(|it| has_same_parts(wanted, it) && self.has_text(it, wanted, text_hash))
+            })
+        };
         Ok(find(&canonical).or_else(|| find(&inherited)))
+    }
+
+    /// Whether a version has the text of a definition, in any spelling: another registry may have stored it.
+    fn has_text(&self, version: &Version, wanted: &Definition, text_hash: u128) -> bool {
+        version.definition.text == wanted.text
+            || version.summary(self.registry).is_some_and(|summary| summary.text_hash == text_hash)
     }
 
     /// The original's messages on why a schema may not follow these versions; none if it may.

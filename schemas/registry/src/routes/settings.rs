@@ -38,8 +38,7 @@ impl Call<'_> {
         let body = &self.request.body;
         let old = self.registry.subject(scope).and_then(|subject| subject.config.as_ref());
         let config = old.cloned().unwrap_or_default().updated(body)?;
-        // What GET answers, sent back, would change nothing and say nothing.
-        if body.is_null() || (body.get(LEVEL).is_some() && body.get(LEVEL_IN_UPDATES).is_none()) {
+        if body.is_null() {
             return Err(Error::new(Error::INVALID_LEVEL, r#"Set the level as in {"compatibility": "FULL"}"#));
         }
         self.require_writable(scope)?;

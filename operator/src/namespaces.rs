@@ -47,6 +47,7 @@ use write::{Outcome, Writer};
 
 pub use plan::Refusal;
 pub use register::Register;
+pub use secret::COMPONENT as CONNECTION_COMPONENT;
 
 /// A round looks at every original of a cluster: what comes within this time is looked at together.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(100);

@@ -15,6 +15,7 @@ use super::references::{Found, Reference, Values};
 use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
+use crate::namespaces::CONNECTION_COMPONENT;
 use crate::secrets::{Component, Owner, Secrets, rights};
 
 /// Annotation of a worker's pod: the version of the Secret. A kubelet renews a pod's files when the pod changes, and
@@ -54,8 +55,11 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Found,
     let Reference { secret: name, key } = reference;
     let secret = secret.ok_or_else(|| format!("there is no Secret {name}: make it, with the key {key}"))?;
     let label = |name: &str| secret.labels().get(name).map(String::as_str);
+    // A KafkaUser's Secret has the second label where its cluster is in another namespace.
+    let is_of_user =
+        [Some(Component::User.name()), Some(CONNECTION_COMPONENT)].contains(&label(names::COMPONENT));
     // With the key of the cluster's authority a connector could be any user.
-    if label(names::MANAGED_BY) == Some(MANAGER) && label(names::COMPONENT) != Some(Component::User.name()) {
+    if label(names::MANAGED_BY) == Some(MANAGER) && !is_of_user {
         return Err(format!("the Secret {name} is the operator's own, and is not handed to workers"));
     }
     let Some(value) = secret.data.as_ref().and_then(|data| data.get(key)) else {

@@ -126,7 +126,8 @@ fn object(
     Desired { resource, object }
 }
 
-fn drop_nulls(value: &mut Value) {
+/// Takes out the fields that are null, at every depth.
+pub fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|_, field| !field.is_null());

@@ -125,8 +125,13 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
     let spec = &connect.spec;
     let resources = spec.resources.as_ref().map(|given| given.0.clone());
     let resources = resources.unwrap_or_else(|| json!({ "requests": { "cpu": "100m", "memory": "512Mi" } }));
-    let heap =
-        if resources.pointer("/limits/memory").is_some() { "-XX:MaxRAMPercentage=70" } else { "-Xmx1g" };
+    let sizes_heap = |option: &String| option.starts_with("-Xms") || option.contains("RAMPercentage=");
+    let heap = match resources.pointer("/limits/memory") {
+        Some(_) => "-XX:MaxRAMPercentage=70",
+        // -Xmx would overrule a percentage, and the JVM does not start where -Xms is larger.
+        None if spec.jvm_options.iter().any(sizes_heap) => "",
+        None => "-Xmx1g",
+    };
     let mut env = vec![
         json!({ "name": "MILENA_POD_IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } }),
         json!({ "name": "MILENA_HEAP", "value": heap }),

@@ -14,7 +14,8 @@ if [ -z "$libs" ]; then
   exit 1
 fi
 classes="$libs/*${CLASSPATH:+:$CLASSPATH}"
-for folder in /usr/share/java/confluent-common /usr/share/java/kafka-serde-tools /usr/share/java/confluent-telemetry; do
+for folder in /usr/share/java/confluent-common /usr/share/java/kafka-serde-tools /usr/share/java/confluent-telemetry \
+  /etc/kafka-connect/jars; do
   if [ -d "$folder" ]; then classes="$classes:$folder/*"; fi
 done
 
@@ -47,5 +48,5 @@ for jar in "$libs"/log4j-core*.jar; do
   if [ -e "$jar" ]; then logging=-Dlog4j2.configurationFile=$config/log4j2.properties; fi
 done
 set -f
-exec "$java" ${KAFKA_HEAP_OPTS:-$MILENA_HEAP} -XX:+ExitOnOutOfMemoryError -Djava.awt.headless=true "$logging" \
+exec "$java" ${KAFKA_HEAP_OPTS:-${MILENA_HEAP:-}} -XX:+ExitOnOutOfMemoryError -Djava.awt.headless=true "$logging" \
   ${KAFKA_OPTS:-} "$@" -cp "$classes" org.apache.kafka.connect.cli.ConnectDistributed "$properties"

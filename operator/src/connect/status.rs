@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::decide::{Part, Seen, state_name};
+use super::objects::drop_nulls;
 use super::references::hide;
 use super::words::explain_trace;
 use super::{Followed, Trouble, Workers};
@@ -143,6 +144,10 @@ pub fn offsets(answer: &Value, workers: &Workers) -> Vec<PodPart> {
         .iter()
         .filter_map(|text| serde_json::from_str(text).ok())
         .filter(Value::is_object)
-        .map(PodPart)
+        .map(|mut one| {
+            // The API server drops them from a merge patch, and the status would be written again at each look.
+            drop_nulls(&mut one);
+            PodPart(one)
+        })
         .collect()
 }

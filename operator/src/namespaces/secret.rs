@@ -31,7 +31,7 @@ use crate::users::jaas_config;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of};
 
 /// What these Secrets are for: their label.
-const COMPONENT: &str = "connection";
+pub const COMPONENT: &str = "connection";
 const PASSWORD: &str = "password";
 const JAAS: &str = "sasl.jaas.config";
 /// Characters of a new password: 190 random bits.

@@ -1,11 +1,13 @@
+use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
-use milena_crds::KafkaConnector;
 use milena_crds::connector::ConnectorState::{Paused, Running, Stopped};
 use milena_crds::connector::{ALTER_OFFSETS, AutoRestart, RESET_OFFSETS, RESTART, RESTART_TASK};
+use milena_crds::{KafkaConnector, names};
 use serde_json::json;
 
 use super::object;
+use crate::api::MANAGER;
 use crate::connect::decide::{self, Action, Part, Request, Restarts, Scene, Seen, Step};
 use crate::connect::references::{Found, Reference, Settings, Values, hide};
 use crate::connect::{Workers, gathered, lag, status, words};
@@ -55,6 +57,25 @@ fn a_reference_that_cannot_be_followed_says_why() {
         let trouble =
             decide::settings(&connector(&format!("{{a: '{text}'}}")), Some(&values("p"))).err().unwrap();
         assert!(trouble.message.contains(said), "{text}: {trouble:?}");
+    }
+}
+
+#[test]
+fn of_the_operators_secrets_workers_get_those_of_users_alone() {
+    let reference = Reference { secret: "s".to_owned(), key: "key".to_owned() };
+    for (component, is_given) in [
+        ("user", true),
+        ("connection", true),
+        ("authority", false),
+        ("credentials", false),
+        ("listeners", false),
+        ("copies", false),
+        ("connect", false),
+    ] {
+        let mut secret: Secret = object("s", "data: {key: YQ==}");
+        let labels = [(names::MANAGED_BY, MANAGER), (names::COMPONENT, component)];
+        secret.labels_mut().extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(gathered::value_of(Some(&secret), &reference).is_ok(), is_given, "{component}");
     }
 }
 
@@ -177,4 +198,11 @@ fn lag_is_summed_over_topics() {
     let metrics = "# HELP milena_consumer_group_lag Records\nmilena_consumer_group_lag{group=\"connect-a\",topic=\"x\"} 5\n\
                    milena_consumer_group_lag{group=\"connect-a\",topic=\"y\"} 7\nmilena_other{group=\"b\",topic=\"x\"} 1\n";
     assert_eq!(lag::by_group(metrics), [("connect-a".to_owned(), 12)].into());
+}
+
+#[test]
+fn offsets_are_as_the_api_server_keeps_them() {
+    let told = json!({ "partition": { "server": "shop" }, "offset": { "lsn": 7, "transaction_id": null } });
+    let offsets = status::offsets(&json!({ "offsets": [told] }), &Workers::default());
+    assert_eq!(json!(offsets), json!([{ "partition": { "server": "shop" }, "offset": { "lsn": 7 } }]));
 }

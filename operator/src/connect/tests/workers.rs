@@ -107,6 +107,23 @@ fn a_mounted_plugin_needs_image_volumes() {
 }
 
 #[test]
+fn the_default_heap_does_not_contradict_the_users_options() {
+    let basis = Basis { access: &Access::default(), settings_version: "1", assigns_users: false };
+    for (more, heap) in [
+        ("", "-Xmx1g"),
+        ("jvmOptions: [-Xms2g]", ""),
+        ("jvmOptions: ['-XX:MaxRAMPercentage=50']", ""),
+        ("jvmOptions: [-Xms2g], resources: {limits: {memory: 4Gi}}", "-XX:MaxRAMPercentage=70"),
+    ] {
+        let template = pod::template(&connect(more), &basis);
+        assert_eq!(
+            template["spec"]["containers"][0]["env"][1],
+            json!({ "name": "MILENA_HEAP", "value": heap })
+        );
+    }
+}
+
+#[test]
 fn a_worker_that_does_not_start_says_why() {
     let log = "ERROR Stopping\njava.lang.Exception: a\n\tat b\nCaused by: a.ConfigException: no such topic\n\t... 3 more\n";
     for (state, said) in [

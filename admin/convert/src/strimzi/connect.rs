@@ -13,9 +13,13 @@ use crate::{
 
 /// Longest name of a KafkaConnect.
 const MAX_NAME: usize = 44;
+const MAX_VOLUME_NAME: usize = 63;
 /// The image where Strimzi's operator has chosen one, and the version where it has chosen that, too.
 const IMAGE: &str = "apache/kafka";
 const VERSION: &str = "4.3.1";
+/// The oldest Kafka Connect that the operator runs.
+const OLDEST: (u32, u32) = (3, 9);
+const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
 /// Strimzi's provider of Secrets, and the name under which workers have it without being told.
 const SECRETS_CLASS: &str = "io.strimzi.kafka.KubernetesSecretConfigProvider";
 const BUILT_IN_SECRETS: &str = "strimzisecrets";
@@ -29,8 +33,12 @@ const STORAGE: [(&str, &str, &str); 4] = [
 /// Kafka's defaults, where the operator has others that would need rights or change what connectors see.
 const AS_BEFORE: [(&str, &str); 2] =
     [("exactly.once.source.support", "disabled"), ("consumer.isolation.level", "read_uncommitted")];
-/// How settings begin that Strimzi passes over, and the operator refuses.
-const OPERATORS_OWN: [&str; 4] = ["bootstrap.servers", "listeners", "rest.", "admin.listeners"];
+/// How settings begin that Strimzi passes over: the operator would refuse them, or put them before the login that it sets up.
+const OPERATORS_OWN: [&str; 7] =
+    ["bootstrap.servers", "listeners", "rest.", "admin.listeners", "security.", "sasl.", "ssl."];
+/// Those of them that Strimzi takes.
+const OF_TLS: [&str; 4] =
+    ["ssl.cipher.suites", "ssl.protocol", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm"];
 const LEFT_OUT: [(&str, &str); 3] = [
     (
         "metrics metricsConfig jmxOptions",
@@ -113,11 +121,21 @@ fn image(connect: &Object<'_>) -> String {
     let (build, version) = (spec.get("build"), spec.get("version").text_up_to(64));
     let built = build.at("output.image").text_up_to(1024);
     build.leave("the operator builds no images: spec.image is the one that Strimzi has built; build the next one yourself");
-    built.or(spec.get("image").text_up_to(1024)).map(str::to_owned).unwrap_or_else(|| {
-        let image = format!("{IMAGE}:{}", version.unwrap_or(VERSION));
+    let named = built.or(spec.get("image").text_up_to(1024));
+    if version.is_some_and(is_too_old) {
+        let what = if named.is_some() { "put a newer image into spec.image" } else { "they get a newer one" };
+        spec.get("version").remark(format!("workers need Kafka {}.{} or newer: {what}", OLDEST.0, OLDEST.1));
+    }
+    named.map(str::to_owned).unwrap_or_else(|| {
+        let image = format!("{IMAGE}:{}", version.filter(|version| !is_too_old(version)).unwrap_or(VERSION));
         connect.field.remark(format!("it names no image: workers run {image}"));
         image
     })
+}
+
+fn is_too_old(version: &str) -> bool {
+    let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+    numbers.next().zip(numbers.next()).is_some_and(|version| version < OLDEST)
 }
 
 /// The names under which settings ask for keys of Secrets.
@@ -135,7 +153,7 @@ fn worker_config(
     place: &Target<'_>,
 ) -> Map<String, Value> {
     for (name, field) in given.entries() {
-        if OPERATORS_OWN.iter().any(|begin| name.starts_with(begin)) {
+        if OPERATORS_OWN.iter().any(|begin| name.starts_with(begin)) && !OF_TLS.contains(&name) {
             field.leave("the operator sets this itself");
         } else if name.starts_with("config.providers.")
             && field.peek().is_some_and(|class| class != SECRETS_CLASS && class.starts_with("io.strimzi."))
@@ -234,7 +252,14 @@ fn loggers(logging: Field<'_>) -> Map<String, Value> {
                 None => given.get(&format!("{}.name", name.strip_suffix(".level")?)).text()?,
             },
         };
-        Some((logger.to_owned(), Value::from(field.text()?.split(',').next()?.trim())))
+        let level = field.text()?.split(',').next()?.trim();
+        // Log4j lets a level name another setting.
+        let other = level.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+        let level = other.and_then(|other| given.get(other).text()).unwrap_or(level);
+        if !LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level)) {
+            return field.refuse(format!("one of {} is expected here", LEVELS.join(", ")));
+        }
+        Some((logger.to_owned(), Value::from(level)))
     };
     given.entries().into_iter().filter_map(one).collect()
 }
@@ -261,9 +286,11 @@ fn pod(spec: Field<'_>, name: &str) -> Value {
     let mut mounts = list(container.get("volumeMounts"));
     for volume in external.get("volumes").items() {
         let Some(name) = volume.get("name").text() else { continue };
-        mounts
-            .push(json!({ "name": name, "mountPath": format!("/opt/kafka/external-configuration/{name}") }));
-        volumes.push(volume.json());
+        // Strimzi takes names that a volume cannot have.
+        let (own, mut volume) = (label(name, MAX_VOLUME_NAME), volume.json());
+        mounts.push(json!({ "name": own, "mountPath": format!("/opt/kafka/external-configuration/{name}") }));
+        set(Some(&mut volume), "name", own.into());
+        volumes.push(volume);
     }
     let env = [list(container.get("env")), list(external.get("env"))].concat();
     for (field, value) in [("env", env), ("volumes", volumes), ("volumeMounts", mounts)] {

@@ -61,6 +61,37 @@ fn secret(name: &str, data: &Value) -> Input {
 }
 
 #[test]
+fn old_workers_become_some_that_start() {
+    let given = "
+apiVersion: kafka.strimzi.io/v1beta2
+kind: KafkaConnect
+metadata: {name: old}
+spec:
+  version: 3.6.1
+  bootstrapServers: shop-kafka-bootstrap:9093
+  config: {security.protocol: PLAINTEXT, ssl.truststore.location: /tmp/gone, ssl.protocol: TLSv1.3}
+  logging:
+    type: inline
+    loggers: {connect.root.logger.level: WARN, log4j.logger.a: '${connect.root.logger.level}', log4j.logger.b: LOUD}
+  externalConfiguration: {volumes: [{name: db.login, secret: {secretName: db}}]}
+";
+    let converted = converted("old.yaml", given).unwrap();
+    let spec = &find(&converted, "KafkaConnect", "old-milena")["spec"];
+    assert_eq!(spec["image"], "apache/kafka:4.3.1");
+    assert_eq!(spec["loggers"], json!({ "root": "WARN", "a": "WARN" }));
+    assert_eq!(spec["config"]["ssl.protocol"], "TLSv1.3");
+    assert_eq!(spec["pod"]["volumes"][0]["name"], "db-login");
+    let mount = json!({ "name": "db-login", "mountPath": "/opt/kafka/external-configuration/db.login" });
+    assert_eq!(spec["pod"]["volumeMounts"][0], mount);
+    for name in ["security.protocol", "ssl.truststore.location"] {
+        assert!(spec["config"].get(name).is_none(), "{name}");
+    }
+    for said in ["Kafka 3.9 or newer", "left out: spec.config.security.protocol", "log4j.logger.b"] {
+        assert!(notes(&converted).contains(said), "{}", notes(&converted));
+    }
+}
+
+#[test]
 fn samples_become_what_stands_beside_them() {
     for name in SAMPLES {
         let converted = converted(name, sample(name)).unwrap();

@@ -33,7 +33,8 @@ impl Error {
     pub(crate) const VERSION_NOT_SOFT_DELETED: u32 = 40407;
     pub(crate) const NO_CONFIG: u32 = 40408;
     pub(crate) const NO_MODE: u32 = 40409;
-    pub(crate) const INCOMPATIBLE: u32 = 40901;
+    /// Confluent's newest releases have a code of five digits for it, which clients such as franz-go do not know.
+    pub(crate) const INCOMPATIBLE: u32 = 409;
     pub(crate) const INVALID_SCHEMA: u32 = 42201;
     pub(crate) const INVALID_VERSION: u32 = 42202;
     pub(crate) const INVALID_LEVEL: u32 = 42203;

@@ -1,6 +1,7 @@
 //! KafkaSchemas: each is registered through one of its cluster's brokers, and its status says what came of it. A cluster
 //! without any has no task for them.
 
+mod cycles;
 mod shelf;
 
 use std::collections::HashMap;
@@ -244,6 +245,9 @@ impl Task {
                 None => drop(owners.insert(subject, format!("{namespace}/{}", object.name_any()))),
             }
         }
+        let offered: Vec<_> =
+            objects.iter().copied().filter(|one| !refusals.contains_key(&name_of(*one))).collect();
+        refusals.extend(cycles::refuse(&offered).into_iter().map(|(one, refusal)| (name_of(one), refusal)));
         refusals
     }
 

@@ -94,6 +94,7 @@ def main():
     parser.add_argument("--dir", help="where the servers keep data")
     options = parser.parse_args()
     os.environ["KAFKA_RELEASE"] = "4.4.0"
+    os.environ.setdefault("MILENA_TEST_PATIENCE", str(JOINING))
     figures = {}
     with tempfile.TemporaryDirectory() as folder:
         program = Path(folder) / "driver"

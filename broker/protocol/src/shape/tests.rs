@@ -6,7 +6,6 @@ use super::*;
 use crate::api::{ApiRequest, for_each_request, last_version};
 use crate::decode_request;
 use crate::legacy::Reader;
-use crate::messages::*;
 use allocator::allocated_by;
 use sample::sample;
 

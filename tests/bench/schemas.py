@@ -54,8 +54,8 @@ def processor_time(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def resident(pid):
-    return int(re.search(r"VmRSS:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) / 1024
+def resident(pid, kind="VmRSS"):
+    return int(re.search(rf"{kind}:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) / 1024
 
 
 def fill(port, subjects):
@@ -91,7 +91,8 @@ def load(port, pid, subjects, seconds, folder):
         assert "Non-2xx" not in said and "Socket errors" not in said, said
         figures[f"{name}, a second"] = float(re.search(r"Requests/sec:\s+([\d.]+)", said)[1])
         figures[f"{name}, a processor second"] = int(re.search(r"(\d+) requests in", said)[1]) / spent
-    return {**figures, "memory after the load, MiB": resident(pid)}
+    figures["memory after the load, MiB"] = resident(pid)
+    return figures | {"… without the pages of the program's files": resident(pid, "RssAnon")}
 
 
 def measure_milena(subjects, seconds, folder):

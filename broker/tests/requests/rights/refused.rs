@@ -99,8 +99,11 @@ macro_rules! share_state {
 cases! {
     ShareFetch "in a group" => [GROUP], |client, _| vec![client.ask(2, &share_fetch("hidden", &[])).error_code];
     ShareFetch "of topics" => [TOPIC, TOPIC], |client, topics| {
-        let answer = client.ask(2, &share_fetch("readers", &[topics.secret_id, topics.seen_id]));
-        answer.responses.iter().map(|topic| topic.partitions[0].error_code).collect()
+        let ids = [topics.secret_id, topics.seen_id];
+        let answer = client.ask(2, &share_fetch("readers", &ids));
+        // Kafka may leave out a partition of which it has nothing to say.
+        let topic = |id| answer.responses.iter().find(|topic| topic.topic_id == id);
+        ids.map(|id| topic(id).map_or(answer.error_code, |topic| topic.partitions[0].error_code)).to_vec()
     };
     ShareAcknowledge "in a group, and of a topic" => [GROUP, TOPIC], |client, topics| {
         use newer::share_acknowledge_request::*;

@@ -13,7 +13,7 @@ from harness.secured import secret
 
 pytestmark = pytest.mark.own_broker
 
-SAMPLES = REPOSITORY / "admin/convert/tests/convert/files"
+SAMPLES = REPOSITORY / "crates/milena-convert/tests/convert/files"
 FEW_PARTITIONS = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 
 

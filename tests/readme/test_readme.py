@@ -21,7 +21,7 @@ from walk import Walk
 ELSEWHERE = {
     "cargo run --release": "test_one_command_runs_the_broker",
     "cargo test --workspace": "test_one_command_runs_the_tests",
-    "cargo install --path admin/cli": "admin/cli/tests",
+    "cargo install --path crates/milena": "crates/milena/tests",
     "kubectl run python-1": "the walk's Python programs, run where pods are; this takes an image from the internet",
     "cargo run --release -- --data-dir /var/lib/kafka/data": "tests/clients/test_kafka_directories.py",
     "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_b_objects.py",

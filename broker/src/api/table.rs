@@ -230,7 +230,7 @@ apis! {
 
 // The compiler checks that the table has exactly the protocol's APIs, in versions that can be decoded.
 const _: () = {
-    assert!(TABLE.len() == API_COUNT, "every API in broker/protocol/src/api.rs needs one row here");
+    assert!(TABLE.len() == API_COUNT, "every API in crates/milena-protocol/src/api.rs needs one row here");
     let (mut rows, mut seen) = (TABLE, 0_u128);
     while let [row, rest @ ..] = rows {
         let bit = 1 << row.key;
@@ -238,7 +238,7 @@ const _: () = {
         let last = row.max + row.is_next_unstable as i16;
         assert!(
             matches!(supported_versions(row.key), Some(known) if known.min <= row.min && last <= known.max),
-            "a row names an API or a version that broker/protocol/src/api.rs lacks"
+            "a row names an API or a version that crates/milena-protocol/src/api.rs lacks"
         );
         (rows, seen) = (rest, seen | bit);
     }

@@ -9,7 +9,7 @@ use milena_crds::{GROUP, VERSION};
 
 /// The API server takes every object, and drops no field of it.
 pub async fn check_all(client: &Client) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../admin/convert/tests/convert/files");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/milena-convert/tests/convert/files");
     let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let printed = files.filter(|path| path.extension().is_some_and(|ending| ending == "out"));
     let printed: Vec<String> = printed.map(|path| fs::read_to_string(path).unwrap()).collect();

@@ -8,7 +8,7 @@ mod files;
 mod logs;
 mod memory;
 #[cfg(test)]
-#[path = "../../../broker/storage/tests/support/mutate.rs"]
+#[path = "../../../crates/milena-storage/tests/support/mutate.rs"]
 mod mutate;
 mod registry;
 mod repair;

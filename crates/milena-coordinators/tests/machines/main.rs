@@ -1,0 +1,27 @@
+//! The state machines of groups and transactions, by scripts and by chance. One program, for each takes seconds to link.
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::unwrap_used,
+    missing_docs,
+    reason = "a test fails by panicking"
+)]
+
+mod both_protocols;
+mod consumer_scripts;
+mod consumers;
+mod copies;
+mod interleavings;
+mod large_group;
+#[path = "../../../milena-storage/tests/support/mutate.rs"]
+mod mutate;
+mod mutations;
+mod scripts;
+mod share_groups;
+mod share_partitions;
+mod share_simulation;
+mod share_state;
+mod streams_groups;
+mod support;
+mod transactions;

@@ -10,14 +10,17 @@ mod metrics;
 mod offsets;
 mod restore;
 pub mod tiering;
+mod tokens;
 
 use std::{
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use milena_admin::BrokerCondition;
 use milena_archive::{
-    bucket::{Bucket, BucketError, Gate, Scheme},
+    bucket::{Bucket, BucketError, Gate, Ownership, Renewal, Scheme},
     catalog::{Claim, delete_copy},
     tier::Archive,
 };
@@ -34,11 +37,16 @@ use uuid::Uuid;
 pub use args::ObjectStorageArgs;
 pub use claimant::Claimant;
 pub use metrics::metrics_text;
+pub use tokens::is_copy_of_bucket_owner;
 
 use crate::{broker::Broker, node::Node};
 
-/// What the bucket has refused is tried again after so long.
-const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Delays between attempts at work that the bucket keeps failing.
+const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(500))
+    .with_max_delay(Duration::from_secs(8))
+    .with_jitter()
+    .without_max_times();
 /// A broker that stops spends no more on a last moment.
 const LAST_MOMENT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -49,11 +57,13 @@ pub struct Storage {
     /// The same without that gate, for the claim itself.
     ungated: Bucket,
     gate: Gate,
+    /// Shared by the brokers of a standalone process.
+    ownership: Arc<Ownership>,
     /// Whether the bucket has been reached, and found to be this cluster's.
     was_open: AtomicBool,
     args: ObjectStorageArgs,
     /// None without Kubernetes.
-    claimant: Option<Claimant>,
+    claimant: Option<Arc<Claimant>>,
     /// This cluster's claim, once it is known.
     claimed: watch::Sender<Option<Arc<Claimed>>>,
     /// Why the prefix is not claimed, or the restore does not get on.
@@ -117,11 +127,26 @@ impl Storage {
         self.gate.set(Err(BucketError::Denied("the copy is deleted".to_owned())));
         let url = self.bucket.location();
         // The claim may be one that a restored volume has brought along.
-        let uids = self.claimant.as_ref().map(Claimant::known_uids).unwrap_or_default();
-        match delete_copy(&self.ungated, Some(&Claim { uids, ..claimed.claim.clone() })).await {
+        let uids = self.claimant.as_ref().map(|claimant| claimant.known_uids()).unwrap_or_default();
+        let deletion = async {
+            // A missing token is no obstacle: another broker of the copy may have deleted it already.
+            if let Err(error @ BucketError::Unavailable(_)) = self.ownership.verify().await {
+                return Err(error);
+            }
+            if let Some(fenced) = self.ownership.fenced() {
+                return Err(BucketError::Denied(fenced.reason));
+            }
+            delete_copy(&self.ungated, Some(&Claim { uids, ..claimed.claim.clone() })).await
+        };
+        match deletion.await {
             Ok(objects) => info!(%url, objects, "the copy is deleted, and so is what it wrote"),
             Err(error) => warn!(%url, %error, "what the copy wrote stays: milena backup delete removes it"),
         }
+    }
+
+    /// Returns the condition ObjectStorage if it is false for this broker.
+    pub fn condition(&self) -> Option<BrokerCondition> {
+        self.outlook.lock().condition.clone()
     }
 
     fn note_obstacle(&self, obstacle: Option<String>) {
@@ -133,11 +158,17 @@ impl Storage {
 }
 
 /// Gives a broker its bucket, where one is named, before its logs are opened. Only a cluster that is yet to be made from another
-/// waits for the bucket; in Kubernetes, as `claimant` says, for as long as that takes.
+/// waits for the bucket; in Kubernetes, as `claimant` says, for as long as that takes. `sibling` is another broker of the same
+/// standalone process.
 ///
 /// # Errors
 /// What has to be changed.
-pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claimant>) -> Result<(), String> {
+pub async fn open(
+    node: &Node,
+    args: &ObjectStorageArgs,
+    claimant: Option<Claimant>,
+    sibling: Option<&Node>,
+) -> Result<(), String> {
     let Some(url) = &args.object_storage else { return Ok(()) };
     if let Some(origin) = args.origin().filter(|origin| origin.overlaps(url)) {
         return Err(format!(
@@ -150,13 +181,23 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claima
         std::fs::create_dir_all(url.root()).map_err(|error| format!("cannot make {url}: {error}"))?;
     }
     let ungated = Bucket::open(url, &args.options())?;
-    let (bucket, gate) = ungated.behind_gate();
+    let claimant = claimant.map(Arc::new);
+    let ownership = match sibling.and_then(|sibling| sibling.object_storage.get()) {
+        Some(storage) => storage.ownership.clone(),
+        None => {
+            let renewal = if claimant.is_some() { Renewal::Explicit } else { Renewal::BeforeWrites };
+            let tokens = Box::new(tokens::ClusterTokens::new(node, url, claimant.clone()));
+            Arc::new(Ownership::new(ungated.clone(), tokens, renewal))
+        }
+    };
+    let (bucket, gate) = ungated.owned_by(ownership.clone()).behind_gate();
     let storage = node.object_storage.get_or_init(|| {
         let (was_open, claimed, obstacle, missed_moment, outlook, archive) = Default::default();
         Arc::new(Storage {
             bucket,
             ungated,
             gate,
+            ownership,
             was_open,
             args: args.clone(),
             claimant,
@@ -174,13 +215,14 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claima
     if let Some(claim) = remembered {
         storage.take_claim(claim)?;
     }
+    let mut delays = RETRY_DELAYS.build();
     while waits && let Err(error) = claim::settle(storage, node).await {
         if storage.claimant.is_none() {
             return Err(error.to_string());
         }
         storage.note_obstacle(Some(error.to_string()));
         node.control.report_object_storage(format!("CannotBegin: {error}"));
-        sleep(RETRY_DELAY).await;
+        sleep(delays.next().unwrap_or_default()).await;
     }
     storage.note_obstacle(None);
     match condition::ignored_origin(storage) {

@@ -4,21 +4,29 @@ import datetime
 import itertools
 import json
 import random
+import shutil
 import types
 
 import pytest
 
 from harness import buckets, issuer, wait
 from harness.backups import TIERED, metric, milena, next_moment, wait_in_bucket
-from harness.buckets import Azurite, FakeGcs, Minio, Proxy, SeaweedFs, SecureMinio, refusal
+from harness.buckets import Azurite, CephRgw, FakeGcs, LockedMinio, Minio, Proxy, SeaweedFs, SecureMinio, refusal
 from harness.records import Record, contents, numbered
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("buckets")]
 long = pytest.mark.long
+needs_ceph = pytest.mark.skipif(
+    not all(map(shutil.which, ("radosgw", "ceph-mon", "ceph-osd"))), reason="apt-get install radosgw ceph-mon ceph-osd"
+)
 
 
 def is_completion(request):
     return request.method == "POST" and "uploadId" in request.path
+
+
+def has_if_match(request):
+    return "if-match" in request.headers
 
 
 # What passes by itself.
@@ -42,6 +50,8 @@ LASTING = {
     "clock": (refusal(403, "RequestTimeTooSkewed"), "the clock of this machine is wrong"),
     "no bucket": (refusal(404, "NoSuchBucket"), "there is no such bucket"),
     "region": (refusal(301, "PermanentRedirect"), "another region"),
+    "412": (refusal(412, "PreconditionFailed", has_if_match), "although the object has not changed"),
+    "501": (refusal(501, "NotImplemented", lambda request: request.is_conditional), "does not implement"),
     "503": (PASSING["503"], "SlowDown"),
     "gone": (buckets.reset, "Unavailable"),
     "hangs": (None, "no answer within"),
@@ -95,7 +105,13 @@ def produce_one_segment(admin, topic, records):
 
 
 @pytest.mark.parametrize(
-    "proxy", [Minio, *(pytest.param(kind, marks=long) for kind in (SeaweedFs, Azurite, FakeGcs))], indirect=True
+    "proxy",
+    [
+        Minio,
+        *(pytest.param(kind, marks=long) for kind in (SeaweedFs, Azurite, FakeGcs, LockedMinio)),
+        pytest.param(CephRgw, marks=[long, needs_ceph]),
+    ],
+    indirect=True,
 )
 def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_of, name):
     production = tiered()
@@ -227,7 +243,7 @@ def test_every_record_survives_faults_that_pass(proxy, tiered, admin_of):
 
 
 @pytest.mark.parametrize(
-    "kind", [kind if kind == "writes denied" else pytest.param(kind, marks=long) for kind in LASTING]
+    "kind", [kind if kind in ("writes denied", "412") else pytest.param(kind, marks=long) for kind in LASTING]
 )
 def test_clients_notice_nothing_while_the_bucket_fails(proxy, tiered, admin_of, kind):
     broker, (fault, says) = tiered(), LASTING[kind]
@@ -243,6 +259,7 @@ def test_clients_notice_nothing_while_the_bucket_fails(proxy, tiered, admin_of, 
     admin.produce("orders", late[:5])
     broker.says(says, "the bucket is")
     wait.until(lambda: broker.metric("milena_bucket_failing") == 1, "the figure that the alert reads")
+    assert "ObjectStorage" in milena("-b", broker.bootstrap, "health", check=False).stdout
     # It starts without the bucket, too.
     broker.restart(kill=True)
     admin.produce("orders", late[5:])
@@ -266,6 +283,66 @@ def test_a_server_that_ignores_conditions_gets_no_records(proxy, tiered, admin_o
     admin.produce(admin.create("orders"), numbered(3))
     broker.says("ignores conditions")
     assert {path.rpartition("/")[2] for method, path in proxy.requests if method != "GET"} == {"cluster.json"}
+
+
+def test_a_server_that_rejects_quoted_etags_gets_each_segment_once(proxy, tiered, admin_of):
+    """Ceph RGW does that."""
+    proxy.fault = refusal(412, "PreconditionFailed", lambda request: '"' in request.headers.get("if-match", ""))
+    broker, records = tiered(), numbered(3)
+    admin = admin_of(broker)
+    admin.create("orders")
+    for end, record in enumerate(records, 1):
+        admin.produce("orders", [record])
+        wait_in_bucket(broker, "orders", end)
+    assert values(admin.read_all("orders")) == values(records)
+    assert sum(method == "PUT" and path.endswith(".segment") for method, path in proxy.requests) == len(records)
+
+
+def test_a_server_that_rejects_quoted_etags_and_ignores_others_gets_no_records(proxy, tiered, admin_of):
+    def careless(request, forward):
+        if not has_if_match(request):
+            return forward(request)
+        return (412, [], b"") if '"' in request.headers["if-match"] else (200, [("ETag", '"1"')], b"")
+
+    proxy.fault = careless
+    broker = tiered()
+    admin = admin_of(broker)
+    admin.produce(admin.create("orders"), numbered(3))
+    broker.says("ignores conditions")
+    assert not any(path.endswith(".segment") for _, path in proxy.requests)
+
+
+@pytest.mark.parametrize("proxy", [pytest.param(Azurite, marks=long)], indirect=True)
+def test_an_immutable_container_is_a_permanent_error(proxy, tiered):
+    proxy.fault = refusal(409, "BlobImmutableDueToPolicy", has_if_match)
+    tiered().says("an immutability policy", "Denied")
+
+
+def test_writes_get_checksums_if_object_lock_demands_them(proxy, tiered, admin_of):
+    """Amazon S3 responds like this if the bucket has a default retention."""
+    message = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters"
+    response = 400, [], f"<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>".encode()
+
+    def object_lock(request, forward):
+        lacks_checksum = request.method == "PUT" and "x-amz-checksum-sha256" not in request.headers
+        return response if lacks_checksum else forward(request)
+
+    proxy.fault = object_lock
+    broker, records = tiered(), large(18)
+    admin = admin_of(broker)
+    produce_one_segment(admin, "orders", records)
+    wait_in_bucket(broker, "orders", len(records))
+    assert values(admin.read_all("orders")) == values(records)
+
+
+@long
+def test_a_manifest_that_cannot_be_written_is_reported_while_other_writes_succeed(proxy, tiered, admin_of):
+    proxy.fault = refusal(412, "PreconditionFailed", lambda request: request.is_conditional and "manifest" in request.path)
+    broker = tiered()
+    admin = admin_of(broker)
+    admin.produce(admin.create("orders"), numbered(3))
+    broker.says("PartitionFailing", "orders-0", "manifest.json")
+    assert sum(path.endswith(".segment") for _, path in proxy.requests) < 30, "retries back off"
 
 
 def test_a_secret_is_replaced_while_the_broker_runs(tiered, admin_of, tmp_path):

@@ -8,6 +8,8 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_admin::{BrokerCondition, CONDITIONS_TAG};
+use milena_auth::acl::AclOperation;
 
 use super::{Call, endpoint, metadata::controller, operations};
 
@@ -41,7 +43,15 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
         })
         .collect();
     let may = operations::on_cluster(call, request.include_cluster_authorized_operations).await;
-    DescribeClusterResponse::default()
+    let mut response = DescribeClusterResponse::default();
+    if request.unknown_tagged_fields.contains_key(&CONDITIONS_TAG)
+        && call.may_on_cluster(AclOperation::Describe).await
+    {
+        let conditions: Vec<BrokerCondition> =
+            call.node.object_storage.get().and_then(|storage| storage.condition()).into_iter().collect();
+        response.unknown_tagged_fields.insert(CONDITIONS_TAG, BrokerCondition::encode(&conditions));
+    }
+    response
         .with_cluster_authorized_operations(may)
         .with_endpoint_type(BROKERS)
         .with_cluster_id(StrBytes::from_string(view.image.cluster_id.to_string()))

@@ -7,19 +7,22 @@ use std::{
     time::Duration,
 };
 
+use backon::BackoffBuilder as _;
 use milena_archive::{
-    bucket::{BucketError, Location},
+    bucket::{Bucket, BucketError, Location},
     catalog::{Beginning, Catalog, Claim, Filter, find_moment},
 };
-use milena_control::{cluster::Topic, private_file};
+use milena_control::{Lineage, cluster::Topic, private_file};
 use milena_crds::partition::Member;
 use tokio::{
+    sync::watch,
     task::block_in_place,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout_at},
 };
-use tracing::warn;
+use tracing::{debug, warn};
+use uuid::Uuid;
 
-use super::{Claimant, Claimed, RETRY_DELAY, Storage};
+use super::{Claimed, RETRY_DELAYS, Storage, has_turn, tokens::RENEW_INTERVAL};
 use crate::{coordinators::OFFSETS_TOPIC, disks::generation, node::Node};
 
 /// In the first log directory: the URL and the claim.
@@ -28,6 +31,10 @@ const FILE: &str = "object-storage";
 const MAX_FILE: u64 = 256 << 20;
 /// The claim is read again so often, which also shows whether the bucket answers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of attempts per call to write the claim. Brokers of one cluster race each other for it.
+const MAX_ATTEMPTS: u32 = 8;
+/// Pause after a change in the control plane. A broker writes a token to its Lease shortly before it writes it to the bucket.
+const CHANGE_DELAY: Duration = Duration::from_millis(500);
 
 impl Storage {
     pub(super) fn take_claim(&self, claim: Claim) -> Result<(), String> {
@@ -75,10 +82,12 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
     let own = Claim {
         cluster_id,
         name: claimant.map(|claimant| claimant.name.clone()).unwrap_or_default(),
-        uids: claimant.map(Claimant::uids).transpose()?.unwrap_or_default(),
+        uids: claimant.map(|claimant| claimant.uids()).transpose()?.unwrap_or_default(),
+        incarnation: Some(Uuid::new_v4()),
         beginning: None,
     };
     let known = storage.claimed.borrow().as_ref().map(|claimed| claimed.claim.clone());
+    let mut attempts = 0;
     let claim = loop {
         let (claim, version) = match Claim::read(bucket).await? {
             Some((claim, version)) => {
@@ -89,16 +98,37 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
                 if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
                     break claim;
                 }
-                (Claim { uids: own.uids.clone(), ..claim }, Some(version))
+                let is_takeover = claimant.is_some_and(|claimant| !claimant.has_objects_of(&claim));
+                let incarnation = if is_takeover { own.incarnation } else { claim.incarnation };
+                (Claim { uids: own.uids.clone(), incarnation, ..claim }, Some(version))
             }
-            // A lifecycle rule may have deleted it for its age.
             None => match known.clone().filter(|known| known.has_same_names(&own)) {
-                Some(known) => (Claim { uids: own.uids.clone(), ..known }, None),
+                Some(known) => {
+                    // A copy empties its prefix when it is deleted.
+                    if !known.is_copy() {
+                        check_not_empty(bucket)
+                            .await
+                            .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
+                    }
+                    // Deleting the claim is how an administrator lets a fenced cluster take the prefix over.
+                    let is_owner =
+                        storage.was_open.load(Ordering::Relaxed) && storage.ownership.fenced().is_none();
+                    let incarnation = if is_owner { known.incarnation } else { own.incarnation };
+                    (Claim { uids: own.uids.clone(), incarnation, ..known }, None)
+                }
                 None => (Claim { beginning: plan_beginning(storage, node).await?, ..own.clone() }, None),
             },
         };
+        attempts += 1;
         match claim.write(bucket, version.as_ref()).await {
-            Err(BucketError::LostRace) => sleep(Duration::from_millis(50)).await,
+            Err(BucketError::LostRace) if attempts < MAX_ATTEMPTS => {
+                sleep(Duration::from_millis(50) * attempts).await
+            }
+            Err(BucketError::LostRace) => {
+                return Err(BucketError::Unavailable(format!(
+                    "{url}/cluster.json changed during each of {MAX_ATTEMPTS} attempts to write it"
+                )));
+            }
             written => break written.map(|()| claim)?,
         }
     };
@@ -110,6 +140,19 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
         storage.take_claim(claim.clone()).map_err(BucketError::Denied)?;
     }
     Ok(claim)
+}
+
+/// Refuses a prefix that this cluster has claimed before and that is now empty. Segments uploaded to the mount point of a missing
+/// volume would disappear when the volume is mounted.
+async fn check_not_empty(bucket: &Bucket) -> Result<(), BucketError> {
+    if !bucket.folders("").await?.is_empty() || !bucket.list("").await?.is_empty() {
+        return Ok(());
+    }
+    Err(BucketError::Denied(format!(
+        "{} is empty, although this cluster has written to it: check the endpoint and the volume mount. If its objects are \
+         permanently gone, use a new prefix",
+        bucket.location()
+    )))
 }
 
 /// Refuses the claim of another cluster, and says what to do.
@@ -157,9 +200,14 @@ fn was_placed_on(topic: &Topic, me: Member) -> bool {
     topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
 
-/// Reads the claim, and lets writes pass if it is this cluster's and the server obeys conditions.
+/// Lets writes pass if the claim is this cluster's, the server obeys conditions, and no copy of the cluster has taken the prefix.
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
-    let verdict = async { settle(storage, node).await?.check_conditions(&storage.ungated).await }.await;
+    let verdict = async {
+        let claim = settle(storage, node).await?;
+        claim.check_conditions(&storage.ungated).await?;
+        storage.ownership.acquire(claim.incarnation).await
+    };
+    let verdict = verdict.await;
     storage.gate.set(verdict.clone());
     storage.was_open.fetch_or(verdict.is_ok(), Ordering::Relaxed);
     verdict
@@ -167,25 +215,58 @@ pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), Buck
 
 /// Lets writes pass for as long as the prefix is this cluster's.
 pub(super) async fn keep(storage: &Storage, node: &Node) {
+    let mut changes = storage.claimant.as_ref().map(|claimant| claimant.changes());
     loop {
+        let mut delays = RETRY_DELAYS.build();
         while let Err(error) = open_gate(storage, node).await {
             storage.note_obstacle(Some(error.to_string()));
-            sleep(RETRY_DELAY).await;
+            wait_for_change(&mut changes, Instant::now() + delays.next().unwrap_or_default()).await;
         }
         storage.note_obstacle(None);
-        loop {
-            // At once where the claim lacks an object: that may soon be the only one that is left.
-            match &storage.claimant {
-                Some(claimant) => drop(timeout(CHECK_INTERVAL, claimant.until_objects_change()).await),
-                None => sleep(CHECK_INTERVAL).await,
+        let refusal = hold(storage, node, &mut changes).await;
+        storage.gate.set(Err(refusal));
+    }
+}
+
+/// Checks the claim and renews the token until either is refused, and returns the refusal.
+async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiver<Lineage>>) -> BucketError {
+    let (mut renew_at, mut settle_at) = (Instant::now() + RENEW_INTERVAL, Instant::now() + CHECK_INTERVAL);
+    loop {
+        wait_for_change(changes, renew_at).await;
+        let now = Instant::now();
+        let renews = now >= renew_at && has_turn(node);
+        if now >= renew_at {
+            renew_at = now + RENEW_INTERVAL;
+        }
+        let check = async {
+            // A new object is added to the claim at once, because it may soon be the only one that is left.
+            if now >= settle_at
+                || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_new_objects())
+            {
+                settle(storage, node).await?;
+                settle_at = now + CHECK_INTERVAL;
             }
-            match settle(storage, node).await {
-                Ok(claim) if !claim.is_restoring() => {}
-                Err(BucketError::Denied(_)) => break,
-                _ => sleep(RETRY_DELAY).await,
-            }
+            if renews { storage.ownership.renew().await } else { storage.ownership.verify().await }
+        };
+        match check.await {
+            Err(refusal @ BucketError::Denied(_)) => return refusal,
+            // A failing bucket is reported by the condition, and a failing API server by the Lease.
+            Err(error) => debug!(%error, "cannot check the ownership of the prefix; retrying"),
+            Ok(()) => {}
         }
     }
+}
+
+/// Waits until `deadline`, or until the control plane changes something that ownership depends on.
+async fn wait_for_change(changes: &mut Option<watch::Receiver<Lineage>>, deadline: Instant) {
+    let changed = async {
+        let Some(changes) = changes else { return std::future::pending().await };
+        if changes.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        sleep(CHANGE_DELAY).await;
+    };
+    let _ = timeout_at(deadline, changed).await;
 }
 
 #[cfg(test)]

@@ -1,14 +1,21 @@
 //! A cluster in Kubernetes as it claims a prefix. A restored backup of it has its id, and in another Kubernetes cluster its
 //! namespace and name, too. Its leader epochs are far ahead, so that one write of a manifest would fence the original for good.
 
+use std::time::Duration;
+
 use milena_archive::{
-    bucket::{BucketError, Location},
+    bucket::{BucketError, Location, Standing, Token},
     catalog::Claim,
 };
-use milena_control::Lineage;
+use milena_control::{ControlPlane, Lineage};
 use milena_crds::names::TAKES_OVER;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
+
+/// Time to wait for an unknown token to appear in a Lease, because this broker's watch may lag behind that of the token's writer.
+const WATCH_LAG: Duration = Duration::from_secs(3);
+/// Time to wait for this broker's own Lease to show its tokens.
+const SHARE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tells the claim of this cluster from that of the cluster that it is a backup of.
 pub struct Claimant {
@@ -42,28 +49,83 @@ impl Claimant {
         self.held.lock().clone_from(&claim.uids);
     }
 
-    /// Ends once the cluster has an object that its claim should name, and does not.
-    pub(super) async fn until_objects_change(&self) {
-        let is_new =
-            |lineage: &Lineage| lineage.uids().iter().flatten().any(|uid| !self.held.lock().contains(uid));
-        if self.lineage.clone().wait_for(is_new).await.is_err() {
-            std::future::pending::<()>().await;
+    /// Returns whether the cluster has an object that its claim should name, and does not.
+    pub(super) fn has_new_objects(&self) -> bool {
+        self.uids().unwrap_or_default().iter().any(|uid| !self.held.lock().contains(uid))
+    }
+
+    /// Subscribes to changes of the cluster's objects, its takeover annotation and the tokens in its Leases.
+    pub(super) fn changes(&self) -> watch::Receiver<Lineage> {
+        self.lineage.clone()
+    }
+
+    /// Writes tokens to this broker's Lease, and waits until the watch shows them.
+    pub(super) async fn share_tokens(
+        &self,
+        control: &dyn ControlPlane,
+        tokens: &[Token],
+    ) -> Result<(), String> {
+        control.share_owner_tokens(tokens.iter().map(|token| token.nonce).collect());
+        let is_shown = |lineage: &Lineage| tokens.iter().all(|token| lineage.has_owner_token(token.nonce));
+        match self.wait_for(SHARE_TIMEOUT, is_shown).await {
+            true => Ok(()),
+            false => {
+                Err("cannot write the bucket's ownership token to this broker's Lease: check the API server"
+                    .to_owned())
+            }
         }
+    }
+
+    /// Decides whether a token in the bucket is this cluster's. A cluster restored from a backup of etcd has the original's uids,
+    /// but its volumes and Leases have only old tokens.
+    pub(super) async fn standing(&self, token: Token, is_saved: bool, url: &Location) -> Standing {
+        let series = token.series.to_string();
+        if self.lineage.borrow().takes_over.as_ref() == Some(&series) {
+            return Standing::TakeoverRequested;
+        }
+        if is_saved || self.wait_for(WATCH_LAG, |lineage| lineage.has_owner_token(token.nonce)).await {
+            return Standing::Owner;
+        }
+        if self.uids().is_err() {
+            return Standing::Fenced(format!(
+                "cannot confirm that this cluster owns {url} until the API server is reachable"
+            ));
+        }
+        Standing::Fenced(format!(
+            "this cluster is fenced from its bucket and keeps new records on its disks: no volume or Lease has the token in \
+             {url}/owner.json, as after a restore from a backup. If the original cluster still runs, create a cluster with \
+             copyOf and its own prefix instead. If the original will not run again, take its prefix over: {}",
+            self.takeover_command(&series)
+        ))
+    }
+
+    async fn wait_for(&self, limit: Duration, holds: impl FnMut(&Lineage) -> bool) -> bool {
+        let mut lineage = self.lineage.clone();
+        timeout(limit, async move { lineage.wait_for(holds).await.is_ok() }).await.unwrap_or(false)
+    }
+
+    fn takeover_command(&self, owner: &str) -> String {
+        let (namespace, name) = self.name.split_once('/').unwrap_or_default();
+        format!("kubectl -n {namespace} annotate --overwrite kc {name} {TAKES_OVER}={owner}")
+    }
+
+    /// Returns whether the claim names an object of this cluster.
+    pub(super) fn has_objects_of(&self, claim: &Claim) -> bool {
+        self.known_uids().iter().any(|uid| claim.uids.contains(uid))
     }
 
     /// Refuses a claim with this cluster's names and none of its objects, unless the KafkaCluster says that it takes over. It
     /// names the owner for that, so that the annotation counts neither in a later backup nor against a later owner.
     pub(super) fn check_objects(&self, claim: &Claim, url: &Location) -> Result<(), BucketError> {
         let Some(owner) = claim.uids.first() else { return Ok(()) };
-        let is_own = self.known_uids().iter().any(|uid| claim.uids.contains(uid));
-        if is_own || self.lineage.borrow().takes_over.as_ref() == Some(owner) {
+        if self.has_objects_of(claim) || self.lineage.borrow().takes_over.as_ref() == Some(owner) {
             return Ok(());
         }
-        let (namespace, name) = self.name.split_once('/').unwrap_or_default();
         Err(BucketError::Denied(format!(
             "{url} belongs to another KafkaCluster with this name and cluster id, as after a restore from a backup, and this \
              one writes nothing there. If that one still runs, make a cluster with copyOf and a prefix of its own instead. If \
-             it runs no more, take its prefix over: kubectl -n {namespace} annotate --overwrite kc {name} {TAKES_OVER}={owner}"
+             it runs no more, take its prefix over: {}",
+            self.takeover_command(owner)
         )))
     }
 }

@@ -2,7 +2,10 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use milena_admin::units::{bytes, duration};
+use milena_admin::{
+    BrokerCondition,
+    units::{bytes, duration},
+};
 use milena_archive::bucket::BucketError;
 use tokio::{
     task::block_in_place,
@@ -23,14 +26,17 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(30);
 const BEHIND_SECONDS: u64 = 15 * 60;
 /// A coordinator that moves keeps a moment from being written for less than this.
 const MISSED_MOMENTS: Duration = Duration::from_secs(60);
+/// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
+const FAILING_PARTITIONS: Duration = Duration::from_secs(5);
 /// The reason of a broker with which all is well.
 const READY: &str = "Ready";
 const RESTORING: &str = "Restoring";
 
-/// What the alerts read.
-#[derive(Clone, Copy, Default)]
+/// What the alerts and `milena health` read.
+#[derive(Clone, Default)]
 pub(super) struct Outlook {
-    pub is_failing: bool,
+    /// The condition, while it is false.
+    pub condition: Option<BrokerCondition>,
     /// When a disk is full, if it goes on filling as it has since the trouble began.
     pub until_full_ms: Option<i64>,
 }
@@ -39,13 +45,12 @@ pub(super) struct Outlook {
 pub(super) async fn report(storage: &Storage, node: &Node) {
     let (mut told, mut told_at) = ("", Instant::now());
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
-    let mut missing_since: Option<Instant> = None;
+    let (mut missing_since, mut failing_since) = (None, None);
     loop {
-        let missed = storage.missed_moment.lock().clone();
-        missing_since = missed.as_ref().map(|_| missing_since.unwrap_or_else(Instant::now));
-        let missed = missed.filter(|_| missing_since.is_some_and(|since| since.elapsed() >= MISSED_MOMENTS));
+        let missed = lasting(storage.missed_moment.lock().clone(), &mut missing_since, MISSED_MOMENTS);
         let Status { lag_bytes, lag_seconds, trouble, .. } = block_in_place(|| tiering::status(node));
-        let state = judge(storage, (lag_seconds, trouble), missed);
+        let failing = lasting(trouble, &mut failing_since, FAILING_PARTITIONS);
+        let state = judge(storage, lag_seconds, failing, missed);
         if state.is_none() && !storage.was_open.load(Ordering::Relaxed) {
             sleep(LOOK_INTERVAL).await;
             continue;
@@ -68,8 +73,10 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
                     message += &tell_outlook(lag_bytes, lag_seconds, until_full_ms);
                     warn!(url = %storage.bucket.location(), reason, "{message}");
                 }
-                *storage.outlook.lock() = Outlook { is_failing: true, until_full_ms };
                 node.control.report_object_storage(format!("{reason}: {message}"));
+                let (kind, reason) = ("ObjectStorage".to_owned(), reason.to_owned());
+                let condition = Some(BrokerCondition { broker: node.id, kind, reason, message });
+                *storage.outlook.lock() = Outlook { condition, until_full_ms };
                 told_at = Instant::now();
             }
             _ => {}
@@ -79,10 +86,17 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
     }
 }
 
+/// Returns `problem` once there has been one for `duration` without interruption.
+fn lasting(problem: Option<String>, since: &mut Option<Instant>, duration: Duration) -> Option<String> {
+    *since = problem.as_ref().map(|_| since.unwrap_or_else(Instant::now));
+    problem.filter(|_| since.is_some_and(|since| since.elapsed() >= duration))
+}
+
 /// The first thing that is not well.
 fn judge(
     storage: &Storage,
-    (lag_seconds, why_behind): (u64, Option<String>),
+    lag_seconds: u64,
+    failing_partition: Option<String>,
     missed_moment: Option<String>,
 ) -> Option<(&'static str, String)> {
     let obstacle = storage.obstacle.lock().clone();
@@ -97,10 +111,11 @@ fn judge(
         return Some((reason, trouble.error.to_string()));
     }
     let behind = || {
-        let why = why_behind.unwrap_or_else(|| "segments are closed faster than they are copied".to_owned());
-        (lag_seconds >= BEHIND_SECONDS).then_some(why)
+        (lag_seconds >= BEHIND_SECONDS).then(|| "segments are closed faster than they are copied".to_owned())
     };
-    (obstacle.map(|why| ("PrefixRefused", why)))
+    let refusal = obstacle.or_else(|| Some(storage.ownership.fenced()?.reason));
+    (refusal.map(|why| ("PrefixRefused", why)))
+        .or_else(|| Some(("PartitionFailing", failing_partition?)))
         .or_else(|| Some(("Behind", behind()?)))
         .or_else(|| Some(("NoMoment", missed_moment?)))
         .or_else(|| {

@@ -9,7 +9,8 @@ use crate::node::Node;
 /// In the text format of Prometheus, to stand before the broker's other metrics.
 pub fn metrics_text(node: &Node) -> String {
     let Some(storage) = node.object_storage.get() else { return String::new() };
-    let (counters, outlook, mut text) = (storage.bucket.counters(), *storage.outlook.lock(), String::new());
+    let (counters, outlook, mut text) =
+        (storage.bucket.counters(), storage.outlook.lock().clone(), String::new());
     let mut show = |name: &str, help: &str, series: &[(String, u64)]| {
         let (family, kind) =
             name.strip_suffix("_total").map_or((name, "gauge"), |family| (family, "counter"));
@@ -37,7 +38,12 @@ pub fn metrics_text(node: &Node) -> String {
     show(
         "failing",
         "Whether the condition ObjectStorage is false for this broker",
-        &one(outlook.is_failing.into()),
+        &one(outlook.condition.is_some().into()),
+    );
+    show(
+        "fenced",
+        "Whether another copy of this cluster owns the prefix",
+        &one(storage.ownership.fenced().is_some().into()),
     );
     if let Some(time_ms) = outlook.until_full_ms {
         let help = "Time until a disk is full, at the rate since the bucket fails";

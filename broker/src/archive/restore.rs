@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use backon::BackoffBuilder as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use milena_archive::{
@@ -27,7 +28,7 @@ use milena_replicas::View;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{RETRY_DELAY, Storage, claim, has_turn, offsets};
+use super::{RETRY_DELAYS, Storage, claim, has_turn, offsets};
 use crate::{broker::Broker, coordinators::OFFSETS_TOPIC, node::Node, topics};
 
 /// Brokers that wait read the claim so often.
@@ -39,7 +40,7 @@ const AT_A_TIME: usize = 16;
 
 /// Ends once the cluster has all that it begins with.
 pub(super) async fn run(storage: &Storage, broker: &Broker) {
-    let mut is_open = false;
+    let (mut is_open, mut delays) = (false, RETRY_DELAYS.build());
     while storage.is_restoring() {
         let step = async {
             if !is_open {
@@ -57,7 +58,7 @@ pub(super) async fn run(storage: &Storage, broker: &Broker) {
         let has_failed = failure.is_some();
         storage.note_obstacle(failure);
         if has_failed {
-            sleep(RETRY_DELAY).await;
+            sleep(delays.next().unwrap_or_default()).await;
         }
     }
 }

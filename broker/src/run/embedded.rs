@@ -344,13 +344,17 @@ async fn start_all(
         // A broker alone that was stopped in order leads on in the epochs that it had: no other led or followed
         // meanwhile, and Kafka's next epochs, where the directory is shared with it, are above those.
         let in_order = dirs.opened().iter().all(|dir| dir.open_mode() == OpenMode::Clean);
-        let same_life = in_order && (alone || dirs.kafka_metadata().is_some());
+        // A copy gets new epochs, so that its records can be told from the original's in the bucket (rule 20).
+        let same_life = in_order
+            && (alone || dirs.kafka_metadata().is_some())
+            && !archive::is_copy_of_bucket_owner(&dirs);
         let epoch = embedded.register(id, info, generation(&dirs), same_life);
         let (broker, started) = broker(id, values, embedded, dirs, identity);
         broker.node.set_epoch(epoch);
         broker.logins.mechanisms.get_or_init(|| cli.mechanisms.clone());
         announce_schemas(&broker, cli);
-        archive::open(&broker.node, &cli.archive, None).await?;
+        let sibling = starting.first().map(|(first, ..)| &*first.node);
+        archive::open(&broker.node, &cli.archive, None, sibling).await?;
         starting.push((broker, started, ports, internal));
     }
     let decided = match (adopted, starting.first()) {

@@ -94,6 +94,54 @@ impl Scene {
         belongs_to(&restored).await;
     }
 
+    /// A second Kubernetes cluster that is restored from a backup of etcd has the original's uids, and old volumes and Leases.
+    pub async fn a_restored_etcd_is_fenced_until_it_takes_over(&self) {
+        const TOKENS: &str = "milena.dev/owner-tokens";
+        let folder = self.data_dir.path().join("bucket");
+        let owner = || {
+            let record = std::fs::read(folder.join("owner.json")).unwrap();
+            serde_json::from_slice::<Value>(&record).unwrap()["token"].clone()
+        };
+        let set_lease_tokens = async |tokens: &str| {
+            let patch = Patch::Merge(json!({ "metadata": { "annotations": { TOKENS: tokens } } }));
+            self.api::<Lease>().patch("demo-1", &PatchParams::default(), &patch).await.unwrap();
+        };
+        self.replace_cluster(json!({})).await;
+        let mut broker =
+            self.start_pod(&[("MILENA_OBJECT_STORAGE", &format!("file://{}", folder.display()))]);
+        self.says_of_its_bucket("Ready").await;
+        assert!(broker.terminate());
+        let (file, series) = (broker.data.path().join("object-storage-owner"), owner()["series"].clone());
+        let old_file = std::fs::read(&file).unwrap();
+        let old_lease = self.api::<Lease>().get("demo-1").await.unwrap().annotations()[TOKENS].clone();
+
+        for (volume_is_old, lease_is_old) in [(false, false), (true, false), (false, true)] {
+            if volume_is_old {
+                std::fs::write(&file, &old_file).unwrap();
+            }
+            if lease_is_old {
+                set_lease_tokens(&old_lease).await;
+            }
+            broker.kill_and_restart();
+            self.says_of_its_bucket("Ready").await;
+            assert!(broker.terminate());
+            assert_eq!(owner()["series"], series, "either the volume or the Lease proves ownership");
+        }
+
+        let original = owner();
+        std::fs::write(&file, &old_file).unwrap();
+        set_lease_tokens(&old_lease).await;
+        broker.kill_and_restart();
+        let lease = self.says_of_its_bucket("PrefixRefused: this cluster is fenced").await;
+        let (said, series) = (&lease.annotations()[names::OBJECT_STORAGE], series.as_str().unwrap());
+        assert!(said.contains(&format!("kc demo milena.dev/takes-over={series}")), "{said}");
+        assert_eq!((owner(), broker.metric("milena_bucket_fenced")), (original, 1));
+
+        self.patch_cluster(json!({ "annotations": { "milena.dev/takes-over": series } })).await;
+        self.says_of_its_bucket("Ready").await;
+        assert_ne!(owner()["series"], series, "the annotation must not work a second time");
+    }
+
     pub async fn a_copy_that_was_orphaned_gives_its_topics_to_its_successor(&self) {
         let first = self.replace_cluster(copy_spec()).await;
         let broker = self.start_broker().await;

@@ -104,6 +104,12 @@ async fn the_right_to_write_leases_makes_no_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_restored_from_etcd_is_fenced_from_the_bucket() {
+    let Some(assets) = control_plane::assets() else { return };
+    Scene::new(&assets).await.a_restored_etcd_is_fenced_until_it_takes_over().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_begins_from_a_bucket_and_ends_with_its_cluster() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.a_copy_deletes_what_it_wrote_at_its_end_alone().await;

@@ -19,6 +19,7 @@
 mod brokers;
 mod clients;
 mod cluster;
+mod conditions;
 mod config;
 mod connection;
 mod dial;
@@ -50,6 +51,7 @@ mod writer;
 pub use brokers::{Broker, Overview};
 pub use clients::ConnectedClient;
 pub use cluster::{Cluster, Topics};
+pub use conditions::{BrokerCondition, CONDITIONS_TAG};
 pub use config::{Config, Issuer, Properties, Sasl, Tls, jaas_options};
 pub use connection::{Connection, Pending};
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "clouds")]
 mod cloud;
+mod conditional;
 #[cfg(feature = "clouds")]
 mod connection_string;
 #[cfg(feature = "clouds")]
@@ -13,13 +14,18 @@ mod health;
 mod http;
 mod location;
 mod memory;
+mod ownership;
 mod requests;
 mod store;
 #[cfg(test)]
 mod tests;
 mod upload;
 
-use std::{ops::Range, path::PathBuf, sync::Arc};
+use std::{
+    ops::Range,
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use bytes::Bytes;
 use tokio::sync::watch;
@@ -27,6 +33,8 @@ use tokio::sync::watch;
 pub use faults::Faults;
 pub use health::{Counters, Request, Trouble};
 pub use location::{Location, Scheme};
+pub(crate) use ownership::OWNER_OBJECT;
+pub use ownership::{Fenced, Ownership, Renewal, Standing, Token, TokenStore};
 use requests::Requests;
 use store::{Condition, Store};
 pub use upload::Upload;
@@ -105,6 +113,9 @@ pub struct Bucket {
     options: Arc<Options>,
     requests: Arc<Requests>,
     gate: Option<watch::Receiver<Verdict>>,
+    ownership: Option<Arc<Ownership>>,
+    /// Whether the server wants ETags without their quotes in If-Match.
+    bare_etags: Arc<AtomicBool>,
 }
 
 impl std::fmt::Debug for Bucket {
@@ -136,7 +147,8 @@ impl Bucket {
 
     fn over(store: Arc<dyn Store>, location: Location, options: Options) -> Bucket {
         let (location, options) = (Arc::new(location), Arc::new(options));
-        Bucket { store, location, options, requests: Arc::default(), gate: None }
+        let (requests, bare_etags) = Default::default();
+        Bucket { store, location, options, requests, gate: None, ownership: None, bare_etags }
     }
 
     /// Another prefix, with the same credentials and counters.
@@ -148,7 +160,7 @@ impl Bucket {
             true => self.store.clone(),
             false => open_store(location, &self.options)?,
         };
-        Ok(Bucket { store, location: Arc::new(location.clone()), ..self.clone() })
+        Ok(Bucket { store, location: Arc::new(location.clone()), ownership: None, ..self.clone() })
     }
 
     /// The same prefix, where every write is refused before it leaves this process.
@@ -163,6 +175,33 @@ impl Bucket {
     pub fn behind_gate(&self) -> (Bucket, Gate) {
         let (verdict, gate) = watch::channel(None);
         (Bucket { gate: Some(gate), ..self.clone() }, Gate(verdict))
+    }
+
+    /// Returns the same prefix, on which writes and deletions first check `ownership`.
+    #[must_use]
+    pub fn owned_by(&self, ownership: Arc<Ownership>) -> Bucket {
+        Bucket { ownership: Some(ownership), ..self.clone() }
+    }
+
+    /// Returns why this cluster must not use the prefix, if a check has found that.
+    pub fn fenced(&self) -> Option<Fenced> {
+        self.ownership.as_ref()?.fenced()
+    }
+
+    /// Checks that the objects read before this call were written by this cluster, and not by a copy of it.
+    ///
+    /// # Errors
+    /// See [`Ownership::verify`].
+    pub async fn verify_owner(&self) -> Result<(), BucketError> {
+        let Some(ownership) = &self.ownership else { return Ok(()) };
+        ownership.verify().await
+    }
+
+    /// Checks that this cluster may change what the prefix holds.
+    pub(crate) async fn confirm_owner(&self) -> Result<(), BucketError> {
+        self.pass_gate().await?;
+        let Some(ownership) = &self.ownership else { return Ok(()) };
+        ownership.before_write().await
     }
 
     /// Where it is.
@@ -211,52 +250,8 @@ impl Bucket {
     /// # Errors
     /// See [`BucketError`].
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<Version, BucketError> {
+        self.confirm_owner().await?;
         self.put_pieces(name, &[bytes], Condition::Always).await
-    }
-
-    /// Writes an object if it has that version; without one, if there is no such object.
-    ///
-    /// # Errors
-    /// [`BucketError::LostRace`] where it is otherwise, unless the object has these very bytes.
-    pub async fn put_if(
-        &self,
-        name: &str,
-        bytes: Bytes,
-        was: Option<&Version>,
-    ) -> Result<Version, BucketError> {
-        let condition = was.map_or(Condition::Absent, Condition::Is);
-        match self.put_pieces(name, std::slice::from_ref(&bytes), condition).await {
-            // The other writer may be an attempt of this call whose answer was lost.
-            Err(BucketError::LostRace) => match self.get(name).await {
-                Ok((there, version)) if there == bytes => Ok(version),
-                Ok(_) | Err(BucketError::NotFound) => Err(BucketError::LostRace),
-                Err(error) => Err(error),
-            },
-            outcome => outcome,
-        }
-    }
-
-    /// Finds out whether the server obeys conditions, by an object that is there with these bytes. Some that speak like S3 take
-    /// every write, and then nothing would keep an old leader from replacing a manifest.
-    ///
-    /// # Errors
-    /// [`BucketError::Denied`] where it does not.
-    pub async fn check_conditions(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
-        let other = Version { e_tag: Some(format!("\"{:032}\"", 0)), generation: Some("1".to_owned()) };
-        for condition in [Condition::Absent, Condition::Is(&other)] {
-            match self.put_pieces(name, std::slice::from_ref(&bytes), condition).await {
-                Err(BucketError::LostRace) => {}
-                Err(error) => return Err(error),
-                Ok(_) => {
-                    return Err(BucketError::Denied(format!(
-                        "the server of {} ignores conditions of writes (If-Match, If-None-Match), which keep records safe \
-                         there: use a version of it that obeys them",
-                        self.location
-                    )));
-                }
-            }
-        }
-        Ok(())
     }
 
     async fn put_pieces(
@@ -325,6 +320,7 @@ impl Bucket {
     /// See [`BucketError`].
     pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
         self.pass_gate().await?;
+        self.verify_owner().await?;
         let key = self.location.key(name);
         match self.requests.send(Request::Delete, 0, &|| self.store.delete(&key)).await {
             Err(BucketError::NotFound) => Ok(()),
@@ -333,6 +329,9 @@ impl Bucket {
     }
 
     async fn pass_gate(&self) -> Result<(), BucketError> {
+        if let Some(fenced) = self.fenced() {
+            return Err(BucketError::Denied(fenced.reason));
+        }
         let Some(mut gate) = self.gate.clone() else { return Ok(()) };
         let verdict = gate.wait_for(Option::is_some).await.ok().and_then(|verdict| verdict.clone());
         verdict.unwrap_or_else(|| Err(BucketError::Unavailable("the broker stops".to_owned())))

@@ -157,6 +157,12 @@ impl Registration {
         self.report.send_if_modified(|report| report.object_storage.replace(state.clone()) != Some(state));
     }
 
+    /// Publishes this broker's bucket ownership tokens in its Lease.
+    pub fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
+        self.report
+            .send_if_modified(|report| std::mem::replace(&mut report.owner_tokens, tokens.clone()) != tokens);
+    }
+
     /// Tells the operator that this broker is willing to lead again.
     pub fn serve(&self) {
         self.report.send_if_modified(|report| {

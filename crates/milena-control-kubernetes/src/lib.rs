@@ -393,6 +393,10 @@ impl ControlPlane for Kubernetes {
         self.registration.report_object_storage(state);
     }
 
+    fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
+        self.registration.share_owner_tokens(tokens);
+    }
+
     fn lacks(&self, _broker: i32, bytes: u64) {
         self.registration.lacks(bytes);
     }

@@ -305,6 +305,11 @@ impl Picture {
         if namespace.is_some_and(|namespace| namespace != self.place.namespace) {
             return;
         }
+        // They stay when the Lease is deleted: a broker that is scaled away may have written the current token.
+        if let Some(tokens) = record::owner_tokens(lease) {
+            self.lineage
+                .send_if_modified(|lineage| lineage.owner_tokens.insert(id, tokens.clone()) != Some(tokens));
+        }
         let spec = lease.spec.clone().unwrap_or_default();
         let epoch = i64::from(record::epoch(lease));
         let stamp = spec.renew_time.map(|time| time.0.to_string()).unwrap_or_default();

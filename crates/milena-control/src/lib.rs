@@ -137,6 +137,9 @@ pub trait ControlPlane: Send + Sync {
     /// Says how this broker fares with its bucket: `Ready`, or `Reason: message`.
     fn report_object_storage(&self, _state: String) {}
 
+    /// Publishes this broker's bucket ownership tokens to the other brokers, which find them in [`Lineage::owner_tokens`].
+    fn share_owner_tokens(&self, _tokens: Vec<Uuid>) {}
+
     /// Says that a deleted topic is not to be kept any longer: this broker's disk needs the room. `uid`: of the KafkaTopic
     /// whose deletion it was.
     fn delete_for_good(&self, _topic: Uuid, _uid: Uuid) {}

@@ -4,6 +4,7 @@ them that fails as a test says. No request leaves this machine."""
 import base64
 import email.utils
 import fcntl
+import hashlib
 import hmac
 import http.client
 import http.server
@@ -16,7 +17,9 @@ import struct
 import subprocess
 import tempfile
 import threading
+import time
 import urllib.parse
+import uuid
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -87,6 +90,22 @@ class Server:
         shutil.rmtree(self.root, ignore_errors=True)
 
 
+def ask_s3(server, method, path, query="", body=b"", headers=None):
+    """Sends a request with AWS Signature Version 4, and returns the response's status."""
+    key, secret = server.credentials.values()
+    now, payload = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
+    headers = {"host": server.address, "x-amz-content-sha256": payload, "x-amz-date": now, **(headers or {})}
+    names, scope = sorted(headers), [now[:8], "us-east-1", "s3", "aws4_request"]
+    lines = [method, path, query, *(f"{name}:{headers[name]}" for name in names), "", ";".join(names), payload]
+    signed = ["AWS4-HMAC-SHA256", now, "/".join(scope), hashlib.sha256("\n".join(lines).encode()).hexdigest()]
+    signature = f"AWS4{secret}".encode()
+    for part in [*scope, "\n".join(signed)]:
+        signature = hmac.digest(signature, part.encode(), "sha256")
+    parts = f"Credential={key}/{'/'.join(scope)}, SignedHeaders={';'.join(names)}, Signature={signature.hex()}"
+    headers["authorization"] = f"AWS4-HMAC-SHA256 {parts}"
+    return server.ask(method, f"{path}?{query}".rstrip("?"), body, headers)[0]
+
+
 class Minio(Server):
     scheme = "s3"
     credentials = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "only-for-tests"}
@@ -118,6 +137,80 @@ class SecureMinio(Minio):
         context = ssl.create_default_context(cafile=self.authority)
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         return http.client.HTTPSConnection(self.address, timeout=wait.PATIENCE, context=context)
+
+
+class LockedMinio(Minio):
+    """With S3 Object Lock and a default retention."""
+
+    def prepare(self):
+        prepared = super().prepare()
+        (self.root / "data" / BUCKET).rmdir()
+        return prepared
+
+    def has_bucket(self):
+        ask_s3(self, "PUT", f"/{BUCKET}", headers={"x-amz-bucket-object-lock-enabled": "true"})
+        rule = "<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>"
+        lock = f"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}</ObjectLockConfiguration>"
+        return ask_s3(self, "PUT", f"/{BUCKET}", "object-lock=", lock.encode()) == 200
+
+
+class CephRgw(Server):
+    """Ceph's gateway, with one monitor and one in-memory OSD. Needs Debian's radosgw, ceph-mon and ceph-osd."""
+
+    scheme, credentials, ports = "s3", Minio.credentials, 2
+
+    def prepare(self):
+        self.daemons, monitor, fsid = [], f"[v2:127.0.0.1:{self.port + 1}]", str(uuid.uuid4())
+        config = {
+            "fsid": fsid,
+            "mon host": monitor,
+            "public addr": "127.0.0.1",
+            "cluster addr": "127.0.0.1",
+            **dict.fromkeys(("auth cluster required", "auth service required", "auth client required"), "none"),
+            **dict.fromkeys(("mon data", "osd data", "rgw data"), self.root / "$type"),
+            **dict.fromkeys(("run dir", "crash dir"), self.root),
+            "log file": self.root / "$name.log",
+            "mon cluster log file": self.root / "cluster.log",
+            "mon data avail crit": 0,
+            "osd objectstore": "memstore",
+            "osd pool default size": 1,
+            "osd pool default pg num": 1,
+            "osd pool default pgp num": 1,
+            "osd crush chooseleaf type": 0,
+            "rgw frontends": f"beast endpoint={self.address}",
+        }
+        (self.root / "ceph.conf").write_text("[global]\n" + "".join(f"{key} = {config[key]}\n" for key in config))
+        (self.root / "osd").mkdir()
+        env, (key, secret) = {"CEPH_CONF": str(self.root / "ceph.conf")}, self.credentials.values()
+        options = {"env": {**os.environ, **env}, "cwd": self.root, "stdout": subprocess.DEVNULL}
+
+        def run(*command):
+            subprocess.run(command, check=True, timeout=wait.PATIENCE, **options)
+
+        try:
+            run("monmaptool", "--create", "--fsid", fsid, "--addv", "a", monitor, "monmap")
+            run("ceph-mon", "--mkfs", "-i", "a", "--monmap", "monmap")
+            self.daemons.append(subprocess.Popen(["ceph-mon", "-f", "-i", "a"], **options))
+            run("ceph", "osd", "create")
+            run("ceph-osd", "--mkfs", "-i", "0")
+            self.daemons.append(subprocess.Popen(["ceph-osd", "-f", "-i", "0"], **options))
+            run("radosgw-admin", "user", "create", "--uid=t", "--display-name=t", "--access-key", key, "--secret", secret)
+        except BaseException:
+            self.stop_daemons()
+            raise
+        return ["radosgw", "-f"], env
+
+    def has_bucket(self):
+        return ask_s3(self, "PUT", f"/{BUCKET}") == 200
+
+    def stop_daemons(self):
+        for daemon in self.daemons:
+            daemon.kill()
+            daemon.wait()
+
+    def close(self):
+        self.stop_daemons()
+        super().close()
 
 
 class SeaweedFs(Server):

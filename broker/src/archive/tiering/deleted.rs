@@ -2,12 +2,16 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use backon::BackoffBuilder as _;
 use milena_archive::tier::{Archive, TierError};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 use uuid::Uuid;
 
-use crate::{archive::has_turn, node::Node};
+use crate::{
+    archive::{RETRY_DELAYS, has_turn},
+    node::Node,
+};
 
 /// How often deleted topics are looked for.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -25,6 +29,7 @@ enum Progress {
 /// Deletes for ever.
 pub(super) async fn run(node: &Node, archive: &Archive) {
     let mut topics: HashMap<Uuid, Progress> = HashMap::new();
+    let mut delays = RETRY_DELAYS.build();
     loop {
         sleep(INTERVAL).await;
         let image = node.view().image.clone();
@@ -39,6 +44,9 @@ pub(super) async fn run(node: &Node, archive: &Archive) {
         drop(image);
         if let Err(error) = delete_due(archive, &mut topics).await {
             debug!(%error, "objects of deleted topics stay for now");
+            sleep(delays.next().unwrap_or_default()).await;
+        } else {
+            delays = RETRY_DELAYS.build();
         }
     }
 }

@@ -5,8 +5,6 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use milena_archive::tier::TierError;
-
 use super::archive;
 use crate::node::Node;
 
@@ -27,7 +25,7 @@ pub struct Status {
     pub retired: u64,
     /// Tiered partitions whose last round has failed.
     pub failing: u64,
-    /// One of those for which the bucket's own trouble is not the reason, and what is.
+    /// The name and the error of one failing partition.
     pub trouble: Option<String>,
 }
 
@@ -47,9 +45,7 @@ pub fn status(node: &Node) -> Status {
         }
         if let Some(error) = archived.trouble().filter(|_| replica.is_tiered()) {
             status.failing += 1;
-            if !matches!(error, TierError::Bucket(_)) {
-                status.trouble.get_or_insert_with(|| format!("{}: {error}", replica.name()));
-            }
+            status.trouble.get_or_insert_with(|| format!("{}: {error}", replica.name()));
         }
     }
     status

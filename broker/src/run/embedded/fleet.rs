@@ -167,7 +167,8 @@ impl Fleet {
         if let Err(error) = self.embedded.decide() {
             warn!(%error, "decisions wait for the next change");
         }
-        crate::archive::open(&broker.node, &self.cli.archive, None).await?;
+        let sibling = self.running.values().next().map(|running| running.broker().node.clone());
+        crate::archive::open(&broker.node, &self.cli.archive, None, sibling.as_deref()).await?;
         let running = Running::start(broker, started, vec![listener], internal).await;
         self.running.insert(id, running);
         self.stopped.retain(|stopped| *stopped != id);

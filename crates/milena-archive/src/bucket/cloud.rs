@@ -1,6 +1,15 @@
 //! S3, Google Cloud Storage and Azure Blob Storage, by `object_store`.
 
-use std::{collections::BTreeMap, fs, ops::Range, path::Path as FilePath, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fs,
+    ops::Range,
+    path::Path as FilePath,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
@@ -29,7 +38,7 @@ const AUTHORITIES: &str = "ca.crt";
 pub(super) const SHOWN: usize = 400;
 const NO_ENDPOINT: &str = "an endpoint is the address of a server, such as https://minio.example.com:9000";
 /// Codes in answers that no repeat changes, whatever their status, and what to do about them.
-const LASTING: [(&str, &str); 14] = [
+const LASTING: [(&str, &str); 17] = [
     ("certificate expired", "the server's certificate has expired"),
     (
         "certificate not valid for name",
@@ -50,7 +59,17 @@ const LASTING: [(&str, &str); 14] = [
     ("InvalidToken", "the credentials are wrong"),
     ("InvalidObjectState", "a lifecycle rule has moved the object to an archive class: restore it"),
     ("BlobArchived", "a lifecycle rule has moved the object to the archive tier: rehydrate it"),
+    ("501 Not Implemented", NOT_IMPLEMENTED),
+    ("<Code>NotImplemented<", NOT_IMPLEMENTED),
+    (
+        "BlobImmutable",
+        "an immutability policy or legal hold forbids replacing and deleting blobs: use a container without one",
+    ),
 ];
+pub(super) const NOT_IMPLEMENTED: &str = "the server does not implement this request: use a server that supports conditional \
+                                          writes (If-Match, If-None-Match) and multipart uploads";
+/// The variable that makes the S3 client send a checksum with every write.
+const CHECKSUM_ALGORITHM: &str = "aws_checksum_algorithm";
 
 trait Client: ObjectStore + MultipartStore + PaginatedListStore {}
 
@@ -64,6 +83,8 @@ struct Cloud {
     options: Options,
     /// With what it was made from.
     client: Mutex<(Arc<dyn Client>, Variables)>,
+    /// Whether the server has asked for checksums, as a bucket with S3 Object Lock does. They cost CPU time, so other buckets get none.
+    needs_checksums: AtomicBool,
 }
 
 pub(super) fn open(location: &Location, options: &Options) -> Result<Arc<dyn Store>, String> {
@@ -76,7 +97,12 @@ pub(super) fn open(location: &Location, options: &Options) -> Result<Arc<dyn Sto
         return Ok(Arc::new(Emulator { http, endpoint, bucket: location.root().to_owned() }));
     }
     let client = Mutex::new((build(location, options, &variables).map_err(failed)?, variables));
-    Ok(Arc::new(Cloud { location: location.clone(), options: options.clone(), client }))
+    Ok(Arc::new(Cloud {
+        location: location.clone(),
+        options: options.clone(),
+        client,
+        needs_checksums: AtomicBool::new(false),
+    }))
 }
 
 /// The server for `gs://`, where one is named that is not Google's.
@@ -103,16 +129,28 @@ impl Cloud {
         Box::pin(async move {
             let path = Path::parse(key).map_err(|error| BucketError::Denied(error.to_string()))?;
             let client = self.client.lock().0.clone();
-            request(client, path).await.map_err(|error| match explain(&error) {
-                BucketError::Denied(why) if self.take_new_credentials() => BucketError::Unavailable(why),
-                error => error,
+            request(client, path).await.map_err(|error| {
+                if self.location.scheme() == Scheme::S3 && asks_for_checksum(&error) {
+                    self.needs_checksums.store(true, Relaxed);
+                    self.update_client();
+                }
+                match explain(&error) {
+                    BucketError::Denied(why) if self.update_client() => BucketError::Unavailable(why),
+                    error => error,
+                }
             })
         })
     }
 
-    /// Kubernetes changes the files of a Secret while the pod runs. Answers whether it has.
-    fn take_new_credentials(&self) -> bool {
-        let Ok(variables) = read_variables(&self.location, &self.options) else { return false };
+    /// Rebuilds the client if its variables have changed, and returns whether they have. Kubernetes changes the files of a Secret
+    /// while the pod runs.
+    fn update_client(&self) -> bool {
+        let Ok(mut variables) = read_variables(&self.location, &self.options) else { return false };
+        if self.needs_checksums.load(Relaxed)
+            && variables.get(CHECKSUM_ALGORITHM).is_none_or(String::is_empty)
+        {
+            variables.insert(CHECKSUM_ALGORITHM.to_owned(), "sha256".to_owned());
+        }
         if self.client.lock().1 == variables {
             return false;
         }
@@ -280,6 +318,12 @@ fn is_endpoint(text: &str) -> bool {
 /// The storage account in `https://account.blob.core.windows.net`.
 fn account_in(endpoint: &str) -> Option<&str> {
     Some(endpoint.strip_prefix("https://")?.split_once(".blob.")?.0)
+}
+
+/// Returns whether a write was rejected because it has no checksum. Servers differ in the error code, but name the header.
+fn asks_for_checksum(error: &Error) -> bool {
+    let response = error.to_string().to_ascii_lowercase();
+    response.contains("content-md5") || response.contains("missingcontentmd5")
 }
 
 fn explain(error: &Error) -> BucketError {

@@ -16,7 +16,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{
     BucketError, Entry, Version,
-    cloud::SHOWN,
+    cloud::{NOT_IMPLEMENTED, SHOWN},
     http::Http,
     size_of_pieces,
     store::{Answer, Condition, Page, Part, Store},
@@ -80,6 +80,9 @@ impl Emulator {
             }
             StatusCode::NOT_FOUND => Err(BucketError::NotFound),
             StatusCode::PRECONDITION_FAILED => Err(BucketError::LostRace),
+            StatusCode::NOT_IMPLEMENTED => {
+                Err(BucketError::Denied(format!("{NOT_IMPLEMENTED} ({})", shown())))
+            }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(BucketError::Denied(format!(
                 "an emulator gets no credentials: name another address of Google's own storage in GOOGLE_BASE_URL ({})",
                 shown()

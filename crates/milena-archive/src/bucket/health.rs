@@ -59,10 +59,17 @@ impl Counters {
     }
 
     pub(super) fn count_request(&self, kind: Request, failed: bool) {
-        for (counts, more) in [(&self.requests, 1), (&self.errors, u64::from(failed))] {
-            if let Some(count) = counts.get(kind as usize) {
-                count.fetch_add(more, Relaxed);
-            }
+        if let Some(count) = self.requests.get(kind as usize) {
+            count.fetch_add(1, Relaxed);
+        }
+        if failed {
+            self.count_error(kind);
+        }
+    }
+
+    pub(super) fn count_error(&self, kind: Request) {
+        if let Some(count) = self.errors.get(kind as usize) {
+            count.fetch_add(1, Relaxed);
         }
     }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::moments;
-use crate::bucket::{Bucket, BucketError, Version};
+use crate::bucket::{Bucket, BucketError, OWNER_OBJECT, Version};
 
 const NAME: &str = "cluster.json";
 /// The folders below its prefix that a cluster writes to.
@@ -28,6 +28,9 @@ pub struct Claim {
     /// of these. Empty without Kubernetes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uids: Vec<String>,
+    /// A random value that changes when the claim is re-created or taken over, which voids the previous owner's token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<Uuid>,
     /// What the cluster began from, where it was not empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beginning: Option<Beginning>,
@@ -171,6 +174,7 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
         let deletions = stream::iter(names).map(|name| async move { bucket.delete(&name).await });
         deletions.buffer_unordered(DELETIONS_AT_A_TIME).try_collect::<()>().await?;
     }
+    bucket.delete(OWNER_OBJECT).await?;
     // Last, so that a deletion that was cut short can be repeated.
     bucket.delete(NAME).await.map(|()| count)
 }

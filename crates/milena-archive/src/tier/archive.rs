@@ -186,6 +186,8 @@ impl Archive {
     /// The bucket refuses or does not answer; some objects may be left.
     pub async fn delete_topic(&self, topic_id: Uuid) -> Result<usize, TierError> {
         let mut found = self.bucket.list(&layout::topic_folder(topic_id)).await?;
+        // A copy of this cluster that does not know of the deletion must not take the prefix afterwards (rule 22).
+        self.bucket.confirm_owner().await?;
         // Manifests first: none names an object that is gone.
         found.sort_by_key(|entry| entry.name.ends_with(".segment"));
         for entry in &found {

@@ -27,6 +27,8 @@ use crate::{
 const SET_ASIDE_MS: i64 = 7 * DAY_MS;
 /// Most objects that one round deletes: segments wait meanwhile.
 const DELETES: usize = 256;
+/// Number of consecutive lost races for the manifest that count as a failure. A leader change explains only one or two.
+const MAX_LOST_RACES: u32 = 5;
 
 /// The replica whose log is kept.
 pub trait LocalLog: Send + Sync {
@@ -55,6 +57,8 @@ pub struct Keeper {
     /// When leftovers are looked for next.
     sweep_at_ms: i64,
     has_swept: bool,
+    /// Number of manifest writes that lost a race since the last one that succeeded.
+    lost_races: u32,
     /// No objects are rewritten before.
     pub(super) clean_at_ms: i64,
 }
@@ -71,7 +75,16 @@ struct Held {
 impl Keeper {
     /// Of a replica that leads in that epoch.
     pub fn new(log: Arc<ArchivedLog>, local: Arc<dyn LocalLog>, leader_epoch: i32) -> Keeper {
-        Keeper { log, local, leader_epoch, held: None, sweep_at_ms: 0, has_swept: false, clean_at_ms: 0 }
+        Keeper {
+            log,
+            local,
+            leader_epoch,
+            held: None,
+            sweep_at_ms: 0,
+            has_swept: false,
+            lost_races: 0,
+            clean_at_ms: 0,
+        }
     }
 
     /// Does what is due, with one segment to copy at most, and answers whether there may be more. It may be dropped at any moment.
@@ -90,7 +103,9 @@ impl Keeper {
     }
 
     async fn work(&mut self, policy: &Policy) -> Result<bool, TierError> {
-        if self.held.as_ref().is_none_or(|held| held.truncations != self.local.reader().truncations()) {
+        if self.held.as_ref().is_none_or(|held| held.truncations != self.local.reader().truncations())
+            || self.log.archive.bucket.fenced().is_some()
+        {
             self.held = None;
             let taken = self.take_over(policy).await;
             taken.inspect_err(|_| self.held = None)?;
@@ -112,6 +127,11 @@ impl Keeper {
     /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (rules 16 and 20).
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest().await?;
+        if version.is_some() {
+            // After the read, because a copy of this cluster takes the prefix before it writes a manifest (rule 22).
+            let verified = self.log.archive.bucket.verify_owner().await;
+            verified.inspect_err(|_| self.show_shared_history(&found))?;
+        }
         if found.leader_epoch > self.leader_epoch {
             return Err(TierError::Fenced(found.leader_epoch));
         }
@@ -161,6 +181,18 @@ impl Keeper {
         Ok(())
     }
 
+    /// Lets a fenced cluster serve the records that left its disks before another cluster took the prefix (rule 22).
+    fn show_shared_history(&self, theirs: &Manifest) {
+        let local_start = self.local.reader().log_start_offset();
+        let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
+        // Compaction beyond the shared records removes keys because of records that this cluster does not have.
+        if is_shared && theirs.cleaned_to <= local_start && theirs.end() >= local_start {
+            let mut shared = theirs.clone();
+            shared.cut(local_start, i64::MAX);
+            self.log.show(self.leader_epoch, Arc::new(shared));
+        }
+    }
+
     /// The manifest in the bucket; where there is none, what the partition begins with.
     async fn read_manifest(&self) -> Result<(Manifest, Option<Version>), TierError> {
         let ArchivedLog { archive, folder, origin, .. } = &*self.log;
@@ -191,9 +223,19 @@ impl Keeper {
         let (archive, name) = (&self.log.archive, self.log.folder.manifest());
         let _turn = archive.manifests.acquire().await;
         let version = match archive.bucket.put_if(&name, next.encode().into(), held.version.as_ref()).await {
-            Err(BucketError::LostRace | BucketError::NotFound) => return Err(TierError::Changed),
+            Err(BucketError::LostRace | BucketError::NotFound) => {
+                self.lost_races = self.lost_races.saturating_add(1);
+                let contended = format!(
+                    "{name} changes between every read and write: look for another writer or a cache"
+                );
+                return Err(match self.lost_races < MAX_LOST_RACES {
+                    true => TierError::Changed,
+                    false => BucketError::Unavailable(contended).into(),
+                });
+            }
             written => written?,
         };
+        self.lost_races = 0;
         self.held = Some(Held { manifest: Arc::new(next), version: Some(version), ..held });
         Ok(())
     }

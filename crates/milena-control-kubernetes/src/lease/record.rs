@@ -14,9 +14,12 @@ use milena_crds::{
     partition::{Generation, Offline},
 };
 use milena_internal::Endpoint;
+use uuid::Uuid;
 
 use super::super::place::Place;
 
+/// Annotation of a broker's Lease: its bucket ownership tokens, separated by spaces (rule 22).
+const OWNER_TOKENS: &str = "milena.dev/owner-tokens";
 /// A Lease that was not renewed for so long says that its broker is probably gone.
 pub const DURATION: Duration = Duration::from_secs(3);
 
@@ -60,6 +63,8 @@ pub struct LeaseReport {
     pub to_send: u64,
     /// How it fares with its bucket, where it has one.
     pub object_storage: Option<String>,
+    /// Its bucket ownership tokens. If there are none, the Lease keeps those of the previous process, whose volume may be gone.
+    pub owner_tokens: Vec<Uuid>,
     /// What it is shown was compared with what it remembers, since the API server has gone back in time so often; none
     /// before the first time.
     pub compared: Option<u32>,
@@ -118,6 +123,10 @@ impl Life {
                 None => annotations.remove(name),
             };
         }
+        if !report.owner_tokens.is_empty() {
+            let tokens: Vec<String> = report.owner_tokens.iter().map(Uuid::to_string).collect();
+            annotations.insert(OWNER_TOKENS.to_owned(), tokens.join(" "));
+        }
         annotations.insert(names::INTERNAL_ENDPOINT.to_owned(), self.endpoint.annotation(epoch));
         lease.spec = Some(LeaseSpec {
             holder_identity: Some(self.identity.clone()),
@@ -161,6 +170,11 @@ pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<Strin
 /// Whether a Lease says that its process is gone: it was given back, or the operator believes so (rule 7).
 pub fn says_gone(lease: &Lease) -> bool {
     lease.spec.as_ref().is_none_or(|spec| spec.holder_identity.is_none()) || is_believed_dead(lease)
+}
+
+/// Returns the bucket ownership tokens in a Lease.
+pub fn owner_tokens(lease: &Lease) -> Option<Vec<Uuid>> {
+    Some(lease.annotations().get(OWNER_TOKENS)?.split(' ').filter_map(|token| token.parse().ok()).collect())
 }
 
 /// The broker epoch in a Lease.

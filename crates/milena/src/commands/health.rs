@@ -1,6 +1,6 @@
 //! `milena health`
 
-use milena_admin::{Ailing, Cluster, Condition, Health};
+use milena_admin::{Ailing, BrokerCondition, Cluster, Condition, Health};
 use serde::Serialize;
 
 use super::{
@@ -28,6 +28,8 @@ struct HealthReport {
     /// Whether rights keep all topics from the user.
     topics_hidden: bool,
     standing_still: Vec<ListedGroup>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    conditions: Vec<BrokerCondition>,
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
@@ -38,7 +40,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let groups = if is_offline { Vec::new() } else { cluster.groups().await.unwrap_or_default() };
     let mut standing_still = with_standing(groups, args.still_after, cluster).await;
     standing_still.retain(|group| group.standing.stands_still);
-    let report = HealthReport { health, topics_hidden, standing_still };
+    let conditions = cluster.broker_conditions(&health.brokers).await;
+    let report = HealthReport { health, topics_hidden, standing_still, conditions };
     let (ailing, still) = (&report.health.ailing, &report.standing_still);
     match out.format() {
         Output::Json | Output::Yaml => out.value(&report)?,
@@ -47,12 +50,14 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             let mut tables = Vec::new();
             tables.extend((!ailing.is_empty()).then(|| table(ailing)));
             tables.extend((!still.is_empty()).then(|| groups_table(still, false)));
-            out.say(&(report.verdict() + if tables.is_empty() { "" } else { "\n" }))?;
+            let mut lines = vec![report.verdict()];
+            lines.extend(report.conditions.iter().map(ToString::to_string));
+            out.say(&(lines.join("\n") + if tables.is_empty() { "" } else { "\n" }))?;
             out.tables(&tables, usize::MAX)?;
         }
     }
     // Scripts wait for this before they restart a broker: an application's group is not to hold them up.
-    if ailing.is_empty() { Ok(()) } else { Err(Stop::Unwell) }
+    if ailing.is_empty() && report.conditions.is_empty() { Ok(()) } else { Err(Stop::Unwell) }
 }
 
 impl HealthReport {
@@ -67,6 +72,9 @@ impl HealthReport {
         };
         let running = format!("{brokers} running{away}");
         match (health.ailing.len(), self.standing_still.len()) {
+            (0, _) if !self.conditions.is_empty() => {
+                format!("Not well: brokers report {}; {running}.", count(self.conditions.len(), "problem"))
+            }
             _ if self.topics_hidden => format!("{NO_TOPICS_ALLOWED} {running}."),
             (0, 0) if away.is_empty() => format!("All is well: {brokers}, {partitions}."),
             (0, 0) => format!(

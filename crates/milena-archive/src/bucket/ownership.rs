@@ -1,0 +1,388 @@
+//! `owner.json`: decides which of several identical copies of a cluster may use a prefix (rule 22).
+//!
+//! A cloned data directory or a restored etcd backup has every identifier that the original has, so no fixed value can tell them
+//! apart. The prefix therefore holds a random token that its owner keeps replacing by compare-and-swap. The owner saves each token
+//! before it writes it, so it recognizes the prefix after a crash at any point. A copy knows only the tokens from before it was
+//! taken. After the next replacement, at most one side knows the current token, and the other side is fenced.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering::SeqCst},
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep_until};
+use tracing::warn;
+use uuid::Uuid;
+
+use super::{Bucket, BucketError, Scheme, Version};
+
+/// Name of the object below the prefix.
+pub(crate) const OWNER_OBJECT: &str = "owner.json";
+/// Highest format of the object that this release reads.
+const FORMAT: u32 = 1;
+/// Maximum number of saved tokens. There are more than 2 only after failed writes or a change of prefix.
+const MAX_SAVED_TOKENS: usize = 64;
+/// Maximum number of compare-and-swap attempts per call. Brokers of one cluster that start together race each other.
+const MAX_ATTEMPTS: usize = 8;
+/// Google Cloud Storage accepts one write per second to an object.
+const GOOGLE_WRITE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Proof of ownership of a prefix, valid until the owner replaces it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    /// Identifier of an unbroken period of ownership. A takeover starts a new series.
+    pub series: Uuid,
+    /// Position in the series.
+    pub sequence: u64,
+    /// Random value, written only by the process that generated it.
+    pub nonce: Uuid,
+}
+
+impl Token {
+    /// Generates the successor of `current`, or the first token of a new series.
+    fn after(current: Option<Token>) -> Token {
+        Token {
+            series: current.map_or_else(Uuid::new_v4, |token| token.series),
+            sequence: current.map_or(0, |token| token.sequence.saturating_add(1)),
+            nonce: Uuid::new_v4(),
+        }
+    }
+}
+
+/// Content of `owner.json`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct OwnerRecord {
+    format: u32,
+    token: Token,
+    /// The incarnation of the claim under which the token was written.
+    incarnation: Option<Uuid>,
+    /// Whether the series began with a takeover, after which records may differ from those of the previous owner.
+    taken_over: bool,
+}
+
+/// A cluster's relation to the token that it found in the bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// The token is this cluster's.
+    Owner,
+    /// The token is another cluster's, and an administrator has asked to take the prefix over.
+    TakeoverRequested,
+    /// The cluster must not use the prefix, for this reason.
+    Fenced(String),
+}
+
+/// Durable storage for a cluster's tokens, outside the bucket.
+pub trait TokenStore: Send + Sync {
+    /// Returns the tokens that this broker saved last.
+    fn load(&self) -> Vec<Token>;
+
+    /// Replaces this broker's saved tokens durably.
+    ///
+    /// # Errors
+    /// Why they could not be saved.
+    fn save(&self, tokens: &[Token]) -> Result<(), String>;
+
+    /// Makes tokens known to the cluster's other brokers, and waits until they can see them.
+    fn share<'a>(&'a self, tokens: &'a [Token]) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Decides whether `token` is this cluster's. `is_saved` says whether this broker has saved it.
+    fn standing(&self, token: Token, is_saved: bool) -> BoxFuture<'_, Standing>;
+}
+
+/// Why a cluster must not use its prefix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fenced {
+    /// The cause and the remedy.
+    pub reason: String,
+    /// Whether the owner continues the history that this cluster had when the two separated.
+    pub shares_history: bool,
+}
+
+/// When the token is replaced, apart from [`Ownership::acquire`] and [`Ownership::renew`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Renewal {
+    /// Before every write, so a copy that lacks any uploaded record is fenced.
+    BeforeWrites,
+    /// Never: writes only verify the token. Sharing a token needs the control plane, and writes must not depend on it.
+    Explicit,
+}
+
+#[derive(Clone, Copy)]
+enum Check {
+    Verify,
+    Renew,
+}
+
+/// The number of a completed check, and its result.
+type Completed = Option<(u64, Result<(), BucketError>)>;
+
+#[derive(Default)]
+struct State {
+    saved: Vec<Token>,
+    /// The record as last read or written, if it was this cluster's.
+    held: Option<(OwnerRecord, Version)>,
+    /// The token to replace and its replacement, while the outcome of that write is unknown. Retries reuse the replacement.
+    pending: Option<(Option<Token>, Token)>,
+    written_at: Option<Instant>,
+    verified: Completed,
+    renewed: Completed,
+}
+
+/// One process's ownership of a prefix.
+pub struct Ownership {
+    bucket: Bucket,
+    store: Box<dyn TokenStore>,
+    renewal: Renewal,
+    /// Number of checks started so far.
+    started: AtomicU64,
+    /// Also the queue for requests to `owner.json`, which have to run one at a time.
+    state: tokio::sync::Mutex<State>,
+    fenced: Mutex<Option<Fenced>>,
+}
+
+impl Ownership {
+    /// Loads the saved tokens. `bucket` must have no gate.
+    pub fn new(bucket: Bucket, store: Box<dyn TokenStore>, renewal: Renewal) -> Ownership {
+        let state = State { saved: store.load(), ..State::default() }.into();
+        Ownership { bucket, store, renewal, started: AtomicU64::new(0), state, fenced: Mutex::default() }
+    }
+
+    /// Returns why the cluster is fenced, if the last check found that it is.
+    pub fn fenced(&self) -> Option<Fenced> {
+        self.fenced.lock().clone()
+    }
+
+    /// Takes the prefix, which fences every copy of this cluster. Call it before the first write, with the incarnation of a claim
+    /// that was just found to be this cluster's. A token that was written under another incarnation is void.
+    ///
+    /// # Errors
+    /// [`BucketError::Denied`] if the cluster is fenced, or any error of the bucket.
+    pub async fn acquire(&self, incarnation: Option<Uuid>) -> Result<(), BucketError> {
+        let state = &mut *self.state.lock().await;
+        for _ in 0..MAX_ATTEMPTS {
+            let found = self.read().await?;
+            let mut is_own = false;
+            if let Some((record, _)) = found {
+                let is_void = incarnation.is_some() && incarnation != record.incarnation;
+                match self.store.standing(record.token, state.saved.contains(&record.token)).await {
+                    Standing::Owner => is_own = true,
+                    Standing::Fenced(reason) if !is_void => return Err(self.fence(state, &record, reason)),
+                    Standing::Fenced(_) | Standing::TakeoverRequested => {}
+                }
+            }
+            match self.replace(state, found, is_own, incarnation).await {
+                Ok(()) if is_own => return Ok(()),
+                // A new token is replaced once more, which shows that the server accepts a matching If-Match.
+                Ok(()) | Err(BucketError::LostRace) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(self.contended())
+    }
+
+    /// Checks that no other cluster had taken the prefix when this call began.
+    ///
+    /// # Errors
+    /// As [`Ownership::acquire`].
+    pub async fn verify(&self) -> Result<(), BucketError> {
+        self.check(Check::Verify).await
+    }
+
+    /// Replaces the token, which fences every copy that was taken before this call.
+    ///
+    /// # Errors
+    /// As [`Ownership::acquire`].
+    pub async fn renew(&self) -> Result<(), BucketError> {
+        self.check(Check::Renew).await
+    }
+
+    pub(super) async fn before_write(&self) -> Result<(), BucketError> {
+        self.check(if self.renewal == Renewal::BeforeWrites { Check::Renew } else { Check::Verify }).await
+    }
+
+    /// Runs a check, unless one that started after this call has completed meanwhile: concurrent callers share one request.
+    /// The future is boxed because bucket writes call this function, which writes to a bucket.
+    fn check(&self, check: Check) -> BoxFuture<'_, Result<(), BucketError>> {
+        Box::pin(async move {
+            let started_before = self.started.load(SeqCst);
+            let state = &mut *self.state.lock().await;
+            if let Some((number, result)) = state.completed(check)
+                && *number > started_before
+            {
+                return result.clone();
+            }
+            let number = self.started.fetch_add(1, SeqCst) + 1;
+            let result = match check {
+                Check::Verify => self.read_own(state).await,
+                Check::Renew => self.replace_own(state).await,
+            };
+            *state.completed(check) = Some((number, result.clone()));
+            result
+        })
+    }
+
+    async fn read(&self) -> Result<Option<(OwnerRecord, Version)>, BucketError> {
+        let (bytes, version) = match self.bucket.get(OWNER_OBJECT).await {
+            Err(BucketError::NotFound) => return Ok(None),
+            got => got?,
+        };
+        let problem = match serde_json::from_slice::<OwnerRecord>(&bytes) {
+            Ok(record) if record.format <= FORMAT => return Ok(Some((record, version))),
+            Ok(record) => format!("has format {}: upgrade this broker", record.format),
+            Err(error) => {
+                format!("is damaged ({error}): stop all copies of this cluster, then delete the object")
+            }
+        };
+        Err(BucketError::Denied(format!("{}/{OWNER_OBJECT} {problem}", self.bucket.location())))
+    }
+
+    /// Reads the record into `state.held` if it is this cluster's.
+    async fn read_own(&self, state: &mut State) -> Result<(), BucketError> {
+        state.held = None;
+        let Some((record, version)) = self.read().await? else {
+            // A prefix from a release without tokens has no record until its first successful `acquire`.
+            return if state.has_owned() || self.fenced().is_some() { Err(self.missing()) } else { Ok(()) };
+        };
+        let is_saved = state.saved.contains(&record.token);
+        match self.store.standing(record.token, is_saved).await {
+            Standing::Owner => {}
+            Standing::TakeoverRequested => {
+                return Err(self.fence(
+                    state,
+                    &record,
+                    "the takeover of the prefix is in progress".to_owned(),
+                ));
+            }
+            Standing::Fenced(reason) => return Err(self.fence(state, &record, reason)),
+        }
+        if !is_saved && let Err(error) = self.save(state, Some(record.token), None) {
+            warn!(%error, "this broker depends on the other brokers to prove its ownership of the prefix");
+        }
+        self.hold(state, record, version);
+        Ok(())
+    }
+
+    async fn replace_own(&self, state: &mut State) -> Result<(), BucketError> {
+        for _ in 0..MAX_ATTEMPTS {
+            if state.held.is_none() {
+                self.read_own(state).await?;
+            }
+            let held = state.held.take().ok_or_else(|| self.missing())?;
+            match self.replace(state, Some(held), true, None).await {
+                Err(BucketError::LostRace) => {}
+                result => return result,
+            }
+        }
+        Err(self.contended())
+    }
+
+    /// Saves and shares a new token, and then writes it in place of `found`.
+    async fn replace(
+        &self,
+        state: &mut State,
+        found: Option<(OwnerRecord, Version)>,
+        is_own: bool,
+        incarnation: Option<Uuid>,
+    ) -> Result<(), BucketError> {
+        let (old, version) = found.unzip();
+        let (replaced, own) = (old.map(|record| record.token), old.filter(|_| is_own));
+        let current = own.map(|record| record.token);
+        let pending = state.pending.filter(|(base, _)| *base == replaced);
+        let token = pending.map_or_else(|| Token::after(current), |(_, token)| token);
+        let record = OwnerRecord {
+            format: FORMAT,
+            token,
+            incarnation: incarnation.or(old.and_then(|record| record.incarnation)),
+            taken_over: own.map_or(old.is_some() || state.has_owned(), |record| record.taken_over),
+        };
+        let bytes = serde_json::to_vec(&record).map_err(|error| BucketError::Denied(error.to_string()))?;
+        (state.held, state.pending) = (None, Some((replaced, token)));
+        self.save(state, current, Some(token))?;
+        let series: Vec<Token> =
+            state.saved.iter().filter(|one| one.series == token.series).copied().collect();
+        self.store.share(&series).await.map_err(BucketError::Unavailable)?;
+        if let Some(written_at) =
+            state.written_at.filter(|_| self.bucket.location().scheme() == Scheme::Google)
+        {
+            sleep_until(written_at + GOOGLE_WRITE_INTERVAL).await;
+        }
+        let version = self.bucket.put_if(OWNER_OBJECT, bytes.into(), version.as_ref()).await?;
+        (state.pending, state.written_at) = (None, Some(Instant::now()));
+        self.hold(state, record, version);
+        Ok(())
+    }
+
+    fn save(
+        &self,
+        state: &mut State,
+        current: Option<Token>,
+        next: Option<Token>,
+    ) -> Result<(), BucketError> {
+        let tokens = tokens_to_save(&state.saved, current, next);
+        if tokens != state.saved {
+            self.store.save(&tokens).map_err(BucketError::Denied)?;
+            state.saved = tokens;
+        }
+        Ok(())
+    }
+
+    fn hold(&self, state: &mut State, record: OwnerRecord, version: Version) {
+        state.held = Some((record, version));
+        *self.fenced.lock() = None;
+    }
+
+    fn fence(&self, state: &mut State, record: &OwnerRecord, reason: String) -> BucketError {
+        let knows_series = state.saved.iter().any(|token| token.series == record.token.series);
+        state.held = None;
+        *self.fenced.lock() =
+            Some(Fenced { reason: reason.clone(), shares_history: knows_series || !record.taken_over });
+        BucketError::Denied(reason)
+    }
+
+    fn missing(&self) -> BucketError {
+        BucketError::Denied(format!(
+            "{}/{OWNER_OBJECT} is missing: check the URL, the endpoint and the volume mount",
+            self.bucket.location()
+        ))
+    }
+
+    fn contended(&self) -> BucketError {
+        BucketError::Unavailable(format!(
+            "{}/{OWNER_OBJECT} changed during each of {MAX_ATTEMPTS} attempts to replace it",
+            self.bucket.location()
+        ))
+    }
+}
+
+impl State {
+    fn completed(&mut self, check: Check) -> &mut Completed {
+        match check {
+            Check::Verify => &mut self.verified,
+            Check::Renew => &mut self.renewed,
+        }
+    }
+
+    /// Returns whether a token of this cluster is known to have reached a bucket.
+    fn has_owned(&self) -> bool {
+        self.saved.iter().any(|token| token.sequence > 0)
+    }
+}
+
+/// Returns the tokens that a bucket may hold from now on, given that it holds `current` and `next` is about to be written.
+/// Earlier proposals stay because their writes may still arrive. Other series stay because the URL may be changed back.
+fn tokens_to_save(saved: &[Token], current: Option<Token>, next: Option<Token>) -> Vec<Token> {
+    let is_superseded = |token: &Token| {
+        current.is_some_and(|current| token.series == current.series && token.sequence <= current.sequence)
+    };
+    let kept = saved.iter().copied().filter(|token| !is_superseded(token) && Some(*token) != next);
+    let mut tokens: Vec<Token> = kept.chain(current).chain(next).collect();
+    tokens.drain(..tokens.len().saturating_sub(MAX_SAVED_TOKENS));
+    tokens
+}

@@ -1,0 +1,197 @@
+"""Of several copies of a data directory, only one uses the prefix in the bucket (rule 22)."""
+
+import json
+import os
+import shutil
+import tarfile
+
+import pytest
+
+from harness import released, wait
+from harness.backups import TIERED, metric, milena, wait_in_bucket
+from harness.records import contents, numbered
+
+pytestmark = pytest.mark.own_broker
+SHARED, ORIGINAL, COPIED = numbered(10, "shared"), numbered(10, "original"), numbered(15, "copied")
+
+
+@pytest.fixture
+def start(start_broker, admin_of, tmp_path):
+    """Starts a broker on a data directory of the test, always with the same bucket."""
+
+    def start(directory, *more):
+        http = wait.free_ports()
+        arguments = ["--object-storage", f"file://{tmp_path}/bucket", "--http-listen", f"127.0.0.1:{http}", *more]
+        config = {**TIERED, "milena.remote.delete.delay.ms": 0}
+        broker = start_broker(config=config, arguments=arguments, data_dir=tmp_path / directory)
+        broker.admin, broker.metric = admin_of(broker), lambda name: metric(http, name)
+        return broker
+
+    return start
+
+
+@pytest.fixture
+def original(start):
+    broker = start("original")
+    broker.admin.create("orders")
+    upload(broker, SHARED, 10)
+    return broker
+
+
+def upload(broker, records, end):
+    broker.admin.produce("orders", records)
+    wait_in_bucket(broker, "orders", end)
+
+
+def assert_serves(broker, records):
+    assert contents(broker.admin.read_all("orders"), "value") == contents(records, "value")
+
+
+def health(broker):
+    return milena("-b", broker.bootstrap, "health", check=False)
+
+
+def assert_fenced(broker, cause):
+    broker.says("fenced", cause)
+    report = wait.until(lambda: cause in (found := health(broker)).stdout and found, "milena health to name the cause")
+    assert report.returncode != 0 and "Not well" in report.stdout
+    assert (broker.metric("milena_bucket_fenced"), broker.metric("milena_bucket_failing")) == (1, 1)
+
+
+def copy_directory(source, target):
+    """Copies the files of a broker that may be running, as `cp -a` does."""
+
+    def attempt():
+        shutil.rmtree(target, ignore_errors=True)
+        try:
+            return shutil.copytree(source, target, ignore=shutil.ignore_patterns("*.sock", "*.socket", "*.new"))
+        except shutil.Error:
+            return None
+
+    wait.until(attempt, "a copy of the data directory")
+
+
+def objects(tmp_path):
+    return {path: path.read_bytes() for path in (tmp_path / "bucket").rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("state", ["running", "stopped"])
+def test_a_copy_is_fenced_although_it_starts_first(start, original, tmp_path, state):
+    if state == "stopped":
+        assert original.stop() == 0
+    copy_directory(original.data_dir, tmp_path / "copy")
+    copy = start("copy")
+    copy.admin.produce("orders", COPIED)
+    assert_fenced(copy, "copy of")
+    if state == "stopped":
+        original.start()
+    upload(original, ORIGINAL, 20)
+    copy.restart(kill=True)
+    assert_serves(copy, SHARED + COPIED)
+    assert_serves(original, SHARED + ORIGINAL)
+    assert health(original).returncode == 0
+
+    assert original.stop() == 0
+    before = objects(tmp_path)
+    copy.admin.call("delete_topic", topic="orders")
+    wait.until(lambda: not copy.segments("orders"), "the copy to delete its log")
+    assert copy.stop() == 0
+    assert objects(tmp_path) == before
+
+
+def test_the_first_of_two_indistinguishable_directories_wins(start, original, tmp_path):
+    """The copy has the original's path, as on another machine."""
+    assert original.stop() == 0
+    original.data_dir.rename(tmp_path / "away")
+    copy_directory(tmp_path / "away", original.data_dir)
+    copy = start("original")
+    upload(copy, COPIED, 25)
+
+    late = start("away")
+    late.admin.produce("orders", ORIGINAL)
+    assert_fenced(late, "another copy of this data directory")
+    assert_serves(late, SHARED + ORIGINAL)
+    assert_serves(copy, SHARED + COPIED)
+
+
+def test_an_old_backup_is_fenced_until_it_is_told_to_take_over(start, original, tmp_path):
+    assert original.stop() == 0
+    copy_directory(original.data_dir, tmp_path / "backup")
+    original.start()
+    upload(original, ORIGINAL, 20)
+    original.kill()
+    shutil.rmtree(original.data_dir)
+    (tmp_path / "backup").rename(original.data_dir)
+
+    restored = start("original")
+    assert_fenced(restored, "cluster.json")
+    assert_serves(restored, SHARED)
+    (tmp_path / "bucket/cluster.json").unlink()
+    wait.until(lambda: health(restored).returncode == 0, "the takeover")
+    assert_serves(restored, SHARED + ORIGINAL)
+    upload(restored, COPIED, 35)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("original_runs", [True, False])
+def test_a_copy_of_a_running_broker_on_another_machine_waits_for_the_original(
+    start, original, tmp_path, original_runs
+):
+    if not original_runs:
+        original.kill()
+    copy_directory(original.data_dir, tmp_path / "copy")
+    file = tmp_path / "copy/object-storage-owner"
+    file.write_text(file.read_text().replace(str(original.data_dir), "/on/another/machine"))
+    copy = start("copy")
+    if original_runs:
+        assert_fenced(copy, "another copy of this data directory")
+    upload(original if original_runs else copy, ORIGINAL, 20)
+
+
+@pytest.mark.parametrize("brokers", ["1", "3"])
+def test_kills_and_moves_keep_the_prefix(start, tmp_path, brokers):
+    broker, records = start("first", "--brokers", brokers), []
+    broker.admin.create("orders")
+
+    def across_file_systems(source, target):
+        copy_directory(source, target)
+        shutil.rmtree(source)
+
+    for end, move, target in [("kill", os.rename, "renamed"), ("stop", across_file_systems, "moved")]:
+        records += numbered(5, target)
+        upload(broker, records[-5:], len(records))
+        getattr(broker, end)()
+        move(broker.data_dir, tmp_path / target)
+        broker = start(target, "--brokers", brokers)
+    upload(broker, SHARED, 20)
+    assert_serves(broker, records + SHARED)
+    assert "fenced" not in broker.output()
+
+
+def test_an_empty_mount_point_gets_no_objects(original, tmp_path):
+    assert original.stop() == 0
+    (tmp_path / "bucket").rename(tmp_path / "volume")
+    (tmp_path / "bucket").mkdir()
+    original.start()
+    original.admin.produce(original.admin.create("new"), ORIGINAL)
+    original.says("is empty, although this cluster has written to it")
+    (tmp_path / "volume").rename(tmp_path / "bucket")
+    wait_in_bucket(original, "new", 10)
+    assert contents(original.admin.read_all("new"), "value") == contents(ORIGINAL, "value")
+
+
+def test_a_bucket_from_before_tokens_gets_one_owner(start, tmp_path):
+    with tarfile.open(released.ARCHIVES / "buckets/without-tokens.tar.xz") as packed:
+        packed.extractall(tmp_path, filter="data")
+    remembered = tmp_path / "data/object-storage"
+    remembered.write_text(json.dumps([f"file://{tmp_path}/bucket", json.loads(remembered.read_text())[1]]))
+    copy_directory(tmp_path / "data", tmp_path / "copy")
+    claim = json.loads((tmp_path / "bucket/cluster.json").read_text())
+    upgraded = start("data")
+    assert_serves(upgraded, SHARED)
+    upload(upgraded, ORIGINAL, 20)
+    assert json.loads((tmp_path / "bucket/cluster.json").read_text()) == claim
+
+    copy = start("copy")
+    assert_fenced(copy, "another copy of this data directory")
+    assert_serves(copy, SHARED)

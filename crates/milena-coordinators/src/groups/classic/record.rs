@@ -18,7 +18,7 @@ impl<R> Group<R> {
             protocol_type: self.protocol_type().to_owned(),
             generation: self.generation_id,
             protocol: self.protocol_name.clone(),
-            leader: self.leader.clone(),
+            leader: self.leader.clone().filter(|_| !self.seats.has_assignor_left),
             current_state_timestamp_ms: self.state_timestamp_ms.unwrap_or(-1),
             members: members.chain(self.seats.records()).collect(),
         };
@@ -41,6 +41,7 @@ impl<R> Group<R> {
         group.state = if group.members.is_empty() { State::Empty } else { State::Stable };
         group.protocol_type = Some(value.protocol_type).filter(|protocol_type| !protocol_type.is_empty());
         group.protocol_name = value.protocol;
+        group.seats.has_assignor_left = value.leader.is_none() && group.state == State::Stable;
         let leader = value.leader.filter(|leader| group.members.contains_key(leader));
         group.leader = leader.or_else(|| group.members.keys().next().cloned());
         group.subscribed_topics = group.find_subscribed_topics();

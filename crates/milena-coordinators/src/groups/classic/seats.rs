@@ -39,6 +39,9 @@ pub(super) struct Seats {
     check_at_ms: Option<i64>,
     /// The topics, by their version, that were looked through last.
     checked_topics: Option<u64>,
+    /// Whether the member that computed the assignment has left, so that no member watches for new partitions. The group's record
+    /// stores this as a null leader, because it stays true after the grace is removed and after the coordinator moves.
+    pub(super) has_assignor_left: bool,
 }
 
 #[derive(Debug)]
@@ -115,6 +118,7 @@ impl<R> Group<R> {
             self.seats.vacancies.push(Vacancy { member, topics, until_ms });
             self.check_partitions_soon(cx.now_ms);
         }
+        self.seats.has_assignor_left |= self.is_leader(member_id);
         self.remove(member_id, Error::UnknownMemberId, cx);
         self.write_seats(cx);
         true
@@ -227,7 +231,7 @@ impl<R> Group<R> {
             member.make_spare();
             self.seats.spares_until_ms.push_back(until_ms);
         }
-        if grace_ms > 0 && self.state == State::Stable {
+        if (grace_ms > 0 || self.seats.has_assignor_left) && self.state == State::Stable {
             self.check_partitions_soon(cx.now_ms);
         }
         self.arm(self.seats.deadline_ms());

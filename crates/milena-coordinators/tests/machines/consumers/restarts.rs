@@ -259,6 +259,25 @@ fn new_partitions_are_read_though_the_leader_has_gone() {
 }
 
 #[test]
+fn new_partitions_are_read_after_the_grace_is_removed_and_the_coordinator_moves() {
+    for mut pods in Deployment::of_each_protocol(GRACE_MS) {
+        for old in 0..PODS {
+            pods.stop(old, true);
+            pods.start(None);
+            pods.run_undisturbed(2_000);
+        }
+        pods.sim.world.config = with_grace(0).into();
+        for _ in 0..2 {
+            pods.move_coordinator();
+            pods.run_undisturbed(10_000);
+        }
+        pods.sim.apply(Op::Grow(false));
+        pods.run(10_000);
+        assert_eq!(pods.counts(), [2, 2, 2, 3]);
+    }
+}
+
+#[test]
 fn the_group_is_empty_as_soon_as_its_last_member_has_left() {
     for mut pods in Deployment::of_each_protocol(GRACE_MS) {
         (0..PODS).for_each(|old| _ = pods.stop(old, true));

@@ -1,6 +1,11 @@
 //! From a frame to the slices of its answer: one row an API in [`table`], one file an API beside it.
 
-use std::{fmt::Display, future::ready, sync::Arc, time::Duration};
+use std::{
+    fmt::Display,
+    future::ready,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -185,6 +190,9 @@ impl Call {
         node.metrics.requests.count(head.api_key);
         if let Some(client_id) = &head.client_id {
             requester.peer.client_id.get_or_init(|| client_id.chars().take(KEPT_CLIENT_ID_CHARS).collect());
+        }
+        if head.api_key == ApiKey::Produce as i16 || head.api_key == ApiKey::Fetch as i16 {
+            requester.carries_records.store(true, Ordering::Relaxed);
         }
         let rights = requester.rights(&node.authorizer);
         Ok(Call { node: node.clone(), requester: requester.clone(), head, rights })

@@ -1,6 +1,7 @@
 //! What every room of a broker may use: its id, its settings, its view of the cluster, its budgets and counters. The rooms
 //! themselves are not known here.
 
+mod catch_up;
 mod geography;
 
 use std::{
@@ -11,11 +12,11 @@ use std::{
     time::Duration,
 };
 
-use arc_swap::{ArcSwap, Guard};
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use milena_config::BrokerConfig;
 use milena_control::{
     ControlPlane,
-    cluster::{SHARE_VERSION, STREAMS_VERSION},
+    cluster::{SHARE_VERSION, STREAMS_VERSION, Settings},
 };
 use milena_crds::partition::PartitionState;
 use milena_net::{ConnectedClients, Limits};
@@ -71,6 +72,8 @@ pub struct Node {
     /// Why this broker cannot go on.
     fatal: watch::Sender<Option<String>>,
     config: ArcSwap<BrokerConfig>,
+    /// The cluster's settings from which `config` was built.
+    applied_settings: ArcSwapOption<Settings>,
     view: ArcSwap<View>,
     geography: ArcSwap<Geography>,
     changes: watch::Sender<u64>,
@@ -112,6 +115,7 @@ impl Node {
             started: watch::Sender::new(false),
             fatal: watch::Sender::new(None),
             config: ArcSwap::new(config),
+            applied_settings: ArcSwapOption::empty(),
             view: ArcSwap::default(),
             geography: ArcSwap::default(),
             changes: watch::Sender::new(0),

@@ -8,7 +8,7 @@ use std::{
 
 use kafka_protocol::ResponseError;
 use milena_control::{
-    Refusal,
+    Refusal, Scope,
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{moves::Moves, partition::MAX_REPLICAS};
@@ -29,6 +29,7 @@ pub async fn reassign(
     may_change: bool,
     wait: Duration,
 ) -> Result<BTreeMap<i32, Refusal>, Refusal> {
+    node.catch_up(Scope::Topics).await?;
     let view = node.view();
     let Some(topic) = view.image.topic(name) else {
         let message = format!("There is no topic '{name}'.");

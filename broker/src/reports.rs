@@ -110,6 +110,9 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
             found.leader_epoch = found.leader_epoch.max(epoch);
         }
     }
+    for (_, topic) in topics.iter_mut().filter(|(id, _)| node.control.was_soft_deleted(**id)) {
+        topic.name.clear();
+    }
     Some(topics)
 }
 

@@ -3,7 +3,7 @@ import json
 
 import pytest
 from harness import operators, replicas
-from harness.client import ask, write_and_read
+from harness.client import ask, make_known, write_and_read
 from harness.kube import cluster, kubectl, topic
 from harness.wait import until
 
@@ -23,6 +23,10 @@ def test_objects_come_back(space, operator, restarted):
     space.wait_ready("kafkatopic", "kept")
     servers = f"outlives-bootstrap.{space.name}.svc:9092"
     write_and_read("kept", ["a", "b"], bootstrap=servers)
+    deleted = make_known(space, topic("deleted", "outlives"))
+    space.delete("kafkatopic", "deleted")
+    until("it is soft-deleted", lambda: deleted in space.run("exec", "outlives-0", "--", "milena", "topics", "deleted", "-o", "json"))
+    until("its copy is gone", lambda: "kafkatopics.deleted" not in space.get("secret", "outlives-copies").get("data", {}))
     before, pods = space.get("kafkatopic", "kept"), uids(space)
     until("everything is kept", lambda: "kafkatopics.kept" in (space.get("secret", "outlives-copies") or {}).get("data", {}))
 
@@ -48,3 +52,4 @@ def test_objects_come_back(space, operator, restarted):
     assert uids(space) == pods, "no broker has restarted"
     replicas.await_whole(space, "outlives")
     assert sorted(ask("consume", "kept", 3, "later", bootstrap=servers)) == ["a", "b", "c"]
+    assert make_known(space, topic("deleted", "outlives")) != deleted, "a deleted topic does not come back by its name"

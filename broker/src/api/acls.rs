@@ -20,7 +20,7 @@ use kafka_protocol::{
 use milena_auth::acl::{
     AclOperation, AclPatternType, AclResourceType, Binding, Filter, PatternFilter, bindings,
 };
-use milena_control::{Refusal, cluster::Users, users::AclChanges};
+use milena_control::{Refusal, Scope, cluster::Users, users::AclChanges};
 
 use super::{Call, group_text::text};
 use crate::auth::bindings::{
@@ -116,11 +116,14 @@ pub async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsRespon
 
 /// Answers a client that removes some.
 pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
+    // A filter must also match the ACLs that were just created through another broker.
+    let caught_up = call.node.catch_up(Scope::Users).await;
     let users = call.node.view().image.users.clone();
     let found = |filter: &DeleteAclsFilter| -> Result<Vec<Binding>, Refusal> {
         if is_off(call) {
             return Err(no_authorizer());
         }
+        caught_up.clone()?;
         let asked = Asked {
             kind: filter.resource_type_filter,
             name: filter.resource_name_filter.clone(),

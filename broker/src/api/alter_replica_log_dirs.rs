@@ -9,6 +9,7 @@ use kafka_protocol::{
         alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult},
     },
 };
+use milena_control::cluster::ClusterImage;
 use milena_crds::partition::PartitionKey;
 use milena_storage::LogDir;
 use tracing::info;
@@ -22,6 +23,12 @@ pub async fn handle(
     moves: &Arc<Moves>,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
+    let has_all = |image: &ClusterImage| {
+        let mut topics = request.dirs.iter().flat_map(|dir| &dir.topics);
+        topics.all(|topic| image.has_partitions(&topic.name, topic.partitions.iter().copied()))
+    };
+    // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
+    let _ = call.node.catch_up_unless(has_all).await;
     let mut results = Vec::new();
     for asked in request.dirs {
         let dir = find_dir(call, &asked.path);

@@ -14,7 +14,7 @@ use milena_auth::{
     acl::AclOperation,
     scram::{ScramMechanism, take_salted_password},
 };
-use milena_control::{Refusal, cluster::Users};
+use milena_control::{Refusal, Scope, cluster::Users};
 use milena_crds::credentials::{ScramCredential, UserCredentials};
 
 use super::{Call, group_text::text};
@@ -30,11 +30,13 @@ pub async fn handle(
     call: &Call,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
+    let caught_up =
+        if request.deletions.is_empty() { Ok(()) } else { call.node.catch_up(Scope::Users).await };
     let users = call.node.view().image.users.clone();
     let mut asked = BTreeMap::<String, Result<Change, Refusal>>::new();
     let deletions = request.deletions.into_iter().map(|deletion| {
         let name = deletion.name.to_string();
-        let change = deleted(&users, &name, deletion.mechanism);
+        let change = caught_up.clone().and_then(|()| deleted(&users, &name, deletion.mechanism));
         (name, change)
     });
     let upsertions =

@@ -65,6 +65,12 @@ async fn alter_offsets(
 ) -> Result<Vec<AlteredTopic>, Refusal> {
     let group_id = request.group_id;
     admit(call, AclOperation::Read, &group_id).await?;
+    let caught_up = call.node.catch_up_unless(|image| {
+        request.topics.iter().all(|topic| {
+            image.has_partitions(&topic.topic_name, topic.partitions.iter().map(|one| one.partition_index))
+        })
+    });
+    caught_up.await.map_err(|_| Error::CoordinatorLoadInProgress)?;
     let (mut offsets, mut topics) = (StartOffsets::new(), Vec::with_capacity(request.topics.len()));
     for asked in request.topics {
         let topic = find_topic(call, &asked.topic_name).await;
@@ -117,6 +123,10 @@ async fn delete_offsets(
 ) -> Result<Vec<DeletedTopic>, Refusal> {
     let group_id = request.group_id;
     admit(call, AclOperation::Delete, &group_id).await?;
+    let caught_up = call
+        .node
+        .catch_up_unless(|image| request.topics.iter().all(|topic| image.topic(&topic.topic_name).is_some()));
+    caught_up.await.map_err(|_| Error::CoordinatorLoadInProgress)?;
     let (mut topic_ids, mut topics) = (BTreeSet::new(), Vec::with_capacity(request.topics.len()));
     for asked in request.topics {
         let topic = find_topic(call, &asked.topic_name).await;

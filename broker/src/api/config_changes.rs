@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::AclOperation;
-use milena_control::{ConfigChanges, Refusal};
+use milena_control::{ConfigChanges, Refusal, Scope as Metadata};
 use milena_crds::{
     settings,
     settings::{
@@ -87,6 +87,7 @@ async fn apply_to_topic(
     validate_only: bool,
     changes: impl FnOnce(&Subject<'_>) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
+    call.node.catch_up(Metadata::TopicConfig(name)).await?;
     let view = call.node.view();
     let topic = view.image.topic(name).ok_or_else(|| {
         Refusal::new(ResponseError::UnknownTopicOrPartition, format!("There is no topic '{name}'."))
@@ -119,6 +120,7 @@ pub async fn apply_to_brokers(
 ) -> Result<(), Refusal> {
     check_broker_name(call, name)?;
     let scope = if name.is_empty() { Scope::AllBrokers } else { Scope::OneBroker };
+    call.node.catch_up(Metadata::ClusterConfig).await?;
     let layers = call.node.config().layers.clone();
     let set = match scope {
         Scope::AllBrokers => layers.all.all(),
@@ -157,6 +159,7 @@ async fn apply_to_group(
 ) -> Result<(), Refusal> {
     let refused = |error: SettingError| Refusal::new(ResponseError::InvalidRequest, error.to_string());
     settings::check_group_id(name).map_err(refused)?;
+    call.node.catch_up(Metadata::ClusterConfig).await?;
     let config = call.node.config();
     let mut groups = config.layers.groups.clone();
     let set = groups.remove(name).unwrap_or_default();

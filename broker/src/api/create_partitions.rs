@@ -12,7 +12,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_control::Refusal;
+use milena_control::{Refusal, Scope};
 use milena_crds::moves::Moves;
 
 use super::{Call, create_topics::ids, request_wait};
@@ -53,6 +53,7 @@ async fn grow(
     if !call.may(AclOperation::Alter, AclResourceType::Topic, &asked.name).await {
         return Err(unauthorized(AclResourceType::Topic));
     }
+    call.node.catch_up(Scope::Topics).await?;
     let passage = TopicPassage::open(mirrors, &asked.name, wait).await?;
     let view = call.node.view();
     let topic = view.image.topic(&asked.name).ok_or_else(|| {

@@ -13,7 +13,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_control::{NewTopic, Refusal, cluster::Topic};
+use milena_control::{NewTopic, Refusal, Scope, cluster::Topic};
 use milena_crds::{ConfigValue, settings::Config};
 
 use super::{Call, describe_configs, request_wait};
@@ -101,6 +101,8 @@ pub async fn create(
         return Err(unauthorized(kind));
     }
     let asked = asked(topic)?;
+    // The topic may just have been deleted. Without the control plane, the last known state is the best response.
+    let _ = call.node.catch_up_unless(|image| image.topic(&asked.name).is_none()).await;
     let checked = match Wanted::of(&asked)? {
         None => match TopicPassage::open(mirrors, &asked.name, wait).await? {
             Some(passage) => return pass_on(call, &passage, (topic, asked), validate_only).await,
@@ -145,6 +147,7 @@ async fn pass_on(
 /// the place of one.
 async fn bring_back(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic, Refusal> {
     let kind = AclResourceType::Topic;
+    call.node.catch_up(Scope::Topics).await?;
     let former = wanted.former_name(&call.node).ok_or_else(|| wanted.missing())?;
     if !call.may(AclOperation::Describe, kind, &former).await {
         return Err(wanted.missing());

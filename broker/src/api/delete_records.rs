@@ -26,6 +26,15 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
     let until = Instant::now() + request_wait(request.timeout_ms);
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
     call.learn(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
+    // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
+    let _ = call
+        .node
+        .catch_up_unless(|image| {
+            request.topics.iter().all(|topic| {
+                image.has_partitions(&topic.name, topic.partitions.iter().map(|one| one.partition_index))
+            })
+        })
+        .await;
     let (mut waits, mut topics) = (Vec::new(), Vec::new());
     for topic in request.topics {
         let may = call.is_allowed(operation, kind, &topic.name);

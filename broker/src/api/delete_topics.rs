@@ -11,7 +11,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_control::Refusal;
+use milena_control::{Refusal, Scope};
 use uuid::Uuid;
 
 use super::{Call, metadata::topic_name, request_wait};
@@ -44,6 +44,10 @@ async fn one(
     if name.is_some() && !id.is_nil() {
         let message = "You may not specify both topic name and topic id.";
         return refused(answer, Refusal::new(ResponseError::InvalidRequest, message));
+    }
+    // Also if the topic is known: its name may belong to a newer topic by now.
+    if let Err(refusal) = call.node.catch_up(Scope::Topics).await {
+        return refused(answer, refusal);
     }
     let view = call.node.view();
     let found = match &name {

@@ -59,6 +59,11 @@ pub async fn handle(
     coordinators: &Coordinators,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    let mut topics = request.resources.iter().filter(|resource| resource.resource_type == TOPIC);
+    let caught_up = call
+        .node
+        .catch_up_unless(|image| topics.all(|topic| image.topic(&topic.resource_name).is_some()))
+        .await;
     let mut results = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
         let answer = DescribeConfigsResult::default()
@@ -81,7 +86,7 @@ pub async fn handle(
         } else {
             let (kind, name) = (resource.resource_type, &resource.resource_name);
             let may = check_rights(call, AclOperation::DescribeConfigs, kind, name).await;
-            may.and_then(|()| describe(call, &resource))
+            may.and_then(|()| describe(call, &resource, &caught_up))
         };
         results.push(match described {
             Ok(configs) => answer.with_configs(
@@ -141,6 +146,7 @@ fn trimmed(
 fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
+    caught_up: &Result<(), Refusal>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let name = &*resource.resource_name;
     match resource.resource_type {
@@ -148,10 +154,11 @@ fn describe(
             milena_crds::names::check_topic_name(name)
                 .map_err(|error| Refusal::new(ResponseError::InvalidTopicException, error.to_string()))?;
             let view = call.node.view();
-            let topic = view.image.topic(name).ok_or_else(|| {
+            let Some(topic) = view.image.topic(name) else {
+                caught_up.clone()?;
                 let message = format!("There is no topic '{name}'.");
-                Refusal::new(ResponseError::UnknownTopicOrPartition, message)
-            })?;
+                return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message));
+            };
             if peer_cluster::is_asked(resource) {
                 return Ok(peer_cluster::describe(call, &view.image, topic));
             }

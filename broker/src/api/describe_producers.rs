@@ -18,6 +18,16 @@ use super::Call;
 pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let (read, kind) = (AclOperation::Read, AclResourceType::Topic);
     call.learn(read, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
+    // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
+    let _ = call
+        .node
+        .catch_up_unless(|image| {
+            request
+                .topics
+                .iter()
+                .all(|topic| image.has_partitions(&topic.name, topic.partition_indexes.iter().copied()))
+        })
+        .await;
     let view = call.node.view();
     let topics = request
         .topics

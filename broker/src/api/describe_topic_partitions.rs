@@ -26,6 +26,12 @@ const MAX_PARTITIONS: usize = 2_000;
 
 /// Answers one request.
 pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+    let has_all =
+        |image: &ClusterImage| request.topics.iter().all(|topic| image.topic(&topic.name).is_some());
+    let missing = match call.node.catch_up_unless(has_all).await {
+        Ok(()) => ResponseError::UnknownTopicOrPartition,
+        Err(_) => ResponseError::LeaderNotAvailable,
+    };
     let view = call.node.view();
     let image = &view.image;
     let mut names: Vec<Arc<str>> = if request.topics.is_empty() {
@@ -47,7 +53,7 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
         None => ("", 0),
     };
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, MAX_PARTITIONS);
-    let mut page = Page { left: limit, topics: Vec::new(), next: None };
+    let mut page = Page { left: limit, topics: Vec::new(), next: None, missing };
     for name in names.iter().filter(|name| name.as_ref() >= from) {
         let start = if name.as_ref() == from { std::mem::take(&mut first) } else { 0 };
         if !page.add(image, name, start) {
@@ -74,6 +80,8 @@ struct Page {
     left: usize,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     next: Option<Cursor>,
+    /// The error for a topic that is not in the image.
+    missing: ResponseError,
 }
 
 impl Page {
@@ -85,7 +93,7 @@ impl Page {
         }
         let answer = DescribeTopicPartitionsResponseTopic::default().with_name(Some(topic_name(name)));
         let Some(topic) = image.topic(name) else {
-            self.topics.push(answer.with_error_code(unknown(name).code()));
+            self.topics.push(answer.with_error_code(unknown(name, self.missing).code()));
             return true;
         };
         let skipped = usize::try_from(start).unwrap_or(0);
@@ -111,9 +119,9 @@ fn cursor(topic: &str, partition: i32) -> Cursor {
     Cursor::default().with_topic_name(topic_name(topic)).with_partition_index(partition)
 }
 
-fn unknown(name: &str) -> ResponseError {
+fn unknown(name: &str, missing: ResponseError) -> ResponseError {
     match milena_crds::names::check_topic_name(name) {
-        Ok(()) => ResponseError::UnknownTopicOrPartition,
+        Ok(()) => missing,
         Err(_) => ResponseError::InvalidTopicException,
     }
 }

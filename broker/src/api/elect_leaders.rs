@@ -13,7 +13,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::{
-    Refusal,
+    Refusal, Scope,
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
@@ -35,6 +35,7 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
         _ => return ElectLeadersResponse::default().with_error_code(ResponseError::InvalidRequest.code()),
     };
     let wait = request_wait(request.timeout_ms);
+    let caught_up = &call.node.catch_up(Scope::Topics).await;
     let view = call.node.view();
     // A client that names no partitions hears only of those where an election was due.
     let all = request.topic_partitions.is_none();
@@ -45,7 +46,12 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
     let jobs = asked.into_iter().map(|(name, partitions)| {
         let image = &view.image;
         async move {
-            let results = elect(&call.node, image, &name, partitions, kind, wait).await;
+            let results = match caught_up {
+                Ok(()) => elect(&call.node, image, &name, partitions, kind, wait).await,
+                Err(refusal) => {
+                    partitions.into_iter().map(|index| result(index, Err(refusal.clone()))).collect()
+                }
+            };
             ReplicaElectionResult::default().with_topic(name).with_partition_result(results)
         }
     });

@@ -84,6 +84,15 @@ struct Asking {
 
 /// Answers one request.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
+    let _ = call
+        .node
+        .catch_up_unless(|image| {
+            request.topics.iter().all(|topic| {
+                image.has_partitions(&topic.name, topic.partitions.iter().map(|one| one.partition_index))
+            })
+        })
+        .await;
     let view = call.node.view();
     let asking = Asking {
         version: call.head.api_version,

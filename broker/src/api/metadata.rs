@@ -1,6 +1,9 @@
 //! Metadata: which brokers and topics there are, and who leads what.
 
-use std::sync::Arc;
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use kafka_protocol::{
@@ -15,6 +18,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{PartitionKey, PartitionState};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{Call, endpoint, operations};
@@ -24,6 +28,9 @@ use crate::{
     topics,
 };
 
+/// Maximum wait for current metadata. It is short because the same request may be looking for the leaders of other topics.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Answers one request.
 pub async fn handle(
     call: &Call,
@@ -32,6 +39,7 @@ pub async fn handle(
     request: MetadataRequest,
 ) -> MetadataResponse {
     let names = asked_names(call, &request);
+    let unconfirmed = catch_up(call, &names).await.err();
     learn_rights(call, peers, &names).await;
     let wants_missing = request.allow_auto_topic_creation && call.node.config().auto_create_topics;
     let mut refused = Vec::new();
@@ -49,7 +57,7 @@ pub async fn handle(
             .into_iter()
             .map(|(name, id)| {
                 let failed = refused.iter().find(|(topic, _)| *topic == name).map(|(_, code)| *code);
-                answer_one(call, image, name, id, failed)
+                answer_one(call, image, name, id, failed.or(unconfirmed))
             })
             .collect(),
     };
@@ -86,6 +94,19 @@ fn asked_names(call: &Call, request: &MetadataRequest) -> Asked {
             Asked::Topics(topics.iter().map(|topic| (name(topic), topic.topic_id)).collect())
         }
     }
+}
+
+/// Catches up if a requested topic is missing. The error is the code to report for topics whose absence is not confirmed.
+async fn catch_up(call: &Call, asked: &Asked) -> Result<(), ResponseError> {
+    let Asked::Topics(topics) = asked else { return Ok(()) };
+    // Producers and consumers retry an unknown topic, and their records must not queue behind the control plane.
+    if call.requester.carries_records.load(Ordering::Relaxed) {
+        return Ok(());
+    }
+    let has_all =
+        |image: &ClusterImage| topics.iter().all(|(name, id)| find(image, name.as_ref(), *id).is_some());
+    let caught_up = timeout(CATCH_UP_TIMEOUT, call.node.catch_up_unless(has_all)).await;
+    caught_up.ok().and_then(Result::ok).ok_or(ResponseError::LeaderNotAvailable)
 }
 
 async fn learn_rights(call: &Call, peers: &Peers, asked: &Asked) {

@@ -9,6 +9,7 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{
     Error, Response,
     offsets::{CommitPartition, CommitRequest, CommitTopic, CommittedTopic},
@@ -40,8 +41,14 @@ pub async fn handle(
     mirrors: &Mirrors,
     mut request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let view = call.node.view();
     let by_id = call.head.api_version >= TOPIC_IDS;
+    let is_known = |image: &ClusterImage, topic: &OffsetCommitRequestTopic| {
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        has_partitions(image, &topic.name, topic.topic_id, indexes)
+    };
+    let caught_up =
+        call.node.catch_up_unless(|image| request.topics.iter().all(|topic| is_known(image, topic))).await;
+    let view = call.node.view();
     if by_id {
         request.topics.iter_mut().for_each(|topic| topic.name = name_by_id(&view, topic.topic_id));
     }
@@ -68,7 +75,31 @@ pub async fn handle(
     if !commit.topics.is_empty() && !fill_passed(&mut answers, mirrors.relay.commit(&commit, None).await) {
         fill(&mut answers, commit_to(coordinators, commit).await);
     }
+    if caught_up.is_err() {
+        retry_unknown(&mut answers);
+    }
     OffsetCommitResponse::default().with_topics(answers)
+}
+
+/// Returns whether the image has these partitions of a topic that a request gives by id or, if the id is nil, by name.
+pub fn has_partitions(
+    image: &ClusterImage,
+    name: &str,
+    id: Uuid,
+    indexes: impl IntoIterator<Item = i32>,
+) -> bool {
+    let name = if id.is_nil() { Some(name) } else { image.names.get(&id).map(|name| &**name) };
+    name.is_some_and(|name| image.has_partitions(name, indexes))
+}
+
+/// Tells the client to retry the partitions whose absence could not be confirmed. Consumers treat an unknown topic as fatal.
+pub fn retry_unknown(answers: &mut [OffsetCommitResponseTopic]) {
+    let unknown = [ResponseError::UnknownTopicOrPartition.code(), ResponseError::UnknownTopicId.code()];
+    for partition in answers.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if unknown.contains(&partition.error_code) {
+            partition.error_code = ResponseError::CoordinatorLoadInProgress.code();
+        }
+    }
 }
 
 async fn commit_to(coordinators: &Coordinators, commit: CommitRequest) -> Result<Vec<CommittedTopic>, Error> {

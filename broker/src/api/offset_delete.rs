@@ -8,6 +8,7 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{
     Error, Response,
     offsets::{DeleteOffsetsRequest, DeletedOffset},
@@ -35,6 +36,14 @@ pub async fn handle(
         return OffsetDeleteResponse::default().with_error_code(code);
     }
     learn_to_read(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
+    let has_all = |image: &ClusterImage| {
+        request.topics.iter().all(|topic| {
+            image.has_partitions(&topic.name, topic.partitions.iter().map(|one| one.partition_index))
+        })
+    };
+    if call.node.catch_up_unless(has_all).await.is_err() {
+        return OffsetDeleteResponse::default().with_error_code(Error::CoordinatorLoadInProgress.code());
+    }
     let view = call.node.view();
     let mut answers: Vec<OffsetDeleteResponseTopic> = Vec::with_capacity(request.topics.len());
     let mut topics: Vec<(String, Vec<i32>)> = Vec::with_capacity(request.topics.len());

@@ -13,6 +13,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{
     Error,
     offsets::{FetchTopic, FetchedOffset, FetchedTopic},
@@ -47,7 +48,16 @@ pub async fn handle(
     if call.head.api_version < BATCHED {
         return one_group(call, coordinators, mirrors, request.group_id, request.topics, stable).await;
     }
-    let (view, by_id) = (call.node.view(), call.head.api_version >= TOPIC_IDS);
+    let by_id = call.head.api_version >= TOPIC_IDS;
+    if by_id {
+        let has_all = |image: &ClusterImage| {
+            let mut topics = request.groups.iter().filter_map(|group| group.topics.as_ref()).flatten();
+            topics.all(|topic| image.names.contains_key(&topic.topic_id))
+        };
+        // If this fails, the client retries UNKNOWN_TOPIC_ID.
+        let _ = call.node.catch_up_unless(has_all).await;
+    }
+    let view = call.node.view();
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in request.groups {
         let mut unknown = Vec::new();

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
-use milena_control::Refusal;
+use milena_control::{Refusal, cluster::ClusterImage};
 use milena_coordinators::share_state::{Request, SharePartitionKey, State, StateBatch, Summary};
 use milena_protocol::{StrBytes, messages::*};
 use uuid::Uuid;
@@ -145,17 +145,17 @@ async fn ask(
     key: SharePartitionKey,
     request: &Request,
 ) -> Result<State, Refusal> {
-    // Another broker may know of a topic before this one does, or delete the state of one that is gone.
+    // Another broker may delete the state of a topic that is gone.
     // Reads and writes are refused for the lack of a state, as in Kafka.
-    let is_known = call.peer().member.get().is_some()
-        || matches!(request, Request::Read { .. } | Request::Write(_))
-        || call
-            .node
-            .view()
-            .image
-            .topic_by_id(key.topic_id)
-            .is_some_and(|topic| key.partition < topic.partition_count());
-    if !is_known {
+    let is_exempt =
+        call.peer().member.get().is_some() || matches!(request, Request::Read { .. } | Request::Write(_));
+    let is_known = |image: &ClusterImage| {
+        is_exempt
+            || image.topic_by_id(key.topic_id).is_some_and(|topic| key.partition < topic.partition_count())
+    };
+    let caught_up = call.node.catch_up_unless(is_known).await;
+    caught_up.map_err(|refusal| Refusal { code: ResponseError::CoordinatorNotAvailable, ..refusal })?;
+    if !is_known(&call.node.view().image) {
         let message = "This server does not host this topic-partition.";
         return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message));
     }

@@ -14,6 +14,7 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, Topics};
 
 use super::Call;
@@ -114,6 +115,15 @@ async fn add_to_one(
             })
         });
         return verified.await.unwrap_or_else(|error| answer(&transaction.topics, |_, _| error.code()));
+    }
+    let has_all = |image: &ClusterImage| {
+        transaction
+            .topics
+            .iter()
+            .all(|topic| image.has_partitions(&topic.name, topic.partitions.iter().copied()))
+    };
+    if call.node.catch_up_unless(has_all).await.is_err() {
+        return answer(&transaction.topics, |_, _| Error::CoordinatorLoadInProgress.code());
     }
     let image = call.node.view().image.clone();
     let exists =

@@ -11,6 +11,7 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::{
     Guard,
     groups::{
@@ -29,7 +30,9 @@ use milena_protocol::messages::{
 use super::{
     Call,
     group_text::owned,
-    offset_commit::{fill, fill_passed, learn_to_read, may_not_commit, name_by_id, split},
+    offset_commit::{
+        fill, fill_passed, has_partitions, learn_to_read, may_not_commit, name_by_id, retry_unknown, split,
+    },
 };
 use crate::{
     coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join},
@@ -53,6 +56,12 @@ pub async fn handle(
     mirrors: &Mirrors,
     mut request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
+    let is_known = |image: &ClusterImage, topic: &TxnOffsetCommitRequestTopic| {
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        has_partitions(image, &topic.name, topic.topic_id, indexes)
+    };
+    let caught_up =
+        call.node.catch_up_unless(|image| request.topics.iter().all(|topic| is_known(image, topic))).await;
     let view = call.node.view();
     let by_id = call.head.api_version >= TOPIC_IDS;
     if by_id {
@@ -75,6 +84,9 @@ pub async fn handle(
         let (known, answer) = split(&view, plain(topic), refused);
         topics.extend(known);
         answers.push(answer);
+    }
+    if caught_up.is_err() {
+        retry_unknown(&mut answers);
     }
     if refused.is_some() {
         return response(answers);

@@ -2,7 +2,7 @@
 
 use std::{
     any::Any,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 
 use milena_net::Peer;
@@ -21,6 +21,8 @@ pub struct Requester {
     pub spending: Spending,
     /// What has to end with its connection: share sessions.
     pub held: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// Whether the connection has produced or fetched records.
+    pub carries_records: AtomicBool,
     rights: KnownRights,
 }
 
@@ -31,6 +33,7 @@ impl Requester {
             peer,
             spending: Spending::default(),
             held: OnceLock::new(),
+            carries_records: AtomicBool::new(false),
             rights: KnownRights::default(),
         })
     }

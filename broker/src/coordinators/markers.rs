@@ -174,8 +174,7 @@ fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     let Some(topic) = image.topic(topic) else {
         // One whose name is missing may be that topic: its deletion is not recorded. A deleted topic that comes back has no open
         // transactions any more.
-        let named = image.names.len() + image.away.len();
-        let all_have_names = image.known.len() == named && !image.from_memory;
+        let all_have_names = !image.has_unnamed_topics() && !image.from_memory;
         return if all_have_names { Leader::NoSuchPartition } else { Leader::Unknown };
     };
     if index >= topic.partition_count() {

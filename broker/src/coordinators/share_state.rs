@@ -7,7 +7,7 @@ use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use milena_config::BrokerConfig;
-use milena_control::Refusal;
+use milena_control::{Refusal, cluster::ClusterImage};
 use milena_coordinators::share_state::{
     Config, Coordinator, Error, Event, Request, Response, SharePartitionKey, State, Summary,
 };
@@ -161,7 +161,9 @@ impl Coordinators {
         key: &SharePartitionKey,
         request: &Request,
     ) -> Result<State, Refusal> {
-        if self.node.view().image.topic(SHARE_STATE_TOPIC).is_none() {
+        let has_topic = |image: &ClusterImage| image.topic(SHARE_STATE_TOPIC).is_some();
+        self.node.catch_up_unless(has_topic).await.map_err(|refusal| unavailable(refusal.message))?;
+        if !has_topic(&self.node.view().image) {
             match request {
                 // In memory of its own, which the frequent requests need not carry.
                 Request::Initialize { .. } => {

@@ -15,7 +15,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_config::TopicConfig;
-use milena_control::{Refusal, cluster::Topic};
+use milena_control::{Refusal, Scope, cluster::Topic};
 use milena_coordinators::{Guard, share_partition::Cause};
 use milena_crds::settings::Config;
 use milena_records::{Batch, BatchBuilder, HEADER_LEN, Header};
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::{
-    Queues,
+    Queues, Settings,
     metrics::records_in,
     queue::{Queue, not_leader},
     read::{fetch_from, read_batches},
@@ -91,15 +91,14 @@ pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
 
 /// `left` counts down what is written.
 async fn write(queues: &Queues, queue: &Queue, all: &[Letters], left: &mut u64) -> Result<(), Refusal> {
-    let settings = queues.settings(&queue.key.group_id);
-    let name = settings.group.dead_letter_topic.as_str();
     let mut patience = Patience::new();
-    let (index, max_bytes) = loop {
-        match find_partition(queues, name, queue.key.partition).await {
+    let Destination { settings, index, max_bytes } = loop {
+        match find_destination(queues, queue).await {
             Ok(found) => break found,
             Err(why) => patience.pause(why).await?,
         }
     };
+    let name = settings.group.dead_letter_topic.as_str();
     let (mut batch, mut causes, mut bytes) = (BatchBuilder::new(0), Vec::new(), HEADER_LEN);
     let mut originals = Originals::default();
     for letters in all {
@@ -190,9 +189,32 @@ impl Patience {
     }
 }
 
-/// The partition of the dead-letter topic for a partition of the source, and how long its batches may be.
-async fn find_partition(queues: &Queues, name: &str, source: i32) -> Result<(i32, usize), Refusal> {
+/// The place for a queue's dead letters.
+struct Destination {
+    /// The group's config, which names the topic.
+    settings: Arc<Settings>,
+    /// The partition of the dead-letter topic.
+    index: i32,
+    /// Maximum size of a batch, in bytes.
+    max_bytes: usize,
+}
+
+/// Finds the destination. A failure counts only with current metadata, because the topic may just have been created or configured
+/// through another broker.
+async fn find_destination(queues: &Queues, queue: &Queue) -> Result<Destination, Refusal> {
+    if let Ok(found) = find_in_view(queues, queue).await {
+        return Ok(found);
+    }
+    queues.node.catch_up(Scope::ClusterConfig).await?;
+    let settings = queues.settings(&queue.key.group_id);
+    queues.node.catch_up(Scope::TopicConfig(&settings.group.dead_letter_topic)).await?;
+    find_in_view(queues, queue).await
+}
+
+async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Refusal> {
     let (node, config) = (&queues.node, queues.node.config());
+    let settings = queues.settings(&queue.key.group_id);
+    let name = settings.group.dead_letter_topic.as_str();
     let prefix = &config.dead_letter_topic_prefix;
     if name.is_empty() || name.starts_with("__") || !name.starts_with(prefix.as_str()) {
         let why = format!(
@@ -218,11 +240,12 @@ async fn find_partition(queues: &Queues, name: &str, source: i32) -> Result<(i32
             return Err(unfit(&why));
         }
     };
-    let settings = TopicConfig::resolve(&config, &topic.config);
-    if !settings.takes_dead_letters {
+    let topic_config = TopicConfig::resolve(&config, &topic.config);
+    if !topic_config.takes_dead_letters {
         return Err(unfit(&format!("the topic '{name}' needs errors.deadletterqueue.group.enable=true")));
     }
-    Ok((source.checked_rem(topic.partition_count()).unwrap_or(0), settings.max_message_bytes))
+    let index = queue.key.partition.checked_rem(topic.partition_count()).unwrap_or(0);
+    Ok(Destination { settings, index, max_bytes: topic_config.max_message_bytes })
 }
 
 /// Appends a batch, here or at another broker, and waits until all in-sync replicas have it.

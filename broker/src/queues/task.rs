@@ -4,7 +4,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
 use milena_config::OffsetReset;
-use milena_control::Refusal;
+use milena_control::{Refusal, Scope};
 use milena_coordinators::{
     share_partition::SharePartition,
     share_state::{NO_START_OFFSET, Request, State},
@@ -98,6 +98,11 @@ async fn ask(queues: &Queues, queue: &Queue, request: &Request) -> Result<State,
 
 async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
     let stored = ask(queues, queue, &Request::Read { leader_epoch: queue.leader_epoch }).await?;
+    if stored.summary.start_offset == NO_START_OFFSET {
+        // The start offset is chosen once, and `share.auto.offset.reset` may just have been set through another broker. If the
+        // control plane is unavailable, the group starts by the last known config (rule 10).
+        let _ = queues.node.catch_up(Scope::ClusterConfig).await;
+    }
     let settings = queues.settings(&queue.key.group_id);
     let reset =
         Some(settings.group.auto_offset_reset).filter(|_| stored.summary.start_offset == NO_START_OFFSET);

@@ -89,6 +89,7 @@ impl Started {
                 node.set_config(Arc::new(BrokerConfig::layered(layers)));
             }
             let settings = image.settings.clone();
+            node.mark_settings_applied(settings.clone());
             let changed = images.wait_for(|image| !Arc::ptr_eq(&image.settings, &settings));
             tokio::select! {
                 biased;

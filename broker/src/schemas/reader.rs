@@ -4,6 +4,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use milena_config::TopicConfig;
+use milena_control::Scope;
 use milena_records::{Batches, RecordsError};
 use milena_registry::{Error, TOPIC};
 use milena_replicas::{clock::steady_ms, stalls::aside};
@@ -36,6 +37,10 @@ impl Snapshot {
 impl Schemas {
     /// The registry with all that was committed when this was called.
     pub(super) async fn catch_up(&self) -> Result<Arc<Snapshot>, Error> {
+        if Source::find(&self.node)?.is_none() {
+            // Another broker may just have created the topic for the first schema.
+            self.node.catch_up(Scope::Topics).await.map_err(|refusal| unavailable(refusal.message))?;
+        }
         // The leader sees without a lock that nothing is new.
         if let Some(source) = Source::find(&self.node)?.filter(|source| source.replica.is_some())
             && let Some(known) = self.node.schemas.snapshot.load_full().filter(|known| known.is_from(&source))

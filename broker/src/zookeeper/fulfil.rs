@@ -4,7 +4,7 @@ use std::{fmt::Display, net::SocketAddr, time::Duration};
 
 use kafka_protocol::ResponseError;
 use milena_auth::{Principal, acl::AclOperation};
-use milena_control::{ConfigChanges, Refusal};
+use milena_control::{ConfigChanges, Refusal, Scope as Metadata};
 use milena_crds::{settings, settings::Scope};
 use milena_zookeeper::{Assignment, Code, Config, Wish};
 use tracing::info;
@@ -112,6 +112,7 @@ async fn create_topic(
 
 async fn grow_topic(by: By<'_>, name: &str, assignment: &Assignment) -> Result<(), Refusal> {
     let node = by.node;
+    node.catch_up(Metadata::Topics).await?;
     let view = node.view();
     let topic = view.image.topic(name).ok_or_else(|| unknown(name))?;
     let count = i32::try_from(assignment.len()).unwrap_or(i32::MAX);
@@ -127,6 +128,7 @@ async fn configure_topic(by: By<'_>, name: &str, config: &Config) -> Result<(), 
     let wanted = to_settings(config);
     settings::check_topic_config(&wanted)
         .map_err(|error| Refusal::new(ResponseError::InvalidConfig, error.to_string()))?;
+    node.catch_up(Metadata::TopicConfig(name)).await?;
     let view = node.view();
     let topic = view.image.topic(name).ok_or_else(|| unknown(name))?;
     let changes = replaced(&topic.config, &wanted);
@@ -144,6 +146,7 @@ async fn configure_topic(by: By<'_>, name: &str, config: &Config) -> Result<(), 
 async fn configure_brokers(by: By<'_>, id: Option<i32>, config: &Config) -> Result<(), Refusal> {
     let node = by.node;
     let scope = if id.is_some() { Scope::OneBroker } else { Scope::AllBrokers };
+    node.catch_up(Metadata::ClusterConfig).await?;
     let view = node.view();
     if let Some(id) = id.filter(|id| !view.image.brokers.contains_key(id)) {
         return Err(Refusal::new(ResponseError::InvalidRequest, format!("There is no broker {id}.")));
@@ -184,6 +187,7 @@ async fn delete_topic(by: By<'_>, name: &str) -> Result<(), Refusal> {
         info!(topic = name, "a ZooKeeper client would delete a topic; delete.topic.enable is false");
         return Ok(());
     }
+    node.catch_up(Metadata::Topics).await?;
     let view = node.view();
     let topic = view.image.topic(name).ok_or_else(|| unknown(name))?;
     let deleted = topics::delete(node, topic.id, WAIT).await;

@@ -154,3 +154,38 @@ async fn a_deleted_topic_keeps_its_log_whatever_takes_its_name() {
     ends(&process, "orders", (0, 0)).await;
     assert!(data.join("orders-0").exists());
 }
+
+/// KafkaPartitions are lost when the CRDs are deleted, and with them the record of soft deletions.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_topic_is_not_offered_by_name_after_its_deletion_record_is_lost() {
+    let Some(assets) = control_plane::assets() else { return };
+    let (scene, port) = (Scene::new(&assets).await, free_ports(1));
+    let mut process = scene.start_process(port);
+    let lease = scene.registered_in("demo-1", 1).await;
+    let partitions =
+        Partitions { scene: &scene, generation: lease.annotations()[names::LOG_GENERATION].clone() };
+    let topics = scene.api::<KafkaTopic>();
+    scene.make("deleted", "demo", None).await;
+    scene.make("missing", "demo", None).await;
+    let deleted = topics.get("deleted").await.unwrap();
+    let ids = [deleted.topic_id().unwrap(), topics.get("missing").await.unwrap().topic_id().unwrap()];
+    partitions.write(&ids.map(|id| partitions.led(id, 1)), &[]).await;
+    ends(&process, "deleted", (0, 0)).await;
+    ends(&process, "missing", (0, 0)).await;
+    topics.delete("deleted", &DeleteParams::default()).await.unwrap();
+    partitions.write(&[partitions.away(&deleted), partitions.led(ids[1], 1)], &[]).await;
+    wait_for("the deletion is seen", async || told(&process).get(0).cloned().ok_or("not yet")).await;
+
+    topics.delete("missing", &DeleteParams::default()).await.unwrap();
+    partitions.write(&[], &[]).await;
+    for epoch in [2, 3] {
+        process.kill_and_restart();
+        scene.registered_in("demo-1", epoch).await;
+        let on_disk = wait_for("it lists its logs", async || {
+            scene.disk_topics(port).await?.topics.ok_or_else(|| "not yet".to_owned())
+        })
+        .await;
+        assert_eq!(ids.map(|id| on_disk[&id].name.as_str()), ["", "missing"]);
+        assert_eq!(on_disk[&ids[0]].logs, [0].into(), "its id still finds it");
+    }
+}

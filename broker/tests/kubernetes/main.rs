@@ -1,6 +1,7 @@
 //! ControlPlane against a real API server. The operator's part, the state of partitions, is written by the test.
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
+mod catch_up;
 #[path = "../../../crds/tests/api/control_plane.rs"]
 mod control_plane;
 mod copies;

@@ -124,7 +124,7 @@ impl Scene {
     }
 
     /// What a broker says that lies in its log directories and is not served.
-    async fn disk_topics(&self, port: u16) -> Result<disk_topics::Answer, String> {
+    pub async fn disk_topics(&self, port: u16) -> Result<disk_topics::Answer, String> {
         let frame = self.ask_as_operator(port, &disk_topics::Question::default().encode()).await?;
         Ok(disk_topics::Answer::decode(&frame).unwrap())
     }

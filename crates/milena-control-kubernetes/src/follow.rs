@@ -20,6 +20,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
+    catch_up::Versions,
     known_users::KnownUsers,
     lease::{Registered, Reporter, left_behind, snapshots::Found},
     memory::Memory,
@@ -52,6 +53,8 @@ pub struct Follower {
     pub plans: KnownPlans,
     /// Where pictures are shown.
     pub images: watch::Sender<Arc<ClusterImage>>,
+    /// How far each watch has been applied to the published image.
+    pub versions: watch::Sender<Versions>,
     /// Told of what was shown and is older than what is remembered.
     pub reporter: Reporter,
     /// What the start found, until the Lease has shown that it is no snapshot: the API server was away then.
@@ -129,12 +132,16 @@ impl Follower {
             if let Some(unwritten) = epoch.and_then(|epoch| members.unwritten(&image, epoch)) {
                 registrar.write(unwritten);
             }
-            if again || seen.as_ref().is_none_or(|seen| differ(seen, &image)) {
+            let has_changed = again || seen.as_ref().is_none_or(|seen| differ(seen, &image));
+            if has_changed {
                 let shown = block_in_place(|| self.memory.remember(&image));
                 self.reporter.compared(self.memory.older(), restores);
                 self.reporter.forget_deletions(|topic, uid| self.picture.is_leaving(topic, uid));
                 self.show(shown);
                 seen = Some(image);
+            }
+            self.versions.send_replace(self.picture.versions());
+            if has_changed {
                 sleep(MIN_PICTURE_INTERVAL).await;
             }
         }

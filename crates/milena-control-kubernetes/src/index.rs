@@ -29,6 +29,8 @@ pub struct Entry {
     pub topic: Arc<str>,
     /// Counts the changes of the object's spec.
     generation: Option<i64>,
+    /// The result of [`expected_partitions`], which changes with the status.
+    partitions: i32,
     /// Annotations change without the generation.
     mirrored: (Option<Arc<str>>, Option<Origin>),
 }
@@ -36,10 +38,18 @@ pub struct Entry {
 /// What an object's change means.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Whether the topic is new or its spec has changed; a change of status alone is none.
+    /// Whether the topic is new, or its spec or its number of partitions has changed. Other changes of the status do not count.
     pub changed: bool,
     /// The topic that the object was before.
     pub former: Option<Uuid>,
+}
+
+/// Returns how many partitions a topic has once its creation is complete. The status takes precedence, because the operator may
+/// decline a later change of the spec.
+pub fn expected_partitions(object: &KafkaTopic) -> i32 {
+    let id = object.topic_id().map(|id| id.to_string());
+    let status = object.status.as_ref().filter(|status| status.partitions > 0 && status.topic_id == id);
+    status.map_or(object.spec.partitions, |status| status.partitions)
 }
 
 impl Index {
@@ -56,6 +66,7 @@ impl Index {
             uid,
             topic,
             generation: object.metadata.generation,
+            partitions: expected_partitions(object),
             mirrored: read_annotations(object),
         };
         if self.objects.get(&name) == Some(&entry) {

@@ -4,6 +4,7 @@
 //! picture that it serves by, and keeps that in its [`memory`]. What Kafka clients want changed it changes in the
 //! [`topics`]' objects. It goes on serving while the API server is away.
 
+mod catch_up;
 mod copy;
 mod elections;
 mod follow;
@@ -43,7 +44,7 @@ use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use kube::Client;
 use milena_control::{
-    Answered, ConfigChanges, ControlPlane, IsrChange, Lineage, Mirrored, NewTopic, Refusal,
+    Answered, ConfigChanges, ControlPlane, IsrChange, Lineage, Mirrored, NewTopic, Refusal, Scope,
     cluster::{ClusterImage, Entity, Topic},
     listeners::WantedListeners,
     quotas::{QuotaChanges, QuotaEntity},
@@ -66,6 +67,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
+use catch_up::CatchUp;
 use follow::Follower;
 use isr::Isr;
 use known_users::KnownUsers;
@@ -123,6 +125,7 @@ pub struct Kubernetes {
     client: Client,
     namespace: String,
     images: watch::Receiver<Arc<ClusterImage>>,
+    catch_up: CatchUp,
     listeners: watch::Receiver<WantedListeners>,
     topics: Topics,
     settings: Settings,
@@ -201,16 +204,29 @@ impl Kubernetes {
         let (first, seen) = oneshot::channel();
         let objects = Arc::new(RwLock::default());
         let isr = Isr::new(patient.clone(), &place, Arc::clone(&objects));
+        let (versions, applied) = watch::channel(catch_up::Versions::default());
+        let (catch_up, reader) =
+            CatchUp::new(client.clone(), &place, applied, shown.clone(), Arc::clone(&index));
         let picture = Picture::new(place.clone(), endpoint, index, objects);
         let (lineage, reporter) = (picture.lineage(), registration.reporter());
         let mut tasks = JoinSet::new();
+        tasks.spawn(reader.run());
         if let Some(known_users) = known_users.clone() {
             tasks.spawn(known_users.follow(shown.clone()));
         }
         let main = dirs.opened().first().ok_or(StartError::Ended)?;
         let plans = KnownPlans::remembered(main.path());
-        let follower =
-            Follower { picture, memory, known_users, plans, images, reporter, unchecked, first: Some(first) };
+        let follower = Follower {
+            picture,
+            memory,
+            known_users,
+            plans,
+            images,
+            versions,
+            reporter,
+            unchecked,
+            first: Some(first),
+        };
         tasks.spawn(follower.run(client.clone(), patient, place.clone(), registration.state()));
         seen.await.map_err(|_| StartError::Ended)?;
         let listeners = Listeners::remembered(main.path());
@@ -220,6 +236,7 @@ impl Kubernetes {
             client: api_client,
             namespace,
             images: shown,
+            catch_up,
             listeners: wanted,
             topics,
             settings,
@@ -297,6 +314,10 @@ impl Kubernetes {
 impl ControlPlane for Kubernetes {
     fn image(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.images.clone()
+    }
+
+    fn catch_up<'a>(&'a self, scope: Scope<'a>) -> BoxFuture<'a, Result<(), Refusal>> {
+        self.catch_up.wait(scope).boxed()
     }
 
     fn listeners(&self, _broker: i32) -> watch::Receiver<WantedListeners> {
@@ -416,6 +437,10 @@ impl ControlPlane for Kubernetes {
 
     fn missing_topics(&self) -> Vec<Arc<Topic>> {
         self.remembered.load().missing().cloned().collect()
+    }
+
+    fn was_soft_deleted(&self, topic: Uuid) -> bool {
+        self.remembered.load().was_soft_deleted(topic)
     }
 
     fn led_before(&self, key: &PartitionKey) -> i32 {

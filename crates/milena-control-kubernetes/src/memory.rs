@@ -41,7 +41,7 @@ pub struct Memory {
     image: ClusterImage,
     /// Topics with replicas here, or of another KafkaCluster of this name, that went without their deletion being recorded: a
     /// KafkaTopic may get them back (rule 12).
-    missing: HashMap<Uuid, Arc<Topic>>,
+    missing: HashMap<Uuid, Missing>,
     broker_epoch: i32,
     resumable: bool,
     copies: Copies,
@@ -58,22 +58,36 @@ pub struct Memory {
     shared: Arc<ArcSwap<Remembered>>,
 }
 
+/// A topic that has left the image while its logs may still exist.
+#[derive(Clone)]
+struct Missing {
+    topic: Arc<Topic>,
+    /// Whether it was soft-deleted. This outlives the KafkaPartitions that record the deletion.
+    deleted: bool,
+}
+
 /// What is remembered, at one moment.
 #[derive(Default)]
 pub struct Remembered {
     image: ClusterImage,
-    missing: HashMap<Uuid, Arc<Topic>>,
+    missing: HashMap<Uuid, Missing>,
 }
 
 impl Remembered {
     /// Topics that went without their deletion being recorded.
     pub fn missing(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        self.missing.values()
+        self.missing.values().map(|missing| &missing.topic)
+    }
+
+    /// Returns whether a missing topic was soft-deleted.
+    pub fn was_soft_deleted(&self, id: Uuid) -> bool {
+        self.missing.get(&id).is_some_and(|missing| missing.deleted)
     }
 
     /// The newest state ever seen of a partition.
     pub fn state(&self, key: &PartitionKey) -> Option<&PartitionState> {
-        let topic = self.image.topic_by_id(key.topic_id).or_else(|| self.missing.get(&key.topic_id))?;
+        let missing = || self.missing.get(&key.topic_id).map(|missing| &missing.topic);
+        let topic = self.image.topic_by_id(key.topic_id).or_else(missing)?;
         topic.partition(key.partition)
     }
 }
@@ -148,9 +162,10 @@ impl Memory {
                 self.image.remove_topic(id);
                 self.missing.remove(&id);
             }
-            Record::TopicMissing { id } => {
-                if let Some(topic) = self.image.topic_by_id(id).cloned() {
-                    self.missing.insert(id, topic);
+            Record::TopicMissing { id, deleted } => {
+                let earlier = self.missing.remove(&id).map(|missing| missing.topic);
+                if let Some(topic) = self.image.topic_by_id(id).cloned().or(earlier) {
+                    self.missing.insert(id, Missing { topic, deleted });
                 }
                 self.image.remove_topic(id);
             }
@@ -176,7 +191,7 @@ impl Memory {
 
     /// The partitions that this broker led by what is remembered, and in which leader epochs.
     pub fn led(&self) -> BTreeMap<PartitionKey, i32> {
-        let topics = self.image.topics.values().chain(self.missing.values());
+        let topics = self.image.topics.values().chain(self.missing.values().map(|missing| &missing.topic));
         let partitions = topics.flat_map(|topic| {
             (0..topic.partition_count()).filter_map(|partition| {
                 let state = topic.partition(partition)?;
@@ -262,14 +277,14 @@ impl Memory {
             if let Some(old) = old.filter(|_| !is_same) {
                 self.refused.retain(|(id, _)| *id != old.id);
                 if has_moved || self.hosts(old) {
-                    missing.insert(old.id, old.clone());
-                    records.push(Record::TopicMissing { id: old.id });
+                    missing.insert(old.id, Missing { topic: old.clone(), deleted: false });
+                    records.push(Record::TopicMissing { id: old.id, deleted: false });
                 } else {
                     records.push(Record::TopicGone { id: old.id });
                 }
             }
             if let Some(new) = new {
-                let known = old.filter(|_| is_same).cloned().or_else(|| missing.remove(&new.id));
+                let known = old.filter(|_| is_same).cloned().or_else(|| Some(missing.remove(&new.id)?.topic));
                 topics.push((known, new.clone()));
             }
         }
@@ -277,6 +292,15 @@ impl Memory {
         for id in deleted {
             missing.remove(&id);
             records.push(Record::TopicGone { id });
+        }
+        for (id, known) in &missing.clone() {
+            // A move clears the mark: the volumes may be all that is left of a namespace that was deleted by mistake, topics first.
+            let deleted = seen.away.contains_key(id) || (known.deleted && !has_moved);
+            if deleted != known.deleted {
+                missing.insert(*id, Missing { deleted, ..known.clone() });
+                records.push(Record::TopicMissing { id: *id, deleted });
+                durable = true;
+            }
         }
         let mut remembered = seen.clone();
         for (old, new) in topics {
@@ -374,7 +398,7 @@ impl Memory {
     fn write(
         &mut self,
         image: &ClusterImage,
-        missing: &HashMap<Uuid, Arc<Topic>>,
+        missing: &HashMap<Uuid, Missing>,
         records: &[Record],
         durable: bool,
     ) -> bool {
@@ -406,12 +430,13 @@ impl Memory {
 
 fn everything(
     image: &ClusterImage,
-    missing: &HashMap<Uuid, Arc<Topic>>,
+    missing: &HashMap<Uuid, Missing>,
     epoch: i32,
 ) -> impl Iterator<Item = Record> {
     // One of their names may be another topic's by now: they come first.
-    let missing =
-        missing.values().flat_map(|topic| [Record::of_topic(topic), Record::TopicMissing { id: topic.id }]);
+    let missing = missing.values().flat_map(|Missing { topic, deleted }| {
+        [Record::of_topic(topic), Record::TopicMissing { id: topic.id, deleted: *deleted }]
+    });
     let brokers = image.brokers.iter().map(|(id, broker)| Record::of_broker(*id, broker));
     let topics = image.topics.values().map(|topic| Record::of_topic(topic));
     [Record::BrokerEpoch { epoch }, Record::cluster(image)]

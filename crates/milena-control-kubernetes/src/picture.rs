@@ -28,7 +28,8 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::{
-    index::Index,
+    catch_up::Versions,
+    index::{Index, expected_partitions},
     isr::Objects,
     lease::record,
     place::Place,
@@ -57,6 +58,7 @@ pub struct Picture {
     objects: Arc<RwLock<Objects>>,
     lineage: watch::Sender<Lineage>,
     listed: Listed,
+    versions: Versions,
     /// Something was seen that brokers are to be judged by at once.
     unjudged: bool,
     next_judgement: Instant,
@@ -97,6 +99,7 @@ impl Picture {
             objects,
             lineage: watch::Sender::default(),
             listed: Listed::default(),
+            versions: Versions::default(),
             unjudged: false,
             next_judgement: Instant::ZERO,
             place,
@@ -122,6 +125,11 @@ impl Picture {
         self.assembler.image()
     }
 
+    /// Returns how far each watch has been applied to the image.
+    pub fn versions(&self) -> Versions {
+        self.versions
+    }
+
     /// Which objects the cluster is made of, now and later.
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.subscribe()
@@ -138,6 +146,12 @@ impl Picture {
     /// Takes a change in.
     pub fn apply_change(&mut self, change: Change, now: Instant) {
         match change {
+            Change::Cluster(ObjectChange::Reached(version)) => self.versions.cluster = version,
+            Change::Topic(ObjectChange::Reached(version)) => self.versions.topics = version,
+            Change::Partitions(ObjectChange::Reached(version)) => self.versions.partitions = version,
+            Change::User(ObjectChange::Reached(version)) => self.versions.users = version,
+            Change::Credentials(ObjectChange::Reached(version)) => self.versions.credentials = version,
+            Change::Lease(ObjectChange::Reached(_)) => {}
             Change::Cluster(ObjectChange::Applied(cluster)) => self.apply_cluster(&cluster, now),
             // Brokers serve on without their KafkaCluster; Kubernetes stops them when they are to go.
             Change::Cluster(ObjectChange::Gone(_) | ObjectChange::Broken | ObjectChange::Refused) => {}
@@ -278,7 +292,10 @@ impl Picture {
         let difference = self.topics.write().apply(topic);
         self.forget_topic(difference.former);
         if difference.changed {
-            self.assembler.apply_topic(topic);
+            // An ordinary topic from before this broker's start is served even if the state of its last partitions is missing.
+            let must_be_whole = self.listed.topics || names::is_internal(topic.topic_name());
+            let min_partitions = if must_be_whole { expected_partitions(topic) } else { 0 };
+            self.assembler.apply_topic_expecting(topic, min_partitions);
         }
     }
 

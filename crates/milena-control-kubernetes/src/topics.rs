@@ -66,8 +66,10 @@ impl Topics {
         {
             return self.replace(replaced, topic, earlier).await;
         }
-        if let Some(object) = self.index.read().claims(&topic.name) {
-            return Err(exists(&topic.name, object));
+        let claimant = self.index.read().claims(&topic.name).map(str::to_owned);
+        if let Some(object) = claimant {
+            // The index keeps a deleted object for a moment, and a client may re-create its topic at once.
+            self.check_free(&object, &topic.name).await?;
         }
         let former = topic.earlier.as_ref().and_then(|earlier| earlier.object.clone());
         let new = [names::object_name(&topic.name), names::object_name_in(&self.cluster, &topic.name)];
@@ -79,10 +81,7 @@ impl Topics {
                 Err(Failure::Refused(status)) if status.code == 409 => {}
                 Err(failure) => return Err(failure.into()),
             }
-            let other = within(Repeat::Always, || self.api.get_opt(&name)).await.map_err(Refusal::from)?;
-            if other.is_some_and(|other| self.is_topic(&other, &topic.name)) {
-                return Err(exists(&topic.name, &name));
-            }
+            self.check_free(&name, &topic.name).await?;
             // The object is another topic, for instance of another cluster in this namespace.
         }
         let message = format!(
@@ -91,6 +90,16 @@ impl Topics {
             topic.name, topic.name
         );
         Err(Refusal::new(ResponseError::PolicyViolation, message))
+    }
+
+    /// Fails with TOPIC_ALREADY_EXISTS if the API server has a KafkaTopic named `object` that describes `topic`.
+    async fn check_free(&self, object: &str, topic: &str) -> Result<(), Refusal> {
+        let found = within(Repeat::Always, || self.api.get_opt(object)).await.map_err(Refusal::from)?;
+        if found.is_some_and(|found| self.is_topic(&found, topic)) {
+            Err(exists(topic, object))
+        } else {
+            Ok(())
+        }
     }
 
     /// Has the KafkaTopic of one topic be that of a deleted one, with all that it said.
@@ -242,7 +251,7 @@ impl Topics {
     }
 
     fn is_topic(&self, object: &KafkaTopic, name: &str) -> bool {
-        object.spec.cluster == self.cluster && object.topic_name() == name
+        object.cluster_name() == self.cluster && object.topic_name() == name
     }
 }
 

@@ -27,6 +27,7 @@ use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
 use super::{
+    catch_up::version_of,
     lease::Registered,
     outage::{Outage, causes},
     place::Place,
@@ -70,6 +71,8 @@ pub enum ObjectChange<K> {
     Gone(String),
     /// A list is complete.
     Listed,
+    /// Every change up to this resourceVersion has been delivered.
+    Reached(u64),
     /// The watch broke: what is known may be old.
     Broken,
     /// The API server does not have that kind, or does not show it to this broker: an older operator and older definitions know
@@ -212,6 +215,8 @@ async fn is_defined<K: Resource<DynamicType = ()>>(client: &Client) -> Option<bo
 struct Objects<K> {
     known: HashSet<String>,
     listed: HashSet<String>,
+    /// Highest resourceVersion in the list that is being received.
+    listed_version: u64,
     /// Those that are gone, and until when it is not believed.
     doubted: HashSet<String>,
     doubted_until: Option<Instant>,
@@ -226,6 +231,7 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         Objects {
             known: HashSet::new(),
             listed: HashSet::new(),
+            listed_version: 0,
             doubted: HashSet::new(),
             doubted_until: None,
             undefined: false,
@@ -245,13 +251,21 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         {
             info!(kind = %K::kind(&()), ?outage, "the watch works again");
         }
-        match event {
+        // A list is sorted by name, so its versions count only when it is complete.
+        let reached = match &event {
+            Event::Apply(object) | Event::Delete(object) => version_of(object),
+            Event::InitDone => self.listed_version,
+            Event::Init | Event::InitApply(_) => 0,
+        };
+        let mut changes = match event {
             Event::Init => {
                 self.listed.clear();
+                self.listed_version = 0;
                 Vec::new()
             }
             Event::InitApply(object) => {
                 self.listed.insert(object.name_any());
+                self.listed_version = self.listed_version.max(version_of(&object));
                 self.applied(object)
             }
             Event::Apply(object) => self.applied(object),
@@ -264,7 +278,9 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
                 }
                 missing.into_iter().filter_map(|name| self.gone(name)).chain([ObjectChange::Listed]).collect()
             }
-        }
+        };
+        changes.extend((reached > 0).then_some(ObjectChange::Reached(reached)));
+        changes
     }
 
     fn applied(&mut self, object: Guarded<K>) -> Vec<ObjectChange<K>> {

@@ -3,13 +3,17 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use milena_crds::{
     KafkaPartitions, KafkaPartitionsSpec, KafkaTopic,
     deleted::DeletedTopic,
     mirror::MirrorPlans,
+    names::is_internal,
     partition::{PartitionKey, PartitionState},
     settings::Config,
     topic::MAX_PARTITIONS,
@@ -27,6 +31,8 @@ use crate::{
 #[derive(Default)]
 pub struct Assembler {
     image: ClusterImage,
+    /// Sequence number of the next image.
+    sequence: AtomicU64,
     topics: HashMap<Uuid, Named>,
     states: HashMap<Uuid, BTreeMap<i32, PartitionState>>,
     /// The last content of each KafkaPartitions object, to tell what a new one changes.
@@ -44,6 +50,8 @@ struct Named {
     replicas: Option<i32>,
     mirror: Option<Arc<str>>,
     origin: Option<Origin>,
+    /// Number of partitions that the topic needs before clients see it.
+    min_partitions: i32,
 }
 
 #[derive(Default)]
@@ -57,7 +65,10 @@ struct Texts {
 impl Assembler {
     /// The picture as it is now.
     pub fn image(&self) -> Arc<ClusterImage> {
-        Arc::new(self.image.clone())
+        Arc::new(ClusterImage {
+            sequence: self.sequence.fetch_add(1, Ordering::Relaxed),
+            ..self.image.clone()
+        })
     }
 
     /// The cluster's id.
@@ -139,6 +150,12 @@ impl Assembler {
 
     /// A KafkaTopic that was made or changed.
     pub fn apply_topic(&mut self, topic: &KafkaTopic) {
+        self.apply_topic_expecting(topic, 0);
+    }
+
+    /// Applies a KafkaTopic whose partitions may arrive in several objects. The topic stays hidden until it has `min_partitions`,
+    /// because clients and coordinators hash keys by the number of partitions.
+    pub fn apply_topic_expecting(&mut self, topic: &KafkaTopic, min_partitions: i32) {
         let Some(id) = topic.topic_id() else { return };
         let (mirror, origin) = read_annotations(topic);
         let named = Named {
@@ -147,6 +164,7 @@ impl Assembler {
             replicas: topic.spec.replicas,
             mirror,
             origin,
+            min_partitions,
         };
         self.topics.insert(id, named);
         self.rebuild(id);
@@ -257,6 +275,12 @@ impl Assembler {
             return;
         };
         let count = states.keys().next_back().map_or(0, |last| last + 1);
+        // A visible topic stays visible while it grows. Internal topics never grow.
+        let may_grow = self.image.names.contains_key(&id) && !is_internal(&named.name);
+        if count < named.min_partitions && !may_grow {
+            self.image.remove_topic(id);
+            return;
+        }
         let held = &self.image.held;
         let acts = |partition| !held.contains(&PartitionKey { topic_id: id, partition });
         let topic = Topic {

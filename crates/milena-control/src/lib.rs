@@ -59,6 +59,12 @@ pub trait ControlPlane: Send + Sync {
     /// The newest picture of the cluster, and a signal at each change.
     fn image(&self) -> watch::Receiver<Arc<ClusterImage>>;
 
+    /// Waits until [`ControlPlane::image`] contains every change within `scope` that was stored before this call. The caller sets
+    /// the deadline. The default suits a control plane that publishes each image before it confirms a change.
+    fn catch_up<'a>(&'a self, _scope: Scope<'a>) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// The listeners that a broker is to serve, and a signal at each change.
     fn listeners(&self, broker: i32) -> watch::Receiver<WantedListeners>;
 
@@ -154,6 +160,11 @@ pub trait ControlPlane: Send + Sync {
         Vec::new()
     }
 
+    /// Returns whether one of the [`ControlPlane::missing_topics`] was soft-deleted when this broker last saw it.
+    fn was_soft_deleted(&self, _topic: Uuid) -> bool {
+        false
+    }
+
     /// The leader epoch in which an earlier life of this broker led a partition last, as far as its log may not know; -1 for
     /// none. Where it leads in that epoch again, what it proposed then may be on its way (rule 10).
     fn led_before(&self, _key: &PartitionKey) -> i32 {
@@ -168,6 +179,19 @@ pub trait ControlPlane: Send + Sync {
 
     /// Deletes the KafkaTopic object of that topic, and no other that took its name since.
     fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>>;
+}
+
+/// The part of the metadata that [`ControlPlane::catch_up`] brings up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope<'a> {
+    /// Which topics exist, and the states of their partitions.
+    Topics,
+    /// The same, and the config of the topic with this name.
+    TopicConfig(&'a str),
+    /// The configs of brokers and groups.
+    ClusterConfig,
+    /// Users with their ACLs and credentials.
+    Users,
 }
 
 /// A leader's change of one partition.

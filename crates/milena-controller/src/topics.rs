@@ -207,7 +207,7 @@ impl Controller {
             let together = found.iter().rev().take_while(|other| other.chunk == last.chunk).count();
             (last.chunk, together)
         });
-        // Brokers find a group's coordinator by the number of these partitions that they see.
+        // Brokers of earlier releases hash groups by the partitions that they see, without waiting for all of them.
         let is_hashed = found.is_empty() && names::is_internal(object.topic_name());
         let together = is_hashed.then(|| writes.room().assign_together(new.clone())).flatten();
         let runs = together.unwrap_or_else(|| writes.room().assign(new, last));

@@ -23,7 +23,7 @@ const AROUND: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DiskTopic {
-    /// Kafka's name of the topic.
+    /// Kafka's name of the topic. Empty if it was soft-deleted, so that no new topic adopts its logs by name.
     pub name: String,
     /// How many partitions it has at least.
     pub partitions: i32,

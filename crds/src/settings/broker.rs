@@ -912,7 +912,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "offsets.topic.num.partitions",
         int(1),
         "50",
-        "Partitions of __consumer_offsets when it is made; not to be changed later. With more than 256, what is sent while it is being made can be lost.",
+        "Partitions of __consumer_offsets when it is made; not to be changed later.",
     )
     .high()
     .restart(),
@@ -1133,7 +1133,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.state.topic.num.partitions",
         int(1),
         "50",
-        "Partitions of __share_group_state when it is made; not to be changed later. With more than 256, what is sent while it is being made can be lost.",
+        "Partitions of __share_group_state when it is made; not to be changed later.",
     )
     .high()
     .restart(),
@@ -1229,7 +1229,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "transaction.state.log.num.partitions",
         int(1),
         "50",
-        "Partitions of __transaction_state when it is made. With more than 256, what is sent while it is being made can be lost.",
+        "Partitions of __transaction_state when it is made.",
     )
     .high()
     .restart(),

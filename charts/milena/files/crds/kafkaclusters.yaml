@@ -1344,7 +1344,7 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.topic.num.partitions:
-                    description: 'Partitions of __consumer_offsets when it is made; not to be changed later. With more than 256, what is sent while it is being made can be lost. Default: 50.'
+                    description: 'Partitions of __consumer_offsets when it is made; not to be changed later. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1613,7 +1613,7 @@ spec:
                     - message: 'allowed: at least 1, at most 32767'
                       rule: int(self) >= 1 && int(self) <= 32767
                   share.coordinator.state.topic.num.partitions:
-                    description: 'Partitions of __share_group_state when it is made; not to be changed later. With more than 256, what is sent while it is being made can be lost. Default: 50.'
+                    description: 'Partitions of __share_group_state when it is made; not to be changed later. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1715,7 +1715,7 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.state.log.num.partitions:
-                    description: 'Partitions of __transaction_state when it is made. With more than 256, what is sent while it is being made can be lost. Default: 50.'
+                    description: 'Partitions of __transaction_state when it is made. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

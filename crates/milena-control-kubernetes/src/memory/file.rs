@@ -137,6 +137,9 @@ pub enum Record {
     TopicMissing {
         /// Topic id.
         id: Uuid,
+        /// Whether the topic was soft-deleted. Earlier releases ignore this field.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        deleted: bool,
     },
     /// The broker epoch of the life that wrote this.
     BrokerEpoch {

@@ -3,6 +3,7 @@ mod copies;
 use std::{fs, io::Write as _, path::PathBuf};
 
 use milena_control::cluster::BrokerInfo;
+use milena_crds::deleted::DeletedTopic;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -119,6 +120,33 @@ fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
     moved.deleted.insert(topics[0].id);
     memory.remember(&moved);
     assert_eq!(missing(&open(&dir)), []);
+}
+
+#[test]
+fn a_soft_deletion_is_remembered_until_the_topic_returns_or_the_volumes_move() {
+    let orders = topic(1, "orders", &[Some(state(4, 4))]);
+    let record =
+        r#"{"object": "orders", "deleted": "2026-03-01T14:30:00Z", "spec": {"cluster": "demo"}, "count": 1}"#;
+    let mut deleted = image(&[]);
+    deleted.away.insert(orders.id, Arc::new(DeletedTopic::read(record).unwrap()));
+    let moved = ClusterImage { cluster_id: Arc::from("another"), ..image(&[]) };
+    let present = image(std::slice::from_ref(&orders));
+    for end in [&present, &moved] {
+        let dir = tempfile::tempdir().unwrap();
+        let is_marked = || open(&dir).shared().load().was_soft_deleted(orders.id);
+        let mut memory = open(&dir);
+        for (next, marked) in [
+            (&present, false),
+            (&image(&[]), false),
+            (&deleted, true),
+            (&image(&[]), true),
+            (end, false),
+            (&ClusterImage { topics: Default::default(), names: Default::default(), ..end.clone() }, false),
+        ] {
+            memory.remember(next);
+            assert_eq!(is_marked(), marked);
+        }
+    }
 }
 
 #[test]

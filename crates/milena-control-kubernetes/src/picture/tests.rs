@@ -1,7 +1,7 @@
 use k8s_openapi::{
     api::coordination::v1::LeaseSpec, apimachinery::pkg::apis::meta::v1::MicroTime, jiff::Timestamp,
 };
-use milena_crds::{KafkaClusterSpec, KafkaPartitions, KafkaPartitionsSpec, KafkaTopicSpec};
+use milena_crds::{KafkaClusterSpec, KafkaPartitions, KafkaPartitionsSpec, KafkaTopicSpec, KafkaTopicStatus};
 
 use super::*;
 
@@ -106,6 +106,59 @@ fn partitions(ids: &[&str]) -> KafkaPartitions {
         ..KafkaPartitionsSpec::default()
     };
     KafkaPartitions::new("demo-0", spec)
+}
+
+/// Applies one KafkaPartitions object with these partitions of topic `ID`, and returns how many partitions clients see.
+fn visible_after(scene: &mut Scene, object: &str, indexes: std::ops::Range<i32>) -> Option<i32> {
+    let mut chunk = partitions(&[]);
+    chunk.metadata.name = Some(object.to_owned());
+    chunk.spec.partitions = indexes.map(|index| (format!("{ID}/{index}"), STATE.to_owned())).collect();
+    scene.take(Change::Partitions(ObjectChange::Applied(Box::new(chunk))));
+    scene.picture.image().topic_by_id(ID.parse().unwrap()).map(|topic| topic.partition_count())
+}
+
+fn apply_topic(scene: &mut Scene, name: &str, in_spec: i32, in_status: i32) {
+    let mut object = topic("object", ID);
+    (object.spec.topic_name, object.spec.partitions) = (Some(name.to_owned()), in_spec);
+    object.metadata.generation = Some(in_spec.into());
+    let topic_id = Some(ID.to_owned());
+    object.status = Some(KafkaTopicStatus { topic_id, partitions: in_status, ..Default::default() });
+    scene.take(Change::Topic(ObjectChange::Applied(Box::new(object))));
+}
+
+#[test]
+fn a_new_topic_is_hidden_until_it_has_all_partitions() {
+    for name in ["__consumer_offsets", "orders"] {
+        for in_status in [0, 300] {
+            let mut scene = Scene::new();
+            scene.take(Change::Topic(ObjectChange::Listed));
+            apply_topic(&mut scene, name, 300, in_status);
+            assert_eq!(visible_after(&mut scene, "demo-0", 0..256), None);
+            assert_eq!(visible_after(&mut scene, "demo-1", 256..300), Some(300));
+            // The operator declines this for an internal topic, and has not acted on it yet for the other.
+            apply_topic(&mut scene, name, 400, 300);
+            assert_eq!(visible_after(&mut scene, "demo-1", 256..300), Some(300));
+        }
+    }
+}
+
+#[test]
+fn only_an_internal_topic_is_hidden_at_the_start_for_missing_partitions() {
+    for (name, visible) in [("__transaction_state", None), ("orders", Some(256))] {
+        let mut scene = Scene::new();
+        apply_topic(&mut scene, name, 300, 300);
+        assert_eq!(visible_after(&mut scene, "demo-0", 0..256), visible);
+    }
+}
+
+#[test]
+fn a_topic_stays_visible_while_it_grows() {
+    let mut scene = Scene::new();
+    scene.take(Change::Topic(ObjectChange::Listed));
+    apply_topic(&mut scene, "orders", 1, 0);
+    assert_eq!(visible_after(&mut scene, "demo-0", 0..1), Some(1));
+    apply_topic(&mut scene, "orders", 300, 300);
+    assert_eq!(visible_after(&mut scene, "demo-0", 0..1), Some(1));
 }
 
 #[test]

@@ -25,6 +25,7 @@ fn show<K: Resource<DynamicType = ()>>(change: ObjectChange<K>) -> String {
         ObjectChange::Applied(object) => format!("applied {}", object.name_any()),
         ObjectChange::Gone(name) => format!("gone {name}"),
         ObjectChange::Listed => "listed".to_owned(),
+        ObjectChange::Reached(version) => format!("reached {version}"),
         ObjectChange::Broken => "broken".to_owned(),
         ObjectChange::Refused => "refused".to_owned(),
     }
@@ -68,6 +69,24 @@ fn a_new_list_shows_what_went_while_the_watch_was_broken() {
     assert_eq!(seen(&mut objects, first), ["applied a", "applied b", "listed", "applied c", "gone a"]);
     let again = vec![Event::Init, Event::InitApply(lease("c")), Event::InitDone];
     assert_eq!(seen(&mut objects, again), ["applied c", "gone b", "listed"]);
+}
+
+#[test]
+fn a_version_is_reached_after_its_change_and_after_the_end_of_a_list() {
+    let at = |mut object: Guarded<Lease>, version: &str| {
+        object.meta_mut().resource_version = Some(version.to_owned());
+        object
+    };
+    let events = vec![
+        Event::Init,
+        Event::InitApply(at(lease("a"), "9")),
+        Event::InitApply(at(lease("b"), "7")),
+        Event::InitDone,
+        Event::Apply(at(unreadable("c"), "10")),
+        Event::Delete(at(lease("a"), "11")),
+    ];
+    let expected = ["applied a", "applied b", "listed", "reached 9", "reached 10", "gone a", "reached 11"];
+    assert_eq!(seen(&mut Objects::new(), events), expected);
 }
 
 #[test]

@@ -22,6 +22,8 @@ use crate::{ConfigChanges, Origin};
 /// Brokers, topics and settings at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterImage {
+    /// Position among the images that this process has built: a later image has a higher number.
+    pub sequence: u64,
     /// Kafka's cluster id: 22 characters of URL-safe base64.
     pub cluster_id: Arc<str>,
     /// Every broker that has ever registered, by id.
@@ -207,6 +209,18 @@ impl ClusterImage {
     #[inline]
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<Topic>> {
         self.topics.get(self.names.get(&id)?)
+    }
+
+    /// Returns whether the topic exists and each of these partitions has a state.
+    pub fn has_partitions(&self, topic: &str, indexes: impl IntoIterator<Item = i32>) -> bool {
+        self.topic(topic)
+            .is_some_and(|topic| indexes.into_iter().all(|index| topic.partition(index).is_some()))
+    }
+
+    /// Returns whether some topic has partitions but is neither visible to clients nor soft-deleted. Its KafkaTopic is missing, or
+    /// this broker has not received all of its objects yet.
+    pub fn has_unnamed_topics(&self) -> bool {
+        self.known.len() != self.names.len() + self.away.len()
     }
 
     /// What every broker has, those included that are down.

@@ -120,6 +120,19 @@ fn a_topic_without_records_on_disks_is_made_once_all_brokers_have_said_so() {
 }
 
 #[test]
+fn logs_without_a_name_are_adopted_by_id_alone() {
+    let mut world = moved(1, 1);
+    let soft_deleted = DiskTopic { name: String::new(), ..records(&world, &[0, 1], &[0]) };
+    lists(&mut world, 0, [(OLD, soft_deleted)]);
+    make(&mut world);
+    assert_eq!(world.reason("a"), "Ready");
+    assert_ne!(world.id("a"), OLD);
+    world.create_with("b", World::spec(1), Some(OLD));
+    world.settle();
+    assert_eq!((world.id("b"), world.states("b").len()), (OLD, 2));
+}
+
+#[test]
 fn brokers_that_do_not_know_the_question_hold_no_topic_up() {
     let mut world = World::new(2);
     let cluster = world.cluster.clone().unwrap();

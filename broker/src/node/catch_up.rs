@@ -1,0 +1,70 @@
+//! Brings this broker's view up to date before it rejects a request or bases a change on it.
+//!
+//! Every broker handles admin requests, and each learns of changes a little later than the broker that made them. A client that
+//! has created a topic must find it on all brokers.
+
+use std::{sync::Arc, time::Duration};
+
+use kafka_protocol::ResponseError;
+use milena_control::{
+    Refusal, Scope,
+    cluster::{ClusterImage, Settings},
+};
+use tokio::time::timeout;
+
+use super::Node;
+
+/// Maximum time that a request waits for current metadata.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Node {
+    /// Waits until the view, and the config, contain every change within `scope` that was stored before this call.
+    ///
+    /// # Errors
+    /// NOT_CONTROLLER, which clients retry, if the control plane is unavailable or too slow.
+    pub async fn catch_up(&self, scope: Scope<'_>) -> Result<(), Refusal> {
+        let caught_up = async {
+            self.control.catch_up(scope).await?;
+            let sequence = self.control.image().borrow().sequence;
+            let mut changes = self.view_changes();
+            while self.view().image.sequence < sequence || !self.has_current_config() {
+                if changes.changed().await.is_err() {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        // Boxed, so that the futures of frequent requests stay small.
+        Box::pin(timeout(CATCH_UP_TIMEOUT, caught_up)).await.unwrap_or_else(|_| {
+            let message = format!(
+                "Broker {} has not received current metadata within {CATCH_UP_TIMEOUT:?}. Try again, and check its connection \
+                 to the Kubernetes API server.",
+                self.id
+            );
+            Err(Refusal::new(ResponseError::NotController, message))
+        })
+    }
+
+    /// Catches up with topics and partitions, unless the view already has everything that `has_all` looks for. After `Ok`, whatever
+    /// the view still lacks did not exist when the request arrived.
+    ///
+    /// # Errors
+    /// As [`Node::catch_up`].
+    pub async fn catch_up_unless(&self, has_all: impl FnOnce(&ClusterImage) -> bool) -> Result<(), Refusal> {
+        if has_all(&self.view.load().image) {
+            return Ok(());
+        }
+        self.catch_up(Scope::Topics).await
+    }
+
+    /// Records that the config now reflects these settings of the cluster.
+    pub fn mark_settings_applied(&self, settings: Arc<Settings>) {
+        self.applied_settings.store(Some(settings));
+        self.announce_change();
+    }
+
+    fn has_current_config(&self) -> bool {
+        let current = self.control.image().borrow().settings.clone();
+        self.applied_settings.load().as_ref().is_some_and(|applied| Arc::ptr_eq(applied, &current))
+    }
+}

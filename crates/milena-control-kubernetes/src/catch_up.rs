@@ -1,0 +1,127 @@
+//! Catches up with the API server: reads the current resourceVersion of some objects, then waits until the watches have
+//! delivered it.
+//!
+//! A watch delivers the changes of one kind in order, so one number per kind says how far the image is. The reads fetch only
+//! metadata, and the image still comes from the watches alone.
+
+mod reader;
+
+use std::sync::Arc;
+
+use futures::future::try_join;
+use kafka_protocol::ResponseError;
+use kube::{Client, Resource};
+use milena_control::{Refusal, Scope, cluster::ClusterImage};
+use parking_lot::RwLock;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::{index::Index, place::Place};
+use reader::{Read, Reader, Request};
+
+/// The resourceVersion up to which each watch has been applied.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Versions {
+    /// The watch of the KafkaCluster.
+    pub cluster: u64,
+    /// The watch of KafkaTopics.
+    pub topics: u64,
+    /// The watch of KafkaPartitions.
+    pub partitions: u64,
+    /// The watch of KafkaUsers.
+    pub users: u64,
+    /// The watch of the Secret with credentials.
+    pub credentials: u64,
+}
+
+impl Versions {
+    fn of(&self, read: &Read) -> u64 {
+        match read {
+            Read::Cluster => self.cluster,
+            Read::Topic(_) | Read::AllTopics => self.topics,
+            Read::Partitions => self.partitions,
+            Read::Users => self.users,
+            Read::Credentials => self.credentials,
+        }
+    }
+}
+
+/// Returns an object's resourceVersion as a number, or 0 if it has none.
+pub fn version_of(object: &impl Resource) -> u64 {
+    object.meta().resource_version.as_deref().and_then(|version| version.parse().ok()).unwrap_or(0)
+}
+
+/// The handle through which requests wait for current metadata.
+pub struct CatchUp {
+    requests: mpsc::UnboundedSender<Request>,
+    applied: watch::Receiver<Versions>,
+    images: watch::Receiver<Arc<ClusterImage>>,
+    index: Arc<RwLock<Index>>,
+}
+
+impl CatchUp {
+    /// Creates the handle and its reader, which the caller must run.
+    pub fn new(
+        client: Client,
+        place: &Place,
+        applied: watch::Receiver<Versions>,
+        images: watch::Receiver<Arc<ClusterImage>>,
+        index: Arc<RwLock<Index>>,
+    ) -> (CatchUp, Reader) {
+        let (requests, queue) = mpsc::unbounded_channel();
+        (CatchUp { requests, applied, images, index }, Reader::new(client, place, queue))
+    }
+
+    /// Waits until the image has every change within `scope` that the API server had stored before this call.
+    ///
+    /// # Errors
+    /// NOT_CONTROLLER if the API server cannot be read.
+    pub async fn wait(&self, scope: Scope<'_>) -> Result<(), Refusal> {
+        match scope {
+            Scope::Topics => self.wait_for_topics().await,
+            Scope::TopicConfig(name) => self.wait_for_topic_config(name).await,
+            Scope::ClusterConfig => self.reach(Read::Cluster).await,
+            Scope::Users => try_join(self.reach(Read::Users), self.reach(Read::Credentials)).await.map(drop),
+        }
+    }
+
+    /// A topic exists only if it has partitions. The KafkaTopics, which may be thousands, are therefore listed only if some
+    /// partitions have no KafkaTopic here.
+    async fn wait_for_topics(&self) -> Result<(), Refusal> {
+        self.reach(Read::Partitions).await?;
+        let has_unnamed_topics = self.images.borrow().has_unnamed_topics();
+        if has_unnamed_topics { self.reach(Read::AllTopics).await } else { Ok(()) }
+    }
+
+    async fn wait_for_topic_config(&self, name: &str) -> Result<(), Refusal> {
+        let claimant = || self.index.read().claims(name).map(str::to_owned);
+        let before = claimant();
+        // The object is read first: if it was re-created, its new partitions are part of the second step.
+        if let Some(object) = before.clone() {
+            self.reach(Read::Topic(object)).await?;
+        }
+        self.wait_for_topics().await?;
+        match claimant().filter(|object| Some(object) != before.as_ref()) {
+            Some(object) => self.reach(Read::Topic(object)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Reads a current version and waits until the image has it.
+    async fn reach(&self, read: Read) -> Result<(), Refusal> {
+        let stopping = || unavailable("the broker is stopping");
+        let (reply, response) = oneshot::channel();
+        self.requests.send(Request { read: read.clone(), reply }).map_err(|_| stopping())?;
+        let version = response.await.map_err(|_| stopping())?.map_err(|cause| unavailable(&cause))?;
+        let mut applied = self.applied.clone();
+        applied.wait_for(|applied| applied.of(&read) >= version).await.map_err(|_| stopping())?;
+        // An image from the disk is replaced only when every kind has been listed.
+        self.images.clone().wait_for(|image| !image.from_memory).await.map(drop).map_err(|_| stopping())
+    }
+}
+
+fn unavailable(cause: &str) -> Refusal {
+    let message = format!(
+        "The broker cannot read current metadata from the Kubernetes API server: {cause}. Try again."
+    );
+    Refusal::new(ResponseError::NotController, message)
+}

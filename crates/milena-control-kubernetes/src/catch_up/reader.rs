@@ -1,0 +1,286 @@
+//! Reads current resourceVersions from the API server, in rounds. All requests that are waiting when a round starts share it, and
+//! rounds are rate limited, so clients cannot raise the load on the API server.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    pin::pin,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use k8s_openapi::{NamespaceResourceScope, api::core::v1::Secret};
+use kube::{Api, Client, Resource, api::ListParams};
+use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser, names};
+use serde::de::DeserializeOwned;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep_until, timeout},
+};
+use tracing::{info, warn};
+
+use super::version_of;
+use crate::{outage::causes, place::Place};
+
+/// Interval between rounds under sustained demand.
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+/// Unused time that is saved up, so that a short series of rounds runs without pauses.
+const BURST: Duration = Duration::from_secs(2);
+/// Number of listed objects that count as one more round.
+const OBJECTS_PER_ROUND: usize = 200;
+/// Maximum number of KafkaTopics that a round reads one by one. Above it, the round lists them all.
+const MAX_SINGLE_TOPICS: usize = 16;
+/// Time after which the API server counts as unresponsive.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The objects whose highest resourceVersion is needed. Each selection is part of a watch.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Read {
+    /// The KafkaCluster.
+    Cluster,
+    /// The KafkaTopic with this object name.
+    Topic(String),
+    /// All KafkaTopics of the namespace.
+    AllTopics,
+    /// The cluster's KafkaPartitions.
+    Partitions,
+    /// All KafkaUsers of the namespace.
+    Users,
+    /// The Secret with credentials.
+    Credentials,
+}
+
+/// A read that a caller waits for.
+pub struct Request {
+    /// The objects to read.
+    pub read: Read,
+    /// Receives their highest resourceVersion, or the cause of the failure.
+    pub reply: oneshot::Sender<Result<u64, String>>,
+}
+
+/// The task that runs the rounds.
+pub struct Reader {
+    source: Source,
+    queue: mpsc::UnboundedReceiver<Request>,
+}
+
+impl Reader {
+    /// Creates a reader that serves the requests in `queue`.
+    pub fn new(client: Client, place: &Place, queue: mpsc::UnboundedReceiver<Request>) -> Reader {
+        let source = Source { client, namespace: place.namespace.clone(), cluster: place.cluster.clone() };
+        Reader { source, queue }
+    }
+
+    /// Serves requests until the queue is closed.
+    pub async fn run(mut self) {
+        let mut next_round = Instant::now().checked_sub(BURST).unwrap_or_else(Instant::now);
+        while let Some(first) = self.queue.recv().await {
+            if next_round > Instant::now() {
+                sleep_until(next_round).await;
+            }
+            // A request that arrives later waits for the next round: this one may have read before the client's change.
+            let mut requests = vec![first];
+            requests.extend(std::iter::from_fn(|| self.queue.try_recv().ok()));
+            let listed = self.run_round(requests).await;
+            let rounds = u32::try_from(1 + listed / OBJECTS_PER_ROUND).unwrap_or(1);
+            let earliest = Instant::now().checked_sub(BURST).unwrap_or(next_round);
+            next_round = next_round.max(earliest) + ROUND_INTERVAL * rounds;
+        }
+    }
+
+    /// Answers the requests, and returns how many objects it listed.
+    async fn run_round(&mut self, mut requests: Vec<Request>) -> usize {
+        let is_single_topic = |read: &Read| matches!(read, Read::Topic(_));
+        let distinct = |requests: &[Request]| -> BTreeSet<Read> {
+            requests.iter().map(|request| request.read.clone()).collect()
+        };
+        if distinct(&requests).into_iter().filter(is_single_topic).count() > MAX_SINGLE_TOPICS {
+            for request in requests.iter_mut().filter(|request| is_single_topic(&request.read)) {
+                request.read = Read::AllTopics;
+            }
+        }
+        let reads = distinct(&requests);
+        let jobs: Vec<_> = reads.iter().map(|read| self.source.versions(read)).collect();
+        let Ok(results) = timeout(READ_TIMEOUT, join_all(jobs)).await else {
+            requests.into_iter().for_each(reject);
+            self.reject_until_responsive().await;
+            return 0;
+        };
+        let listed = results.iter().flatten().map(Vec::len).sum();
+        let highest = |versions: Vec<u64>| versions.into_iter().max().unwrap_or(0);
+        let results = results.into_iter().map(|result| result.map(highest).map_err(|error| causes(&error)));
+        let results: BTreeMap<Read, Result<u64, String>> = reads.into_iter().zip(results).collect();
+        for Request { read, reply } in requests {
+            if let Some(result) = results.get(&read) {
+                // The caller may have given up.
+                let _ = reply.send(result.clone());
+            }
+        }
+        listed
+    }
+
+    /// Fails requests at once while the API server hangs, so that they do not each wait for the timeout.
+    async fn reject_until_responsive(&mut self) {
+        warn!("the API server does not respond; requests that need current metadata fail until it does");
+        let source = &self.source;
+        let mut probe =
+            pin!(async { while timeout(READ_TIMEOUT, source.versions(&Read::Cluster)).await.is_err() {} });
+        loop {
+            tokio::select! {
+                () = &mut probe => break,
+                Some(request) = self.queue.recv() => reject(request),
+            }
+        }
+        info!("requests that need current metadata are sent to the API server again");
+    }
+}
+
+fn reject(request: Request) {
+    // The caller may have given up.
+    let _ = request.reply.send(Err(format!("no response within {READ_TIMEOUT:?}")));
+}
+
+/// The objects of one cluster in the API server.
+struct Source {
+    client: Client,
+    namespace: String,
+    cluster: String,
+}
+
+impl Source {
+    async fn versions(&self, read: &Read) -> kube::Result<Vec<u64>> {
+        let all = ListParams::default();
+        match read {
+            Read::Cluster => self.get::<KafkaCluster>(&self.cluster).await,
+            Read::Topic(name) => self.get::<KafkaTopic>(name).await,
+            Read::AllTopics => self.list::<KafkaTopic>(all).await,
+            Read::Partitions => {
+                self.list::<KafkaPartitions>(all.fields(&format!("spec.cluster={}", self.cluster))).await
+            }
+            Read::Users => empty_if_refused(self.list::<KafkaUser>(all).await),
+            Read::Credentials => {
+                empty_if_refused(self.get::<Secret>(&names::credentials_secret(&self.cluster)).await)
+            }
+        }
+    }
+
+    async fn get<K>(&self, name: &str) -> kube::Result<Vec<u64>>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
+    {
+        let api = Api::<K>::namespaced(self.client.clone(), &self.namespace);
+        Ok(api.get_metadata_opt(name).await?.iter().map(version_of).collect())
+    }
+
+    /// A list without a resourceVersion is a consistent read, whichever API server handles it.
+    async fn list<K>(&self, parameters: ListParams) -> kube::Result<Vec<u64>>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
+    {
+        let api = Api::<K>::namespaced(self.client.clone(), &self.namespace);
+        Ok(api.list_metadata(&parameters).await?.items.iter().map(version_of).collect())
+    }
+}
+
+/// The brokers of a cluster without authentication have no permission to read users, and their image has none.
+fn empty_if_refused(result: kube::Result<Vec<u64>>) -> kube::Result<Vec<u64>> {
+    match result {
+        Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(Vec::new()),
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    };
+
+    use kube::client::Body;
+    use serde_json::json;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// An API server on the paused clock, whose objects have the number of the request as their version.
+    #[derive(Default)]
+    struct Server {
+        requests: AtomicU64,
+        hangs: AtomicBool,
+    }
+
+    fn start() -> (Arc<Server>, mpsc::UnboundedSender<Request>) {
+        let server = Arc::new(Server::default());
+        let shared = server.clone();
+        let respond = move |_: hyper::Request<Body>| {
+            let server = shared.clone();
+            async move {
+                let version = server.requests.fetch_add(1, Ordering::Relaxed) + 1;
+                sleep(Duration::from_millis(5)).await;
+                while server.hangs.load(Ordering::Relaxed) {
+                    sleep(Duration::from_millis(5)).await;
+                }
+                let metadata = json!({ "resourceVersion": version.to_string() });
+                let body = json!({ "metadata": metadata, "items": [{ "metadata": metadata }] });
+                hyper::Response::builder()
+                    .body(Body::from(serde_json::to_vec(&body).unwrap()))
+                    .map_err(std::io::Error::other)
+            }
+        };
+        let client = Client::new(tower::service_fn(respond), "default");
+        let (requests, queue) = mpsc::unbounded_channel();
+        let source = Source { client, namespace: "default".to_owned(), cluster: "demo".to_owned() };
+        tokio::spawn(Reader { source, queue }.run());
+        (server, requests)
+    }
+
+    async fn ask(requests: &mpsc::UnboundedSender<Request>, read: Read) -> Result<u64, String> {
+        let (reply, response) = oneshot::channel();
+        assert!(requests.send(Request { read, reply }).is_ok());
+        response.await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_requests_share_one_read() {
+        let (server, requests) = start();
+        let versions = join_all((0..1000).map(|_| ask(&requests, Read::Partitions))).await;
+        assert!(versions.iter().all(Result::is_ok));
+        let topics = join_all((0..1000).map(|index| ask(&requests, Read::Topic(format!("t{index}"))))).await;
+        assert!(topics.iter().all(Result::is_ok));
+        assert_eq!(server.requests.load(Ordering::Relaxed), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_does_not_join_a_read_that_has_started() {
+        let (_server, requests) = start();
+        let late = async {
+            sleep(Duration::from_millis(2)).await;
+            ask(&requests, Read::Partitions).await
+        };
+        assert_eq!(tokio::join!(ask(&requests, Read::Partitions), late), (Ok(1), Ok(2)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_are_rate_limited() {
+        let (server, requests) = start();
+        let end = Instant::now() + ROUND_INTERVAL * 100;
+        while Instant::now() < end {
+            ask(&requests, Read::Partitions).await.unwrap();
+        }
+        assert!((100..125).contains(&server.requests.load(Ordering::Relaxed)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_fail_at_once_while_the_api_server_hangs() {
+        let (server, requests) = start();
+        server.hangs.store(true, Ordering::Relaxed);
+        assert!(ask(&requests, Read::Partitions).await.is_err());
+        let before = Instant::now();
+        assert!(ask(&requests, Read::Partitions).await.is_err());
+        assert_eq!(Instant::now(), before);
+        server.hangs.store(false, Ordering::Relaxed);
+        sleep(READ_TIMEOUT).await;
+        assert!(ask(&requests, Read::Partitions).await.is_ok());
+    }
+}

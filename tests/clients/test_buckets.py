@@ -320,7 +320,7 @@ def test_an_immutable_container_is_a_permanent_error(proxy, tiered):
 
 def test_writes_get_checksums_if_object_lock_demands_them(proxy, tiered, admin_of):
     """Amazon S3 responds like this if the bucket has a default retention."""
-    message = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters"
+    message = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock"
     response = 400, [], f"<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>".encode()
 
     def object_lock(request, forward):
@@ -337,7 +337,7 @@ def test_writes_get_checksums_if_object_lock_demands_them(proxy, tiered, admin_o
 
 @long
 def test_a_manifest_that_cannot_be_written_is_reported_while_other_writes_succeed(proxy, tiered, admin_of):
-    proxy.fault = refusal(412, "PreconditionFailed", lambda request: request.is_conditional and "manifest" in request.path)
+    proxy.fault = refusal(412, "PreconditionFailed", lambda one: one.is_conditional and "manifest" in one.path)
     broker = tiered()
     admin = admin_of(broker)
     admin.produce(admin.create("orders"), numbered(3))

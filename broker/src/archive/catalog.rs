@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use backon::BackoffBuilder as _;
 use milena_archive::catalog::{Catalog, CatalogTopic, delete_old_moments};
 use milena_config::BrokerConfig;
 use milena_control::cluster::{ClusterImage, Topic, User};
@@ -12,7 +13,7 @@ use milena_crds::{
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
-use super::{Storage, has_turn, now_ms, offsets};
+use super::{RETRY_DELAYS, Storage, has_turn, now_ms, offsets};
 use crate::broker::Broker;
 
 /// Changes are looked for so often, and so is a moment tried again that could not be written.
@@ -25,6 +26,7 @@ pub(super) async fn keep(storage: &Storage, broker: &Broker) {
     let node = &broker.node;
     let mut last: Option<(Instant, Catalog)> = None;
     let (mut looked_at, mut thinned) = (Arc::<ClusterImage>::default(), Instant::now());
+    let mut delays = RETRY_DELAYS.build();
     loop {
         let (config, image) = (node.config(), node.view().image.clone());
         let has_changed =
@@ -53,6 +55,11 @@ pub(super) async fn keep(storage: &Storage, broker: &Broker) {
             }
         }
         sleep(config.backup_interval.min(LOOK_INTERVAL)).await;
+        if storage.missed_moment.lock().is_some() {
+            sleep(delays.next().unwrap_or_default()).await;
+        } else {
+            delays = RETRY_DELAYS.build();
+        }
     }
 }
 

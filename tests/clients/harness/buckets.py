@@ -150,7 +150,8 @@ class LockedMinio(Minio):
     def has_bucket(self):
         ask_s3(self, "PUT", f"/{BUCKET}", headers={"x-amz-bucket-object-lock-enabled": "true"})
         rule = "<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>"
-        lock = f"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}</ObjectLockConfiguration>"
+        enabled = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>"
+        lock = f"<ObjectLockConfiguration>{enabled}{rule}</ObjectLockConfiguration>"
         return ask_s3(self, "PUT", f"/{BUCKET}", "object-lock=", lock.encode()) == 200
 
 
@@ -169,6 +170,8 @@ class CephRgw(Server):
             **dict.fromkeys(("auth cluster required", "auth service required", "auth client required"), "none"),
             **dict.fromkeys(("mon data", "osd data", "rgw data"), self.root / "$type"),
             **dict.fromkeys(("run dir", "crash dir"), self.root),
+            # The gateway defaults to the secure mode, which needs the authentication that this cluster does not have.
+            "ms mon client mode": "crc",
             "log file": self.root / "$name.log",
             "mon cluster log file": self.root / "cluster.log",
             "mon data avail crit": 0,
@@ -194,7 +197,8 @@ class CephRgw(Server):
             run("ceph", "osd", "create")
             run("ceph-osd", "--mkfs", "-i", "0")
             self.daemons.append(subprocess.Popen(["ceph-osd", "-f", "-i", "0"], **options))
-            run("radosgw-admin", "user", "create", "--uid=t", "--display-name=t", "--access-key", key, "--secret", secret)
+            user = ["--uid=tester", "--display-name=tester", "--access-key", key, "--secret", secret]
+            run("radosgw-admin", "user", "create", *user)
         except BaseException:
             self.stop_daemons()
             raise

@@ -183,6 +183,8 @@ def test_an_empty_mount_point_gets_no_objects(original, tmp_path):
 def test_a_bucket_from_before_tokens_gets_one_owner(start, tmp_path):
     with tarfile.open(released.ARCHIVES / "buckets/without-tokens.tar.xz") as packed:
         packed.extractall(tmp_path, filter="data")
+    # Otherwise the time since the archive was written would not count for local retention.
+    (tmp_path / "data/last-known-time").unlink()
     remembered = tmp_path / "data/object-storage"
     remembered.write_text(json.dumps([f"file://{tmp_path}/bucket", json.loads(remembered.read_text())[1]]))
     copy_directory(tmp_path / "data", tmp_path / "copy")

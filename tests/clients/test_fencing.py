@@ -94,7 +94,7 @@ def test_a_copy_is_fenced_although_it_starts_first(start, original, tmp_path, st
     assert original.stop() == 0
     before = objects(tmp_path)
     copy.admin.call("delete_topic", topic="orders")
-    wait.until(lambda: not copy.segments("orders"), "the copy to delete its log")
+    copy.says("deleted partition=orders-0")
     assert copy.stop() == 0
     assert objects(tmp_path) == before
 

@@ -233,8 +233,8 @@ pub async fn open(
 
 /// Keeps the claim and the catalog, restores, and tells the operator how that goes, until the stop.
 pub fn start(broker: &Arc<Broker>, mut stop: watch::Receiver<bool>) {
-    let Some(storage) = broker.node.object_storage.get().cloned() else { return };
     tiering::start(&broker.node, stop.clone());
+    let Some(storage) = broker.node.object_storage.get().cloned() else { return };
     let broker = broker.clone();
     tokio::spawn(async move {
         let work = async {

@@ -8,7 +8,12 @@ use std::{sync::Arc, time::Duration};
 use kafka_protocol::ResponseError;
 use milena_control::{NewTopic, Refusal, check_spelling, cluster::Topic};
 use milena_crds::{
-    moves::Moves, names, partition::MAX_REPLICAS, settings, settings::Config, topic::MAX_PARTITIONS,
+    moves::Moves,
+    names,
+    partition::{MAX_REPLICAS, RemoteData},
+    settings,
+    settings::Config,
+    topic::MAX_PARTITIONS,
 };
 use milena_replicas::View;
 use uuid::Uuid;
@@ -96,6 +101,21 @@ fn check_partitions(partitions: i32) -> Result<(), Refusal> {
 pub fn check_tier_settings(node: &Node, before: Option<&Config>, wanted: &Config) -> Result<(), Refusal> {
     milena_config::check_tier_settings(&node.config(), before, wanted, node.object_storage.get().is_some())
         .map_err(|message| Refusal::new(ResponseError::InvalidConfig, message))
+}
+
+/// Rejects a config that asks to delete the records that a compacted topic has in the bucket.
+///
+/// # Errors
+/// INVALID_CONFIG, with what to do.
+pub fn check_remote_deletion(node: &Node, topic: &Topic, wanted: &Config) -> Result<(), Refusal> {
+    let has_remote_data = topic.remote.values().any(|state| matches!(state.data, RemoteData::Present { .. }));
+    milena_config::check_remote_deletion(
+        &node.config(),
+        &topic.name,
+        (&topic.config, wanted),
+        has_remote_data,
+    )
+    .map_err(|message| Refusal::new(ResponseError::InvalidConfig, message))
 }
 
 /// The replicas that are named for partitions, and how many of both that makes; nothing where none are named.

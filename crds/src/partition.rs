@@ -3,6 +3,7 @@
 mod mirror;
 mod offline;
 mod reassign;
+mod remote;
 mod removal;
 mod report;
 mod restore;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 pub use offline::Offline;
+pub use remote::{RemoteChange, RemoteData, RemoteState};
 pub use report::Report;
 pub use restore::Recollection;
 pub use text::ParseError;

@@ -44,6 +44,10 @@ pub struct KafkaPartitionsSpec {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub partitions: BTreeMap<String, String>,
+    /// Whether a partition has records in the bucket, by `<topic id>/<partition>`. Written by the partition's leader.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
+    pub remote: BTreeMap<String, String>,
     /// Deleted topics that can be brought back, by id: what the KafkaTopic said and the states of its partitions, in one text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]

@@ -22,7 +22,8 @@ def start(start_broker, admin_of, tmp_path):
     def start(directory, *more):
         http = wait.free_ports()
         arguments = ["--object-storage", f"file://{tmp_path}/bucket", "--http-listen", f"127.0.0.1:{http}", *more]
-        config = {**TIERED, "milena.remote.delete.delay.ms": 0}
+        # By size, because time-based retention pauses on a data directory that was last used long ago.
+        config = {**TIERED, "log.local.retention.bytes": 0, "milena.remote.delete.delay.ms": 0}
         broker = start_broker(config=config, arguments=arguments, data_dir=tmp_path / directory)
         broker.admin, broker.metric = admin_of(broker), lambda name: metric(http, name)
         return broker
@@ -55,6 +56,7 @@ def assert_fenced(broker, cause):
     broker.says("fenced", cause)
     report = wait.until(lambda: cause in (found := health(broker)).stdout and found, "milena health to name the cause")
     assert report.returncode != 0 and "Not well" in report.stdout
+    wait.until(lambda: broker.metric("milena_bucket_failing"), "the condition")
     assert (broker.metric("milena_bucket_fenced"), broker.metric("milena_bucket_failing")) == (1, 1)
 
 

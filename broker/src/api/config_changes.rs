@@ -96,6 +96,7 @@ async fn apply_to_topic(
     forget_what_is_not_set(&topic.config, &mut changes);
     settings::check_topic_config(&after(&topic.config, &changes)).map_err(invalid)?;
     crate::topics::check_tier_settings(&call.node, Some(&topic.config), &after(&topic.config, &changes))?;
+    crate::topics::check_remote_deletion(&call.node, topic, &after(&topic.config, &changes))?;
     for (name, value) in &mut changes {
         *value = value.take().map(|value| canonical(name, &value));
     }

@@ -12,6 +12,7 @@ use kafka_protocol::{
         list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
     },
 };
+use milena_admin::REMOTE_FAILURE_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::Topic;
 use milena_protocol::legacy::max_num_offsets;
@@ -21,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Call, request_wait};
 use crate::{
+    archive::tiering::remote_failure,
     fetch::Nearby,
     mirrors::{Mirrors, wait_for_source_end},
 };
@@ -113,6 +115,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
     let named = request.topics.iter().map(|topic| topic.name.as_str());
     call.learn(AclOperation::Describe, AclResourceType::Topic, named).await;
     let has_bucket = call.node.object_storage.get().is_some();
+    let wants_remote_failures = request.unknown_tagged_fields.contains_key(&REMOTE_FAILURE_TAG);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let found = view.image.topic(&topic.name);
@@ -133,6 +136,14 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
             match outcome {
                 Ok(all) => partitions.extend(all.iter().map(|found| answer(asking.version, index, found))),
                 Err(error) => partitions.push(refusal(asking.version, &error)),
+            }
+        }
+        if let Some(topic) = found.filter(|_| may && wants_remote_failures) {
+            for partition in &mut partitions {
+                let replica = view.hosted.partition(topic.id, partition.partition_index);
+                if let Some(failure) = replica.and_then(|replica| remote_failure(&call.node, replica)) {
+                    partition.unknown_tagged_fields.insert(REMOTE_FAILURE_TAG, failure.into());
+                }
             }
         }
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions));

@@ -22,7 +22,7 @@ use tokio::{
 use tracing::{debug, warn};
 use uuid::Uuid;
 
-use super::{Claimed, RETRY_DELAYS, Storage, has_turn, tokens::RENEW_INTERVAL};
+use super::{Claimed, RETRY_DELAYS, Storage, has_turn, tiering::check_prefix, tokens::RENEW_INTERVAL};
 use crate::{coordinators::OFFSETS_TOPIC, disks::generation, node::Node};
 
 /// In the first log directory: the URL and the claim.
@@ -64,6 +64,11 @@ fn remember(node: &Node, url: &Location, claim: &Claim) {
     }
 }
 
+/// Returns whether this data directory has been used with a bucket.
+pub(super) fn has_had_bucket(node: &Node) -> bool {
+    node.dirs.in_service().any(|dir| dir.path().join(FILE).exists())
+}
+
 /// Whether any partition lies in the log directories.
 pub(super) fn has_logs(node: &Node) -> bool {
     let mut names = node.dirs.in_service().flat_map(|dir| dir.partition_names().unwrap_or_default());
@@ -93,6 +98,9 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
             Some((claim, version)) => {
                 check_owner(storage, &claim, &own)
                     .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
+                if known.is_none() {
+                    check_prefix(bucket, node).await?;
+                }
                 // A restore that finds the claim changed is done once more.
                 let may_wait = claim.is_restoring() && claim.belongs_to(&own);
                 if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
@@ -119,6 +127,9 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
                 None => (Claim { beginning: plan_beginning(storage, node).await?, ..own.clone() }, None),
             },
         };
+        if version.is_none() {
+            check_prefix(bucket, node).await?;
+        }
         attempts += 1;
         match claim.write(bucket, version.as_ref()).await {
             Err(BucketError::LostRace) if attempts < MAX_ATTEMPTS => {
@@ -286,6 +297,7 @@ mod tests {
             partitions: vec![None, Some(PartitionState::create(vec![0], vec![member(0, 7)]).unwrap())],
             mirror: None,
             origin: None,
+            remote: Default::default(),
         };
         let placed = [member(0, 7), member(0, 8), member(1, 7)].map(|me| was_placed_on(&topic, me));
         assert_eq!(placed, [true, false, false]);

@@ -7,6 +7,7 @@ use milena_admin::{
     units::{bytes, duration},
 };
 use milena_archive::bucket::BucketError;
+use milena_config::compacted_deletion_refusal;
 use tokio::{
     task::block_in_place,
     time::{Instant, sleep},
@@ -48,9 +49,13 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
     let (mut missing_since, mut failing_since) = (None, None);
     loop {
         let missed = lasting(storage.missed_moment.lock().clone(), &mut missing_since, MISSED_MOMENTS);
-        let Status { lag_bytes, lag_seconds, trouble, .. } = block_in_place(|| tiering::status(node));
+        let Status { lag_bytes, lag_seconds, trouble, bad_manifest, kept_compacted, .. } =
+            block_in_place(|| tiering::status(node));
         let failing = lasting(trouble, &mut failing_since, FAILING_PARTITIONS);
-        let state = judge(storage, lag_seconds, failing, missed);
+        let failing = failing.filter(|_| bad_manifest.is_none());
+        let state = judge(storage, lag_seconds, failing, missed)
+            .or_else(|| Some(("RemoteDataUnavailable", bad_manifest?)))
+            .or_else(|| Some(("DeletionRefused", compacted_deletion_refusal(&kept_compacted?))));
         if state.is_none() && !storage.was_open.load(Ordering::Relaxed) {
             sleep(LOOK_INTERVAL).await;
             continue;

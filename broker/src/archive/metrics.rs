@@ -8,7 +8,7 @@ use crate::node::Node;
 
 /// In the text format of Prometheus, to stand before the broker's other metrics.
 pub fn metrics_text(node: &Node) -> String {
-    let Some(storage) = node.object_storage.get() else { return String::new() };
+    let Some(storage) = node.object_storage.get() else { return super::tiering::metrics_text(node) };
     let (counters, outlook, mut text) =
         (storage.bucket.counters(), storage.outlook.lock().clone(), String::new());
     let mut show = |name: &str, help: &str, series: &[(String, u64)]| {

@@ -3,6 +3,8 @@
 mod deleted;
 mod keepers;
 mod metrics;
+mod prefix;
+mod state;
 
 use std::sync::Arc;
 
@@ -15,8 +17,10 @@ use milena_replicas::Partition;
 use tokio::{join, sync::watch};
 
 pub use metrics::{Status, metrics_text, status};
+pub(super) use prefix::check_prefix;
+pub use state::remote_failure;
 
-use super::Storage;
+use super::{Storage, claim};
 use crate::{memory, node::Node};
 
 /// Under a memory limit, copies to the bucket take this part of it, and so do reads from there.
@@ -39,7 +43,9 @@ fn archive(node: &Node) -> Option<&Arc<Archive>> {
         milena_archive::threads::start(
             limits.copiers.saturating_add(limits.readers).saturating_add(OTHER_WAITS),
         );
-        Archive::new(storage.bucket.clone(), limits)
+        let archive = Archive::new(storage.bucket.clone(), limits);
+        archive.require_claim();
+        archive
     }))
 }
 
@@ -51,7 +57,15 @@ fn fit_to_memory(wanted: usize, bytes: usize) -> usize {
 /// A replica that has just been opened, with its part in the bucket where there is one. `is_new`: its log was made for it.
 pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
     // Coordinators read all of their logs when they begin, and must not wait for a bucket.
-    let Some(archive) = archive(node).filter(|_| !topic.is_internal()) else { return replica };
+    if topic.is_internal() {
+        return replica;
+    }
+    let recorded = topic.remote.get(&replica.index).copied();
+    // A compacted log that is complete on disk can still have older values in the bucket.
+    let is_ambiguous = replica.reader().log_start_offset() > 0 || replica.config().log.cleanup_compact;
+    let may_be_legacy = recorded.is_none() && is_ambiguous && claim::has_had_bucket(node);
+    let replica = replica.with_remote_state(recorded, may_be_legacy);
+    let Some(archive) = archive(node) else { return replica };
     let folder = PartitionFolder { topic_id: topic.id, partition: replica.index };
     let replica = replica.with_bucket(ArchivedLog::new(archive.clone(), folder), is_new);
     if let Some(storage) = node.object_storage.get() {
@@ -74,14 +88,16 @@ fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     true
 }
 
-/// Keeps partitions in the bucket until the stop, where there is one.
+/// Records remote states and, if the broker has a bucket, keeps partitions in it, until the broker stops.
 pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
-    let (Some(archive), Some(storage)) = (archive(node).cloned(), node.object_storage.get().cloned()) else {
-        return;
-    };
     let node = node.clone();
     tokio::spawn(async move {
-        let work = async { join!(keepers::run(&node, &storage, &archive), deleted::run(&node, &archive)) };
+        let keep = async {
+            if let (Some(archive), Some(storage)) = (archive(&node), node.object_storage.get()) {
+                join!(keepers::run(&node, storage, archive), deleted::run(&node, archive));
+            }
+        };
+        let work = async { join!(state::run(&node), keep) };
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}
             _ = work => {}

@@ -168,6 +168,7 @@ mod tests {
         let topic = Topic {
             mirror: None,
             origin: None,
+            remote: Default::default(),
             id: leads(4).topic_id,
             name: TRANSACTIONS_TOPIC.into(),
             config: Default::default(),

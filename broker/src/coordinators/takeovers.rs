@@ -42,6 +42,7 @@ fn show(broker: &Broker, topics: &[(&str, usize, Option<&Arc<Partition>>)]) {
             partitions: vec![Some(led_in(1)); *partitions],
             mirror: None,
             origin: None,
+            remote: Default::default(),
         }));
         let open = here.iter().map(|one| (0, Arc::clone(one))).collect();
         hosted.put(id, Arc::new(HostedTopic { open, ..HostedTopic::default() }));

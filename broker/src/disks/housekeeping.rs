@@ -153,7 +153,7 @@ fn name(replica: &Partition) -> TopicPartition {
 /// Lets old segments go.
 pub fn retain(replica: &Arc<Partition>) {
     // What the bucket may lack stays, however old: only what lies below the log's start goes (rule 18).
-    let by_retention = !replica.copies_to_bucket();
+    let by_retention = !replica.copies_to_bucket() && !replica.remote().is_present();
     let (now_ms, high_watermark) = (clock::now_ms(), if by_retention { replica.high_watermark() } else { 0 });
     let config = replica.config();
     if by_retention

@@ -139,6 +139,7 @@ mod tests {
             image.put_topic(Arc::new(Topic {
                 mirror: None,
                 origin: None,
+                remote: Default::default(),
                 id,
                 name: name.into(),
                 config: Config::new(),

@@ -392,6 +392,9 @@ impl Manager {
             hosted.put(topic.id, back);
         }
         let open = hosted.topic(topic.id).cloned().unwrap_or_default();
+        for (index, replica) in &open.open {
+            replica.observe_remote_state(topic.remote.get(index).copied());
+        }
         let is_mine = |index: &i32| {
             topic.partition(*index).is_some_and(|state| state.replicas.contains(&self.me.broker))
         };

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use milena_config::TopicConfig;
 use milena_control::cluster::Topic;
 use milena_crds::partition::{Member, PartitionKey};
-use milena_replicas::{Hosted, HostedTopic, Partition, clock};
+use milena_replicas::{Hosted, HostedTopic, Partition, clock, restore_log_start};
 use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition};
 use tracing::{error, warn};
 use uuid::Uuid;
@@ -208,6 +208,7 @@ fn open_log(
         // A power cut took the file that names it.
         log.set_topic_id(id)?;
     }
+    restore_log_start(&mut log, dir.open_mode())?;
     if report.below_recovery_point {
         error!(partition = %tp, ?report, "DAMAGE: records that were on disk are unreadable and have been cut; look at the disk, and at what is set aside");
     } else if !report.set_aside.is_empty() {

@@ -222,6 +222,7 @@ mod tests {
                 partitions: Vec::new(),
                 mirror: None,
                 origin: None,
+                remote: Default::default(),
             };
             let mut image = ClusterImage::default();
             image.put_topic(Arc::new(topic));

@@ -2,10 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use bytes::Bytes;
+use futures::future::join_all;
+use kafka_protocol::{
+    messages::{
+        BrokerId, ListOffsetsRequest, ListPartitionReassignmentsRequest,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    },
+    protocol::StrBytes,
+};
 use serde::Serialize;
 
 use crate::{Cluster, Error, Partition, Resource, Result, Topic};
+
+/// Tagged field of ListOffsets. If a request has it, Milena adds it to each partition whose tiered records are unavailable, with
+/// the cause as UTF-8 text. Other brokers ignore it.
+pub const REMOTE_FAILURE_TAG: i32 = 10_000;
+/// The ListOffsets timestamp that asks for the earliest offset.
+const EARLIEST: i64 = -2;
 
 /// How the partitions of a cluster fare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -44,6 +58,8 @@ pub enum Condition {
     Offline,
     /// Fewer replicas are in sync than `min.insync.replicas`: `acks=all` is refused.
     ReadOnly,
+    /// The leader cannot use the records in the bucket: consumers of old records wait.
+    RemoteUnavailable,
     /// A replica is not in sync.
     UnderReplicated,
 }
@@ -57,11 +73,16 @@ impl Cluster {
         let (topics, brokers) = (self.topics().await?, self.brokers().await?);
         let missing = self.brokers_away(&topics, &brokers).await;
         let brokers: BTreeSet<i32> = brokers.into_iter().map(|broker| broker.id).collect();
+        let remote = join_all(brokers.iter().map(|broker| self.remote_failures(*broker, &topics))).await;
+        let remote: HashMap<(String, i32), String> = remote.into_iter().flatten().collect();
+        let remote_failure =
+            |topic: &Topic, partition: &Partition| remote.get(&(topic.name.clone(), partition.partition));
         let ill = |topic: &&Topic| {
-            topic
-                .partitions
-                .iter()
-                .any(|partition| partition.leader.is_none() || partition.is_under_replicated())
+            topic.partitions.iter().any(|partition| {
+                partition.leader.is_none()
+                    || partition.is_under_replicated()
+                    || remote_failure(topic, partition).is_some()
+            })
         };
         let ill: Vec<&Topic> = topics.iter().filter(ill).collect();
         let minimum = self.minimum_in_sync(&ill).await?;
@@ -70,18 +91,22 @@ impl Cluster {
         for topic in ill {
             let minimum = minimum.get(&topic.name).copied().unwrap_or(1);
             for partition in &topic.partitions {
+                let remote_failure = remote_failure(topic, partition);
                 let condition = match partition.leader {
                     None => Condition::Offline,
                     Some(_) if partition.isr.len() < minimum => Condition::ReadOnly,
+                    Some(_) if remote_failure.is_some() => Condition::RemoteUnavailable,
                     Some(_) if partition.is_under_replicated() => Condition::UnderReplicated,
                     Some(_) => continue,
                 };
                 let adding = moving.get(&(topic.name.clone(), partition.partition));
+                let mut reasons = reasons(partition, &brokers, adding.map_or(&[], Vec::as_slice));
+                reasons.extend(remote_failure.cloned());
                 ailing.push(Ailing {
                     topic: topic.name.clone(),
                     partition: partition.clone(),
                     condition,
-                    reasons: reasons(partition, &brokers, adding.map_or(&[], Vec::as_slice)),
+                    reasons,
                 });
             }
         }
@@ -92,6 +117,41 @@ impl Cluster {
             partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
             ailing,
         })
+    }
+
+    /// Asks a broker which of the partitions that it leads have unavailable tiered records, and why.
+    async fn remote_failures(&self, broker: i32, topics: &[Topic]) -> Vec<((String, i32), String)> {
+        let earliest = |partition: &Partition| {
+            ListOffsetsPartition::default().with_partition_index(partition.partition).with_timestamp(EARLIEST)
+        };
+        let led = topics.iter().filter_map(|topic| {
+            let partitions: Vec<_> = topic
+                .partitions
+                .iter()
+                .filter(|partition| partition.leader == Some(broker))
+                .map(earliest)
+                .collect();
+            let name = StrBytes::from_string(topic.name.clone());
+            (!partitions.is_empty())
+                .then(|| ListOffsetsTopic::default().with_name(name.into()).with_partitions(partitions))
+        });
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_topics(led.collect())
+            .with_unknown_tagged_field(REMOTE_FAILURE_TAG, Bytes::new());
+        if request.topics.is_empty() {
+            return Vec::new();
+        }
+        // A broker that does not respond shows up in the replicas of its partitions.
+        let Ok(response) = self.ask(broker, &request, i16::MAX).await else { return Vec::new() };
+        let failures = response.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().filter_map(|partition| {
+                let cause =
+                    String::from_utf8_lossy(partition.unknown_tagged_fields.get(&REMOTE_FAILURE_TAG)?);
+                Some(((topic.name.to_string(), partition.partition_index), cause.into_owned()))
+            })
+        });
+        failures.collect()
     }
 
     async fn minimum_in_sync(&self, topics: &[&Topic]) -> Result<BTreeMap<String, usize>> {

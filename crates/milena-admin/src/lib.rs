@@ -60,7 +60,7 @@ pub use groups::{
     Begun, Change, DeadLetter, DeadLetters, Destination, Group, GroupDetails, GroupWatch, InFlight, Member,
     Owned, Progress, RecordPreview, Standing, StreamsDetails, StreamsTask, Waiting,
 };
-pub use health::{Ailing, Condition, Health};
+pub use health::{Ailing, Condition, Health, REMOTE_FAILURE_TAG};
 pub use log_dirs::{LogDir, Replica};
 pub use mirrors::{MayBeMissing, Mirror, MirrorCondition, MirrorOrder, MirroredTopic};
 pub use moves::Move;

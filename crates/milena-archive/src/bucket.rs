@@ -328,7 +328,7 @@ impl Bucket {
         }
     }
 
-    async fn pass_gate(&self) -> Result<(), BucketError> {
+    pub(crate) async fn pass_gate(&self) -> Result<(), BucketError> {
         if let Some(fenced) = self.fenced() {
             return Err(BucketError::Denied(fenced.reason));
         }

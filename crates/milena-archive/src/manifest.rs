@@ -24,6 +24,9 @@ pub struct Manifest {
     pub leader_epoch: i32,
     /// Counts replacements. Buckets tell versions apart by content, so no two may be the same.
     pub sequence: u64,
+    /// Version of the partition's remote state when this was written; 0 if it had none or an earlier release wrote this.
+    #[serde(default)]
+    pub remote_version: u32,
     /// The log start offset.
     pub start: i64,
     /// Records below have been compacted.
@@ -89,6 +92,7 @@ impl Manifest {
             format: FORMAT,
             leader_epoch: -1,
             sequence: 0,
+            remote_version: 0,
             start,
             cleaned_to: 0,
             segments: Vec::new(),
@@ -220,6 +224,12 @@ impl Manifest {
         self.start = self.start.min(offset);
         self.cleaned_to = self.cleaned_to.min(offset);
         self.epochs.retain(|(_, first)| *first < offset);
+    }
+
+    /// Removes all records, so that the manifest describes a partition that starts at `start`.
+    pub fn clear(&mut self, start: i64, delete_at_ms: i64) {
+        self.cut(0, delete_at_ms);
+        self.start = start;
     }
 
     /// Puts a compacted segment in the place of those that it was made of.

@@ -14,6 +14,7 @@ mod plan;
 mod quota;
 mod read;
 mod search;
+mod state;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -25,6 +26,7 @@ pub use log::{ArchivedLog, Origin};
 pub use object::CHUNK_BYTES;
 pub use plan::{Backlog, Policy};
 pub use read::{Located, Wanted};
+pub use state::{RemoteTracker, discards_remote_data};
 
 /// Does what waits for the disk or takes long, while other threads serve connections.
 fn aside<T>(work: impl FnOnce() -> T) -> T {

@@ -13,6 +13,6 @@ pub use group::{IsolationLevel, ShareGroupConfig, StreamsGroupConfig};
 pub use layers::Layers;
 pub use milena_crds::settings::OffsetReset;
 pub use throttled::Throttled;
-pub use tier::check_tier_settings;
+pub use tier::{check_remote_deletion, check_tier_settings, compacted_deletion_refusal};
 pub use topic::{MinInSync, SchemaDemands, SubjectStrategy, TopicConfig};
 pub use values::{ReplicaSelector, SecurityProtocol, Values};

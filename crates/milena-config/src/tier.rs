@@ -60,3 +60,33 @@ pub fn check_tier_settings(
     }
     Ok(())
 }
+
+/// Rejects a config change that asks to delete the records that a compacted topic has in the bucket. `has_remote_data` says
+/// whether any partition is recorded as having some.
+///
+/// # Errors
+/// The message of [`compacted_deletion_refusal`].
+pub fn check_remote_deletion(
+    broker: &BrokerConfig,
+    topic: &str,
+    (before, wanted): (&Config, &Config),
+    has_remote_data: bool,
+) -> Result<(), String> {
+    let asks_to_delete = |config: &Config| {
+        let TopicConfig { tier, log, .. } = TopicConfig::resolve(broker, config);
+        !tier.enabled && tier.delete_on_disable && log.cleanup_compact
+    };
+    if has_remote_data && asks_to_delete(wanted) && !asks_to_delete(before) {
+        return Err(compacted_deletion_refusal(topic));
+    }
+    Ok(())
+}
+
+/// Explains why `remote.log.delete.on.disable` does not apply to a compacted topic.
+pub fn compacted_deletion_refusal(topic: &str) -> String {
+    format!(
+        "remote.log.delete.on.disable does not apply to the compacted topic {topic}, because the bucket may hold the only copy \
+         of its keys. To stop uploads and keep the keys, set remote.storage.enable=true,remote.log.copy.disable=true. To give \
+         the keys up, also set cleanup.policy=delete,retention.ms=-1, and restore both afterwards"
+    )
+}

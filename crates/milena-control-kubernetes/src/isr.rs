@@ -1,5 +1,5 @@
 //! Changes of the ISR, written into KafkaPartitions objects: one JSON Patch an object, which tests and replaces the
-//! texts of the partitions that change and leaves their neighbours alone (rule 1).
+//! texts of the partitions that change and leaves their neighbours alone (rule 1). Leaders write remote states there, too.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -13,7 +13,10 @@ use kube::{
     api::{Patch, PatchParams},
 };
 use milena_control::{Answered, IsrChange};
-use milena_crds::{KafkaPartitions, partition::PartitionKey};
+use milena_crds::{
+    KafkaPartitions,
+    partition::{PartitionKey, RemoteChange},
+};
 use milena_kubeclient::Patience;
 use milena_replication::Outcome;
 use parking_lot::RwLock;
@@ -100,6 +103,44 @@ impl Isr {
         while let Some(outcomes) = written.next().await {
             outcomes.into_iter().for_each(|(index, outcome)| answered(index, outcome));
         }
+    }
+
+    /// Writes changes of remote states (rule 18). The caller repeats those that the image does not show afterwards.
+    ///
+    /// # Errors
+    /// The last failure, after all objects were tried.
+    pub async fn change_remote(&self, changes: &[RemoteChange]) -> Result<(), Failure> {
+        let mut by_object: BTreeMap<Arc<str>, Vec<RemoteChange>> = BTreeMap::new();
+        for change in changes {
+            if let Some(object) = self.objects.read().of.get(&change.key) {
+                by_object.entry(object.clone()).or_default().push(*change);
+            }
+        }
+        let mut outcome = Ok(());
+        for (object, changes) in by_object {
+            match self.patience.wait_for(self.patch_remote(&object, &changes)).await {
+                Some(Ok(())) => {}
+                // Another writer changed the object after it was read.
+                Some(Err(kube::Error::Api(status))) if status.code == 409 => {}
+                Some(Err(error)) => outcome = Err(Failure::from(error)),
+                None => outcome = Err(Failure::Unknown("the request timed out".to_owned())),
+            }
+        }
+        outcome
+    }
+
+    async fn patch_remote(&self, name: &str, changes: &[RemoteChange]) -> Result<(), kube::Error> {
+        let mut object = self.api.get(name).await?;
+        if changes.iter().filter(|change| object.spec.change_remote(change)).count() == 0 {
+            return Ok(());
+        }
+        // The resourceVersion makes this a compare-and-swap on the leader epochs that were just checked.
+        let patch = json!({
+            "metadata": { "resourceVersion": object.resource_version() },
+            "spec": { "remote": object.spec.remote },
+        });
+        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        self.api.patch_metadata(name, &parameters, &Patch::Merge(patch)).await.map(drop)
     }
 
     async fn change_object(

@@ -55,7 +55,7 @@ use milena_crds::{
     elections::Wish,
     mirror::Serving,
     moves::Moves,
-    partition::{Generation, Offline, PartitionKey, PartitionState},
+    partition::{Generation, Offline, PartitionKey, PartitionState, RemoteChange},
 };
 use milena_internal::{Endpoint, KeyPair, keys::NoKeyPair};
 use milena_kubeclient::{Access, LONGEST_WRITE};
@@ -400,6 +400,10 @@ impl ControlPlane for Kubernetes {
 
     fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: Answered<'a>) -> BoxFuture<'a, ()> {
         async move { self.isr.change(&changes, answered).await }.boxed()
+    }
+
+    fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
+        async move { self.isr.change_remote(&changes).await.map_err(Refusal::from) }.boxed()
     }
 
     fn cannot_serve(&self, _broker: i32, partitions: BTreeSet<PartitionKey>) {

@@ -130,6 +130,7 @@ mod tests {
             partitions: vec![Some(state.parse().unwrap())],
             mirror: Some("old".into()),
             origin: None,
+            remote: Default::default(),
         }));
         Arc::new(image)
     }

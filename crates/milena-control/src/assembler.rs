@@ -14,7 +14,7 @@ use milena_crds::{
     deleted::DeletedTopic,
     mirror::MirrorPlans,
     names::is_internal,
-    partition::{PartitionKey, PartitionState},
+    partition::{PartitionKey, PartitionState, RemoteState},
     settings::Config,
     topic::MAX_PARTITIONS,
     zones::{RangesByZone, Zones},
@@ -35,6 +35,7 @@ pub struct Assembler {
     sequence: AtomicU64,
     topics: HashMap<Uuid, Named>,
     states: HashMap<Uuid, BTreeMap<i32, PartitionState>>,
+    remote: BTreeMap<PartitionKey, RemoteState>,
     /// The last content of each KafkaPartitions object, to tell what a new one changes.
     objects: HashMap<String, Texts>,
     /// The restore of etcd that the KafkaCluster declares.
@@ -240,6 +241,7 @@ impl Assembler {
                 Err(error) => warn!(object = name, partition = %key, %error, "partition state ignored"),
             }
         }
+        self.update_remote(&old.spec.remote, &new.spec.remote, &mut touched);
         for id in old.deleted.difference(&new.deleted) {
             self.image.deleted.remove(id);
         }
@@ -249,6 +251,23 @@ impl Assembler {
         self.objects.insert(name, new);
         for id in touched {
             self.rebuild(id);
+        }
+    }
+
+    /// Applies the difference between two versions of an object's remote states, and adds the affected topics to `touched`.
+    fn update_remote(
+        &mut self,
+        old: &BTreeMap<String, String>,
+        new: &BTreeMap<String, String>,
+        touched: &mut BTreeSet<Uuid>,
+    ) {
+        for name in old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)) {
+            let Ok(key) = name.parse::<PartitionKey>() else { continue };
+            match new.get(name).and_then(|text| text.parse().ok()) {
+                Some(state) => self.remote.insert(key, state),
+                None => self.remote.remove(&key),
+            };
+            touched.insert(key.topic_id);
         }
     }
 
@@ -283,7 +302,13 @@ impl Assembler {
         }
         let held = &self.image.held;
         let acts = |partition| !held.contains(&PartitionKey { topic_id: id, partition });
+        let key = |partition| PartitionKey { topic_id: id, partition };
         let topic = Topic {
+            remote: self
+                .remote
+                .range(key(0)..=key(i32::MAX))
+                .map(|(key, state)| (key.partition, *state))
+                .collect(),
             // A KafkaTopic that has lost its annotation stays the mirror's until the cut.
             mirror: named.mirror.clone().or_else(|| states.values().find_map(|state| state.mirror.clone())),
             origin: named.origin.clone(),

@@ -23,7 +23,7 @@ use milena_crds::{
     elections::Wish,
     mirror::Serving,
     moves::Moves,
-    partition::{Generation, Member, PartitionKey, Report},
+    partition::{Generation, Member, PartitionKey, RemoteChange, Report},
     settings::Config,
 };
 use milena_storage::LogDirs;
@@ -465,6 +465,10 @@ impl ControlPlane for Embedded {
             });
             outcomes.into_iter().enumerate().for_each(|(index, outcome)| answered(index, outcome));
         })
+    }
+
+    fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move { self.change(|store| Ok(store.change_remote(&changes)?)) })
     }
 
     fn elect_leaders(&self, topic: Uuid, wishes: Vec<Wish>) -> BoxFuture<'_, Result<(), Refusal>> {

@@ -15,7 +15,7 @@ use milena_crds::{
     mirror::Serving,
     moves::Moves,
     names,
-    partition::{PartitionKey, PartitionState},
+    partition::{PartitionKey, PartitionState, RemoteChange},
     settings::Config,
 };
 use milena_replication::{Change, Outcome};
@@ -128,6 +128,10 @@ pub trait ControlPlane: Send + Sync {
     /// Changes the in-sync replicas of partitions that this broker leads, each by compare-and-swap on the state that its
     /// change names (rule 1). Answers how each attempt has ended, by its place among `changes`, as soon as it is known.
     fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: Answered<'a>) -> BoxFuture<'a, ()>;
+
+    /// Records whether partitions that this broker leads have records in the bucket (rule 18). Changes from a former leader
+    /// are ignored, so a change counts only once the image shows it.
+    fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Asks for elections in a topic: held where they are possible, in the leader epochs that they name.
     fn elect_leaders(&self, topic: Uuid, wishes: Vec<Wish>) -> BoxFuture<'_, Result<(), Refusal>>;

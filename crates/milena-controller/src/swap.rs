@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_crds::KafkaPartitionsSpec;
-use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_crds::partition::{PartitionKey, PartitionState, RemoteChange};
 
 use crate::controller::Controller;
 use crate::plan::ChunkWrite;
@@ -33,5 +33,18 @@ impl Controller {
         let done = changes.into_iter().map(|(key, old, new)| swap(key, old, new).is_some()).collect();
         let writes = objects.into_iter().map(|(chunk, spec)| ChunkWrite { chunk, create: false, spec });
         (writes.collect(), done)
+    }
+
+    /// Applies changes of remote states, and returns the objects to write.
+    #[must_use]
+    pub fn change_remote(&self, changes: &[RemoteChange]) -> Vec<ChunkWrite> {
+        let mut objects: BTreeMap<u32, KafkaPartitionsSpec> = BTreeMap::new();
+        for change in changes {
+            let Some((chunk, _)) = self.chunks.find(change.key) else { continue };
+            let Some(before) = self.chunks.objects().get(&chunk) else { continue };
+            objects.entry(chunk).or_insert_with(|| before.clone()).change_remote(change);
+        }
+        objects.retain(|chunk, spec| self.chunks.objects().get(chunk) != Some(&*spec));
+        objects.into_iter().map(|(chunk, spec)| ChunkWrite { chunk, create: false, spec }).collect()
     }
 }

@@ -94,6 +94,7 @@ impl<'a> Writes<'a> {
         for chunk in chunks {
             let object = self.object(chunk);
             object.partitions.retain(|key, _| !key.starts_with(&prefix));
+            object.remote.retain(|key, _| !key.starts_with(&prefix));
             object.restorable.remove(&topic.to_string());
             object.held.retain(|key, _| !key.starts_with(&prefix));
             object.deleted.insert(topic.as_hyphenated().to_string(), text.clone());

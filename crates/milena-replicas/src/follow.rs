@@ -11,7 +11,7 @@ use milena_replication::{
 use milena_storage::{Log, StorageError};
 use tracing::{debug, info, warn};
 
-use super::{Partition, Waiter, exchanges::FollowerSlot, log_view::Seen, read::left_in_file};
+use super::{Partition, Waiter, exchanges::FollowerSlot, log_start, log_view::Seen, read::left_in_file};
 use crate::{
     clock,
     stalls::{aside, watched},
@@ -188,6 +188,9 @@ impl Partition {
             }
         };
         let (end, begins_later) = (log.log_end_offset(), log.log_start_offset() != began);
+        if begins_later {
+            log_start::save(log);
+        }
         if done.is_ok() {
             self.release_hold(log);
         }

@@ -10,6 +10,7 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use kafka_protocol::ResponseError;
+use milena_archive::tier::ArchivedLog;
 use milena_config::TopicConfig;
 use milena_crds::partition::{Member, PartitionState, Report};
 use milena_replication::{Replica, Successor};
@@ -22,10 +23,11 @@ use super::{
     PartitionError, Traffic, Waiter,
     exchanges::{Exchanges, FollowerSlot},
     leadership::LeadershipEpochs,
+    log_start,
     log_view::Seen,
     mirror::Mirroring,
     overtaking::EarlyBatches,
-    tiers::Tiers,
+    remote::Remote,
     waiters::Waiters,
     watch::{Mailbox, Watchers},
 };
@@ -84,7 +86,9 @@ pub struct Partition {
     /// What a KafkaMirror means for appends.
     pub(super) mirroring: Mirroring,
     /// Its part in the bucket, where the broker has one.
-    pub(super) tiers: Option<Box<Tiers>>,
+    pub(super) archived: Option<Arc<ArchivedLog>>,
+    /// Whether the partition has records in the bucket.
+    pub(super) remote: Remote,
 }
 
 impl Partition {
@@ -129,7 +133,8 @@ impl Partition {
             is_copy_noted: AtomicBool::new(false),
             early: EarlyBatches::default(),
             mirroring,
-            tiers: None,
+            archived: None,
+            remote: Remote::default(),
             flush_waiters: Waiters::default(),
             watchers: Watchers::default(),
         }
@@ -191,6 +196,7 @@ impl Partition {
         let leader = replica.leader_mut();
         let moved = leader.is_some_and(|leader| leader.set_min_in_sync(min_in_sync));
         self.config.store(config);
+        self.suspect_legacy_if_tiered();
         self.publish(&replica, moved);
     }
 
@@ -213,7 +219,15 @@ impl Partition {
             let message = format!("offset {offset} is not between 0 and the high watermark {high_watermark}");
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }
+        if self.may_have_remote_records() {
+            // The keeper updates the manifest first, so that it never ends before the local log starts (rule 18).
+            let message = "the partition has records in a bucket, and this broker has no bucket";
+            let start = self.delete_in_bucket(offset);
+            self.watchers.mark();
+            return start.ok_or_else(|| self.error(ResponseError::KafkaStorageError, message));
+        }
         let start = log.delete_records(offset).map_err(|error| self.storage_error(&error))?;
+        log_start::save(log);
         self.watchers.mark();
         self.exchanges.each(FollowerSlot::queue);
         Ok(self.delete_in_bucket(offset).unwrap_or(start))

@@ -326,7 +326,7 @@ impl Partition {
     /// A transaction index cannot be read.
     pub fn aborted(&self, from: FetchFrom, found: &Fetched) -> Result<Vec<(i64, i64)>, PartitionError> {
         // Where records may leave the disk at any moment, the fetch has looked them up itself.
-        if self.tiers.is_some() { Ok(found.aborted.clone()) } else { self.aborted_on_disk(from, found) }
+        if self.archived.is_some() { Ok(found.aborted.clone()) } else { self.aborted_on_disk(from, found) }
     }
 
     pub(super) fn aborted_on_disk(

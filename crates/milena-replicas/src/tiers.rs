@@ -5,48 +5,49 @@ mod read;
 
 use std::{
     fs,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
 };
 
 use milena_archive::{
     manifest::Manifest,
-    tier::{ArchivedLog, Backlog, LocalLog, Origin},
+    tier::{ArchivedLog, Backlog, LocalLog, Origin, RemoteTracker},
 };
+use milena_crds::partition::RemoteData;
 use milena_storage::{Log, LogReader};
 use tracing::{debug, warn};
 
-use super::{Partition, exchanges::FollowerSlot};
+use super::{Partition, exchanges::FollowerSlot, log_start, remote::HOLD_FILE};
 use crate::clock;
-
-/// A file beside the log: it was made empty for a partition that may have records in the bucket.
-const NOTE: &str = "begins-in-bucket";
-
-/// What a replica knows of the bucket.
-pub(super) struct Tiers {
-    log: Arc<ArchivedLog>,
-    /// The log is empty, and the bucket may have records at its offsets: it serves nothing until the manifest or a leader has told
-    /// where it begins (rule 20).
-    is_held: AtomicBool,
-}
 
 impl Partition {
     /// A replica of a broker that has a bucket. `is_new`: its log has just been made.
     #[must_use]
     pub fn with_bucket(mut self, log: Arc<ArchivedLog>, is_new: bool) -> Partition {
         let (reader, state) = (self.reader(), self.state());
-        let note = reader.dir().join(NOTE);
+        let note = reader.dir().join(HOLD_FILE);
         // The first replicas of a new topic wait for no bucket.
         let is_late =
-            is_new && self.config().tier.enabled && (state.leader_epoch > 0 || !state.isr.contains(&self.me));
-        if is_late && let Err(error) = fs::File::create(&note) {
+            reader.log_end_offset() == 0 && (state.leader_epoch > 0 || !state.isr.contains(&self.me));
+        let must_wait = is_late && is_new && self.config().tier.enabled;
+        if must_wait && let Err(error) = fs::File::create(&note) {
             warn!(partition = %self.name(), %error, "the next start will not know that this log may begin in the bucket");
         }
-        let is_held = reader.log_end_offset() == 0 && (is_late || note.exists());
-        self.tiers = Some(Box::new(Tiers { log, is_held: AtomicBool::new(is_held) }));
+        if must_wait || (reader.log_end_offset() == 0 && note.exists()) {
+            self.remote.is_held.store(true, Ordering::Release);
+        }
+        if is_late {
+            self.update_remote(RemoteTracker::suspect_legacy);
+        }
+        self.archived = Some(log);
+        self.suspect_legacy_if_tiered();
         self
+    }
+
+    /// During an upgrade, a leader of an earlier release tiers the partition without recording a remote state.
+    pub(super) fn suspect_legacy_if_tiered(&self) {
+        if self.is_tiered() {
+            self.update_remote(RemoteTracker::suspect_legacy);
+        }
     }
 
     pub(super) fn listen_to_bucket(self: &Arc<Self>) {
@@ -57,64 +58,55 @@ impl Partition {
 
     /// Its part in the bucket, where the broker has one.
     pub fn archived(&self) -> Option<&Arc<ArchivedLog>> {
-        self.tiers.as_ref().map(|tiers| &tiers.log)
+        self.archived.as_ref()
     }
 
     /// Has the partition begin with the records of another cluster, if nothing was written to it yet.
     pub fn begin_with(&self, origin: Origin) {
-        let Some(tiers) = &self.tiers else { return };
+        let Some(archived) = &self.archived else { return };
         self.with_log(|log| {
             if log.log_end_offset() == 0 {
-                tiers.log.set_origin(origin);
-                tiers.is_held.store(true, Ordering::Release);
+                archived.set_origin(origin);
+                self.remote.is_held.store(true, Ordering::Release);
             }
         });
     }
 
-    /// Whether it waits to hear where its log begins.
-    pub fn is_held(&self) -> bool {
-        self.tiers.as_ref().is_some_and(|tiers| tiers.is_held.load(Ordering::Acquire))
-    }
-
-    /// The log begins where it has to. Answers whether that is news.
-    pub(super) fn release_hold(&self, log: &Log) -> bool {
-        let Some(tiers) = self.tiers.as_ref().filter(|_| self.is_held()) else { return false };
-        // One that stays costs the next start a look at the bucket.
-        let _ = fs::remove_file(log.dir().join(NOTE));
-        tiers.is_held.swap(false, Ordering::AcqRel)
-    }
-
     /// Whether the topic is tiered, and this broker has a bucket.
     pub fn is_tiered(&self) -> bool {
-        self.tiers.is_some() && self.config.load().tier.enabled
+        self.archived.is_some() && self.config.load().tier.enabled
     }
 
     /// Whether records leave the disk only when the leader says so, which it does once the bucket has them (rule 18).
     pub fn copies_to_bucket(&self) -> bool {
-        self.tiers.is_some() && self.config.load().tier.copies()
+        self.archived.is_some() && self.config.load().tier.copies()
     }
 
     /// Whether compaction on disk has to keep tombstones: what they delete may be in the bucket.
     pub fn keeps_tombstones(&self) -> bool {
-        self.is_tiered() || self.manifest().is_some_and(|manifest| !manifest.segments.is_empty())
+        self.is_tiered()
+            || self.remote().keeps_tombstones()
+            || self.manifest().is_some_and(|manifest| !manifest.segments.is_empty())
     }
 
     /// The manifest, where this broker has read it since it leads. To be looked at after the start of the log on disk, which it
     /// then reaches.
     pub fn manifest(&self) -> Option<Arc<Manifest>> {
         let (epoch, manifest) = self.archived()?.manifest()?;
-        self.leadership.covers(epoch).then_some(manifest)
+        (self.leadership.covers(epoch) && !self.remote().has_discarded(&manifest)).then_some(manifest)
     }
 
     /// The first offset of the partition, whose log on disk begins at `local_start`; none where only a manifest would tell.
     pub(super) fn log_start_with(&self, local_start: i64) -> Option<i64> {
-        let Some(archived) = self.archived() else { return Some(local_start) };
         // Before the manifest, which takes its place.
-        let wanted = archived.wanted_start();
+        let wanted = self.archived().map_or(0, |archived| archived.wanted_start());
         match self.manifest() {
-            Some(manifest) if manifest.segments.is_empty() => Some(local_start.max(manifest.start)),
+            Some(manifest) if manifest.segments.is_empty() => {
+                Some(local_start.max(manifest.start).max(wanted))
+            }
             Some(manifest) => Some(wanted.max(manifest.start)),
-            None => (local_start == 0 || !self.is_tiered()).then_some(local_start),
+            None if local_start > 0 && (self.is_tiered() || self.may_have_remote_records()) => None,
+            None => Some(local_start),
         }
     }
 
@@ -131,8 +123,10 @@ impl Partition {
         match self.manifest() {
             Some(manifest) if !manifest.segments.is_empty() => manifest.start,
             // Where none is written yet, an earlier leader may still write one.
-            Some(manifest) if self.is_tiered() && manifest.sequence > 0 => manifest.start,
-            _ if self.is_tiered() => 0,
+            Some(manifest) if (self.is_tiered() || self.remote().is_present()) && manifest.sequence > 0 => {
+                manifest.start
+            }
+            _ if self.is_tiered() || self.may_have_remote_records() => 0,
             _ => i64::MAX,
         }
     }
@@ -182,7 +176,8 @@ impl LocalLog for Partition {
         let drop = |log: &mut Log| {
             // A mirror compares its last batch on disk with the source's.
             let most = self.high_watermark() - i64::from(self.is_mirrored());
-            Partition::leads_in(self, leader_epoch).then(|| log.delete_records(offset.min(most).max(0)))
+            Partition::leads_in(self, leader_epoch)
+                .then(|| log.delete_records(offset.min(most).max(0)).inspect(|_| log_start::save(log)))
         };
         match self.with_log(drop).flatten() {
             Some(Ok(_)) => self.exchanges.each(FollowerSlot::queue),
@@ -217,5 +212,21 @@ impl LocalLog for Partition {
         if self.is_held() && self.with_log(release) == Some(true) {
             self.announce_change();
         }
+    }
+
+    fn is_held(&self) -> bool {
+        Partition::is_held(self)
+    }
+
+    fn is_mirrored(&self) -> bool {
+        Partition::is_mirrored(self)
+    }
+
+    fn remote(&self) -> RemoteTracker {
+        Partition::remote(self)
+    }
+
+    fn propose_remote(&self, leader_epoch: i32, data: RemoteData) {
+        self.update_remote(|tracker| tracker.propose(leader_epoch, data));
     }
 }

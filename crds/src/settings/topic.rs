@@ -204,7 +204,8 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "remote.log.delete.on.disable",
         SettingType::Bool,
         "false",
-        "Delete what the bucket has of the topic when remote.storage.enable is switched off, which is refused otherwise.",
+        "Delete what the bucket has of the topic when remote.storage.enable is switched off, which is refused otherwise. \
+         A compacted topic keeps its records in the bucket.",
     ),
     setting("remote.storage.enable", SettingType::Bool, "false", "Keep closed segments in the cluster's bucket.")
         .from(&[same("log.remote.storage.enable")]),

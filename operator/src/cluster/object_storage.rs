@@ -94,7 +94,8 @@ pub fn mark_pods(
 
 /// The condition, from what brokers say in their Leases: `Ready`, or `Reason: message`.
 pub fn condition(cluster: &KafkaCluster, said: &BTreeMap<i32, String>) -> Option<Condition> {
-    let url = &cluster.spec.object_storage.as_ref()?.url;
+    // Without spec.objectStorage there is a condition only while a broker reports that it needs a bucket.
+    let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);
     let brokers = cluster.spec.broker_ids();
     let mut troubled = said.iter().filter(|(id, text)| brokers.contains(id) && *text != READY);
     let (value, reason, message) = if let Some((id, text)) = troubled.next() {
@@ -112,8 +113,9 @@ pub fn condition(cluster: &KafkaCluster, said: &BTreeMap<i32, String>) -> Option
             format!("broker {id}{others}: {}", message.chars().take(MAX_MESSAGE).collect::<String>()),
         )
     } else if brokers.iter().any(|id| said.contains_key(id)) {
-        ("True", READY, format!("brokers write to {url}"))
+        ("True", READY, format!("brokers write to {}", url()?))
     } else {
+        url()?;
         (
             "Unknown",
             "Waiting",

@@ -110,6 +110,8 @@ pub fn states() -> Vec<Vec<u8>> {
         "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-1,1.11d09ac2-0 elr=",
         "replicas=2 leader=none leaderEpoch=0 partitionEpoch=0 isr= elr=2.00000001-4",
         "67e55044-10b1-426f-9247-bb680e5fe0c8/12",
+        "version=1 data=present since=120",
+        "version=2 data=discarded leaderEpoch=7",
     ]
     .map(|text| text.as_bytes().to_vec())
     .to_vec()

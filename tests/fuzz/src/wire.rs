@@ -219,6 +219,9 @@ pub fn partition_state(input: &[u8]) {
     if let Ok(key) = text.parse::<PartitionKey>() {
         assert_eq!(key.to_string(), text, "a key is written otherwise");
     }
+    if let Ok(state) = text.parse::<milena_crds::partition::RemoteState>() {
+        assert_eq!(state.to_string(), text, "a remote state does not round-trip");
+    }
     if let Ok(state) = text.parse::<PartitionState>() {
         assert_eq!(state.to_string(), text, "a state is written otherwise");
         state.validate().expect("a state that cannot be was read");

@@ -112,9 +112,11 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
             // Its keeper knows of no origin.
             all.remove(&replica.key());
         }
-        // A topic that is tiered no more may still have records in the bucket, if its log on disk begins late.
-        let may_have_objects =
-            replica.reader().log_start_offset() > 0 || replica.config().tier.delete_on_disable;
+        // A topic that is no longer tiered may still have objects that wait for deletion, or that an earlier release wrote.
+        let may_have_objects = replica.remote().recorded().is_some()
+            || (replica.remote().is_unverified() && replica.config().log.cleanup_compact)
+            || replica.reader().log_start_offset() > 0
+            || replica.config().tier.delete_on_disable;
         if replica.is_tiered() || replica.is_held() || may_have_objects {
             all.entry(replica.key()).or_insert_with(|| Watched::new(replica, archived));
         }
@@ -156,7 +158,7 @@ impl Watched {
         if !Arc::ptr_eq(&std::mem::replace(&mut self.config, config.clone()), &config) {
             self.archived.wake_keeper();
         }
-        if !replica.is_tiered() {
+        if !replica.is_tiered() && !replica.remote().is_present() {
             return;
         }
         self.seal_idle_segment(broker, checks_retention);
@@ -269,7 +271,9 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
 async fn learn_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
     for wait in RETRY_WAITS.build() {
         match archived.producers_before(offset).await {
+            Ok(None) if replica.may_have_remote_records() => {}
             Ok(snapshot) => {
+                let snapshot = snapshot.unwrap_or_default();
                 block_in_place(|| {
                     replica.with_log(|log| log.add_earlier_producers(&snapshot, clock::now_ms()))
                 });

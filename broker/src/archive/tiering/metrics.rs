@@ -5,7 +5,9 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use super::archive;
+use milena_archive::tier::TierError;
+
+use super::{archive, state::describe_failure};
 use crate::node::Node;
 
 /// Of the partitions that this broker leads.
@@ -27,13 +29,28 @@ pub struct Status {
     pub failing: u64,
     /// The name and the error of one failing partition.
     pub trouble: Option<String>,
+    /// Number of partitions whose records in the bucket are unavailable.
+    pub unavailable: u64,
+    /// Message about one partition whose manifest is missing or outdated.
+    pub bad_manifest: Option<String>,
+    /// Name of one compacted topic that keeps its records in the bucket although its config asks to delete them.
+    pub kept_compacted: Option<String>,
 }
 
 /// How tiered storage stands.
 pub fn status(node: &Node) -> Status {
     let (mut status, count) = (Status::default(), |count: usize| u64::try_from(count).unwrap_or(u64::MAX));
     for replica in node.view().hosted.replicas().filter(|replica| replica.is_leader()) {
+        status.unavailable += u64::from(replica.remote_failure().is_some());
         let Some(archived) = replica.archived() else { continue };
+        if let Some(TierError::ManifestMissing(_) | TierError::ManifestOutdated { .. }) = archived.trouble() {
+            status.bad_manifest = status.bad_manifest.or_else(|| describe_failure(replica));
+        }
+        let config = replica.config();
+        let asks_to_delete = !config.tier.enabled && config.tier.delete_on_disable;
+        if asks_to_delete && config.log.cleanup_compact && replica.remote().is_present() {
+            status.kept_compacted.get_or_insert_with(|| replica.topic.to_string());
+        }
         let backlog = replica.backlog();
         status.lag_bytes += backlog.bytes;
         status.lag_segments += backlog.segments;
@@ -43,7 +60,9 @@ pub fn status(node: &Node) -> Status {
             status.segments += count(manifest.segments.len());
             status.retired += count(manifest.retired.len());
         }
-        if let Some(error) = archived.trouble().filter(|_| replica.is_tiered()) {
+        if let Some(error) =
+            archived.trouble().filter(|_| replica.is_tiered() || replica.may_have_remote_records())
+        {
             status.failing += 1;
             status.trouble.get_or_insert_with(|| format!("{}: {error}", replica.name()));
         }
@@ -53,7 +72,6 @@ pub fn status(node: &Node) -> Status {
 
 /// In the text format of Prometheus. Names follow those of Kafka's `BrokerTopicMetrics`.
 pub fn metrics_text(node: &Node) -> String {
-    let Some(archive) = archive(node) else { return String::new() };
     let (status, mut text) = (status(node), String::new());
     let mut show = |name: &str, help: &str, (kind, suffix): (&str, &str), value: u64| {
         let _ = writeln!(
@@ -61,6 +79,11 @@ pub fn metrics_text(node: &Node) -> String {
             "# HELP milena_{name} {help}.\n# TYPE milena_{name} {kind}\nmilena_{name}{suffix} {value}"
         );
     };
+    if archive(node).is_some() || status.unavailable > 0 {
+        let help = "Partitions led here whose records in the bucket are unavailable";
+        show("remote_unavailable_partitions", help, ("gauge", ""), status.unavailable);
+    }
+    let Some(archive) = archive(node) else { return text };
     for (name, help, value) in [
         (
             "remote_copy_lag_bytes",

@@ -22,6 +22,7 @@ fn led_by(leader: i32, alive: &[i32]) -> Arc<ClusterImage> {
     let topic = Topic {
         mirror: None,
         origin: None,
+        remote: Default::default(),
         id: key(0).topic_id,
         name: "a".into(),
         config: Default::default(),

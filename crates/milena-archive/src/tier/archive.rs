@@ -5,14 +5,14 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use uuid::Uuid;
 
 use super::{
@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     bucket::{Bucket, BucketError},
+    catalog::Claim,
     layout::{self, ObjectId, PartitionFolder},
     manifest::{BORROWED_EPOCH, Manifest, Place, Segment},
 };
@@ -101,6 +102,10 @@ pub struct Archive {
     pub(super) fetch_quota: Quota,
     pub(super) indexes: Slots<ObjectId, Index>,
     pub(super) chunks: Slots<(ObjectId, u64), CachedChunk>,
+    /// Whether the prefix is valid only while it holds the cluster's claim.
+    requires_claim: AtomicBool,
+    /// Signaled when a keeper proposes a remote state.
+    pub(super) proposals: Notify,
     /// What is counted.
     pub counters: Counters,
 }
@@ -129,9 +134,34 @@ impl Archive {
             fetch_quota: Quota::unlimited(),
             indexes: Slots::new(INDEXES.0, INDEXES.1),
             chunks: Slots::new(0, MOST_CHUNKS),
+            requires_claim: AtomicBool::new(false),
+            proposals: Notify::new(),
             counters: Counters::default(),
             limits,
         })
+    }
+
+    /// Makes keepers check for the cluster's claim before they conclude that a partition has no manifest.
+    pub fn require_claim(&self) {
+        self.requires_claim.store(true, Ordering::Relaxed);
+    }
+
+    /// Checks that the prefix is this cluster's, and that its objects are visible right now. A volume can be unmounted
+    /// between two of the periodic checks of the claim.
+    pub(super) async fn verify_prefix(&self) -> Result<(), TierError> {
+        self.bucket.pass_gate().await?;
+        if self.requires_claim.load(Ordering::Relaxed) && Claim::read(&self.bucket).await?.is_none() {
+            let url = self.bucket.location();
+            let reason =
+                format!("{url} has no cluster.json; check the endpoint, and that its volume is mounted");
+            return Err(BucketError::Unavailable(reason).into());
+        }
+        Ok(())
+    }
+
+    /// Waits until a keeper has proposed a remote state.
+    pub async fn until_proposal(&self) {
+        self.proposals.notified().await;
     }
 
     /// From now on so many bytes a second go to the bucket, and come from it for consumers.

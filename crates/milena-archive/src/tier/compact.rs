@@ -14,7 +14,8 @@ const PAUSE_AFTER_FAILURE_MS: i64 = 600_000;
 impl Keeper {
     /// Compacts, or merges small segments, where that is due; answers whether there may be more to do.
     pub(super) async fn rewrite(&mut self, policy: &Policy) -> Result<bool, TierError> {
-        if !policy.tier.copies() || !policy.all_read_bucket || policy.now_ms < self.clean_at_ms {
+        let may_tier = policy.tier.copies() && self.local.remote().allows_tiering(self.leader_epoch);
+        if !may_tier || !policy.all_read_bucket || policy.now_ms < self.clean_at_ms {
             return Ok(false);
         }
         let done = match policy.log.cleanup_compact {

@@ -21,6 +21,22 @@ pub enum TierError {
         "object {0} is missing from the bucket; only brokers may delete there, so look for a lifecycle rule"
     )]
     Missing(String),
+    /// The partition has, or may have, records in the bucket, but its manifest is not there.
+    #[error("manifest {0} is missing; check the bucket's URL and endpoint, and that its volume is mounted")]
+    ManifestMissing(String),
+    /// The manifest lacks records that have left the disks.
+    #[error(
+        "manifest {name} ends at offset {end}, but the local log starts at {local_start}; check whether the URL names an \
+         outdated copy of the bucket"
+    )]
+    ManifestOutdated {
+        /// URL of the manifest.
+        name: String,
+        /// Offset after its last record.
+        end: i64,
+        /// First offset on disk.
+        local_start: i64,
+    },
     /// An object is not what was written.
     #[error("object {name} is damaged: {reason}")]
     Damaged {

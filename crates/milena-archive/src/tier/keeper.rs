@@ -9,11 +9,12 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use milena_crds::partition::{RemoteData, RemoteState};
 use milena_storage::LogReader;
 use tracing::{debug, error, info, warn};
 
 use super::{
-    ArchivedLog, Policy, TierError, aside,
+    ArchivedLog, Policy, RemoteTracker, TierError, aside,
     plan::{self, DAY_MS, Lineage},
     upload::Writer,
 };
@@ -46,12 +47,20 @@ pub trait LocalLog: Send + Sync {
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool;
     /// Its log goes on from what the bucket has: it may take records.
     fn note_start_known(&self, leader_epoch: i32);
+    /// Returns whether the log is empty and waits to learn where it starts.
+    fn is_held(&self) -> bool;
+    /// Returns whether the log follows another cluster, which can move its start past the end of the manifest.
+    fn is_mirrored(&self) -> bool;
+    /// Returns a snapshot of the partition's remote state.
+    fn remote(&self) -> RemoteTracker;
+    /// Proposes a remote state, which takes effect once the control plane has recorded it.
+    fn propose_remote(&self, leader_epoch: i32, data: RemoteData);
 }
 
 /// Keeps one partition's objects, for one leader epoch.
 pub struct Keeper {
     pub(super) log: Arc<ArchivedLog>,
-    local: Arc<dyn LocalLog>,
+    pub(super) local: Arc<dyn LocalLog>,
     pub(super) leader_epoch: i32,
     held: Option<Held>,
     /// When leftovers are looked for next.
@@ -111,6 +120,7 @@ impl Keeper {
             taken.inspect_err(|_| self.held = None)?;
         }
         self.expire(policy).await?;
+        self.propose_remote_state(policy)?;
         self.drop_local(policy)?;
         let copied = self.copy_next(policy).await?;
         self.sweep(policy).await?;
@@ -126,7 +136,7 @@ impl Keeper {
 
     /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (rules 16 and 20).
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
-        let (found, version) = self.read_manifest().await?;
+        let (found, version) = self.read_manifest(policy).await?;
         if version.is_some() {
             // After the read, because a copy of this cluster takes the prefix before it writes a manifest (rule 22).
             let verified = self.log.archive.bucket.verify_owner().await;
@@ -137,8 +147,12 @@ impl Keeper {
         }
         let reader = self.local.reader();
         let (truncations, log) = (reader.truncations(), reader.log_start_offset()..reader.log_end_offset());
-        let lineage = plan::lineage(&found, log.clone(), &reader.epochs(), self.leader_epoch);
+        self.check_is_current(&found, log.start)?;
         let mut next = found.clone();
+        if self.local.remote().has_discarded(&found) {
+            next.clear(log.start, delete_at_ms(policy));
+        }
+        let lineage = plan::lineage(&next, log.clone(), &reader.epochs(), self.leader_epoch);
         if let Lineage::DiffersFrom(offset) = lineage {
             next.cut(offset, policy.now_ms.saturating_add(SET_ASIDE_MS));
             if next.segments != found.segments {
@@ -160,13 +174,16 @@ impl Keeper {
                 found.leader_epoch < self.leader_epoch
             };
         let manifest = Arc::new(found);
-        if lineage == Lineage::Same {
+        if lineage == Lineage::Same && next == *manifest {
             // A bucket that takes no writes still serves.
             self.log.show(self.leader_epoch, manifest.clone());
         }
         self.held = Some(Held { manifest, version, truncations });
         if must_write {
             self.publish(next).await?;
+        } else if !is_new {
+            // The manifest may describe other records if this is a copy of the data directory that owns the prefix.
+            self.log.archive.bucket.pass_gate().await?;
         }
         let manifest = self.manifest()?;
         if lineage == Lineage::Shorter {
@@ -193,13 +210,63 @@ impl Keeper {
         }
     }
 
-    /// The manifest in the bucket; where there is none, what the partition begins with.
-    async fn read_manifest(&self) -> Result<(Manifest, Option<Version>), TierError> {
+    /// Rejects a manifest that ends before the local log starts. No leader leaves such a gap (rule 18), so the manifest is an
+    /// old copy, and consumers would skip the records in between.
+    fn check_is_current(&self, manifest: &Manifest, local_start: i64) -> Result<(), TierError> {
+        let Some(RemoteState { data: RemoteData::Present { since }, .. }) = self.local.remote().recorded()
+        else {
+            return Ok(());
+        };
+        // Earlier releases and mirrors delete local records without updating the manifest first.
+        let may_have_gap = manifest.remote_version == 0 || self.local.is_mirrored();
+        let end = manifest.end();
+        if may_have_gap || manifest.segments.is_empty() || local_start <= end.max(since) {
+            return Ok(());
+        }
+        Err(TierError::ManifestOutdated { name: self.manifest_url(), end, local_start })
+    }
+
+    fn manifest_url(&self) -> String {
+        format!("{}/{}", self.log.archive.bucket.location(), self.log.folder.manifest())
+    }
+
+    /// Returns whether no remote state is recorded although reads or compaction depend on it.
+    fn must_verify(&self, policy: &Policy) -> bool {
+        self.local.remote().is_unverified()
+            && (self.local.reader().log_start_offset() > 0 || policy.log.cleanup_compact)
+    }
+
+    /// Checks that a partition for which no manifest was found really has none (rule 20).
+    async fn confirm_no_manifest(&self, policy: &Policy) -> Result<(), TierError> {
+        let (remote, local_start) = (self.local.remote(), self.local.reader().log_start_offset());
+        if remote.is_present() {
+            return Err(TierError::ManifestMissing(self.manifest_url()));
+        }
+        if !(self.must_verify(policy) || (remote.is_unverified() && self.local.is_held())) {
+            return Ok(());
+        }
+        // An earlier release may have tiered the partition, and only the bucket can tell.
+        let ArchivedLog { archive, folder, .. } = &*self.log;
+        archive.verify_prefix().await?;
+        let listed = archive.bucket.list(&folder.to_string()).await?;
+        let is_evidence = |name: &str| {
+            name == folder.manifest()
+                || folder.segment_of(name).is_some_and(|id| id.first_offset < local_start)
+        };
+        match listed.iter().any(|entry| is_evidence(&entry.name)) {
+            true => Err(TierError::ManifestMissing(self.manifest_url())),
+            false => Ok(()),
+        }
+    }
+
+    /// Reads the manifest. For a partition that has none, returns the manifest that it starts with.
+    async fn read_manifest(&self, policy: &Policy) -> Result<(Manifest, Option<Version>), TierError> {
         let ArchivedLog { archive, folder, origin, .. } = &*self.log;
         let _turn = archive.manifests.acquire().await;
         if let Some((manifest, version)) = Manifest::read(&archive.bucket, *folder).await? {
             return Ok((manifest, Some(version)));
         }
+        self.confirm_no_manifest(policy).await?;
         let reader = self.local.reader();
         if let Some(origin) = origin.get().filter(|_| reader.log_end_offset() == 0) {
             let place = Place { url: archive.add_origin(&origin.bucket), topic_id: origin.topic_id };
@@ -220,8 +287,15 @@ impl Keeper {
             return Err(TierError::Changed);
         }
         (next.leader_epoch, next.sequence) = (self.leader_epoch, held.manifest.sequence.wrapping_add(1));
+        let remote = self.local.remote();
+        if let Some(state) = remote.recorded().filter(|_| remote.is_present()) {
+            next.remote_version = state.version;
+        }
         let (archive, name) = (&self.log.archive, self.log.folder.manifest());
         let _turn = archive.manifests.acquire().await;
+        if held.version.is_none() {
+            archive.verify_prefix().await?;
+        }
         let version = match archive.bucket.put_if(&name, next.encode().into(), held.version.as_ref()).await {
             Err(BucketError::LostRace | BucketError::NotFound) => {
                 self.lost_races = self.lost_races.saturating_add(1);
@@ -252,9 +326,13 @@ impl Keeper {
         Ok(())
     }
 
-    /// Lets go of what clients have deleted, what retention no longer keeps, and all of a topic that is tiered no more.
+    /// Removes the records that clients have deleted, that retention no longer keeps, or that a user has given up.
     async fn expire(&mut self, policy: &Policy) -> Result<(), TierError> {
-        let (manifest, reader) = (self.manifest()?, self.local.reader());
+        let (reader, delete_at_ms) = (self.local.reader(), delete_at_ms(policy));
+        if self.local.remote().has_discarded(&*self.manifest()?) {
+            self.change(|next| next.clear(reader.log_start_offset(), delete_at_ms)).await?;
+        }
+        let manifest = self.manifest()?;
         let mut start = manifest.start;
         if !manifest.segments.is_empty() {
             let uncopied = aside(|| reader.bytes_from(manifest.end()));
@@ -263,24 +341,29 @@ impl Keeper {
                 aside(|| self.local.drop_below(self.leader_epoch, start));
             }
         }
-        // A new leader may not know yet that all of it is committed.
-        let (wanted, local_start) = (self.log.wanted_start(), reader.log_start_offset());
-        let start = start.max(wanted).min(local_start);
-        let delete_at_ms = delete_at_ms(policy);
-        if !policy.tier.enabled && manifest.segments.is_empty() {
+        let wanted = self.log.wanted_start();
+        let deleted_to = wanted.min(reader.log_end_offset());
+        // A new leader may not know yet that all expired records are committed.
+        let start = start.min(reader.log_start_offset()).max(deleted_to);
+        if !policy.tier.enabled && manifest.segments.is_empty() && !self.local.remote().is_present() {
             // Nothing is there, and nothing will come.
-        } else if !policy.tier.enabled && policy.tier.delete_on_disable {
+        } else if start > manifest.start {
+            let last_epoch = reader.epoch_at(start - 1);
             self.change(|next| {
-                next.cut(next.start, delete_at_ms);
-                next.raise_start(local_start, delete_at_ms);
+                next.raise_start(start, delete_at_ms);
+                // By this epoch the next leader recognizes a log that still has the deleted records.
+                if let Some(epoch) = last_epoch.filter(|_| next.segments.is_empty()) {
+                    next.epochs = vec![(epoch, start)];
+                }
             })
             .await?;
-        } else if start > manifest.start {
-            self.change(|next| next.raise_start(start, delete_at_ms)).await?;
         } else if wanted > 0 && self.held.as_ref().is_some_and(|held| held.version.is_none()) {
             // An earlier leader may still be about to write the first manifest, with what was deleted.
             self.publish(Manifest::clone(&manifest)).await?;
             self.log.show(self.leader_epoch, self.manifest()?);
+        }
+        if deleted_to > reader.log_start_offset() {
+            aside(|| self.local.drop_below(self.leader_epoch, deleted_to));
         }
         self.log.note_deleted(wanted);
         Ok(())
@@ -292,6 +375,7 @@ impl Keeper {
         if manifest.end() <= reader.log_start_offset() {
             return Ok(());
         }
+        let may_tier = self.local.remote().allows_tiering(self.leader_epoch);
         aside(|| {
             let expired_to_ms = match policy.tier.local_retention_ms {
                 ..0 => i64::MIN,
@@ -299,6 +383,7 @@ impl Keeper {
             };
             let sealed = reader.sealed_segments(reader.log_start_offset(), expired_to_ms)?;
             let start = plan::local_start(&manifest, &sealed, reader.active_segment().bytes, policy);
+            let start = if may_tier { start } else { manifest.start };
             if start > reader.log_start_offset() {
                 self.local.drop_below(self.leader_epoch, start);
             }
@@ -317,6 +402,9 @@ impl Keeper {
             (aside(|| reader.sealed_segments(from, i64::MIN))?, self.local.stable_end());
         let due = plan::next_to_copy(&waiting, active.bytes, stable_end, &policy.tier, policy.now_ms);
         let Some(due) = due else { return Ok(false) };
+        if !self.local.remote().allows_tiering(self.leader_epoch) {
+            return self.begin_tiering().await.map(|()| false);
+        }
         let (log, local, leader_epoch) = (self.log.clone(), self.local.clone(), self.leader_epoch);
         let mut upload = pin!(async {
             let began = tokio::time::Instant::now();
@@ -349,6 +437,39 @@ impl Keeper {
         self.change(|next| next.push(segment, &epochs)).await?;
         debug!(partition = %log.folder, segment = %segment.id, bytes = segment.bytes, "copied to the bucket");
         Ok(true)
+    }
+
+    /// Writes the first manifest and then proposes the remote state, so that a partition which is recorded as having a manifest
+    /// always has one. Nothing is uploaded before that, because replicas keep tombstones only from then on.
+    async fn begin_tiering(&mut self) -> Result<(), TierError> {
+        if self.held.as_ref().is_some_and(|held| held.version.is_none()) {
+            self.publish(Manifest::clone(&*self.manifest()?)).await?;
+            self.log.show(self.leader_epoch, self.manifest()?);
+        }
+        // The volume may have been unmounted while the manifest was written.
+        self.log.archive.verify_prefix().await?;
+        self.propose(RemoteData::Present { since: self.local.reader().log_end_offset() });
+        Ok(())
+    }
+
+    /// Proposes the remote state that matches the manifest, if another one is recorded.
+    fn propose_remote_state(&self, policy: &Policy) -> Result<(), TierError> {
+        let (manifest, remote, reader) = (self.manifest()?, self.local.remote(), self.local.reader());
+        if manifest.segments.is_empty() {
+            let has_ended = remote.is_present() && !policy.tier.copies();
+            if has_ended || self.must_verify(policy) {
+                self.propose(RemoteData::Absent);
+            }
+        } else if !remote.is_present() && !remote.has_discarded(&manifest) {
+            // The segments come from an earlier release or from the cluster that this one was restored from.
+            self.propose(RemoteData::Present { since: reader.log_end_offset() });
+        }
+        Ok(())
+    }
+
+    fn propose(&self, data: RemoteData) {
+        self.local.propose_remote(self.leader_epoch, data);
+        self.log.archive.proposals.notify_one();
     }
 
     /// Retires objects that crashes and lost races have left: at first, once more when uploads of earlier leaders have ended, and

@@ -91,6 +91,7 @@ impl ArchivedLog {
     pub fn forget(&self) {
         *self.shown.write() = None;
         *self.trouble.lock() = None;
+        self.wanted_start.store(0, Ordering::Release);
     }
 
     /// Clients have deleted the records below this offset.
@@ -98,7 +99,7 @@ impl ArchivedLog {
         self.wanted_start.load(Ordering::Acquire)
     }
 
-    /// A client deletes the records below `offset`, which the log on disk does not have any more.
+    /// A client deletes the records below `offset`, which the keeper removes from the manifest and then from the disks.
     pub fn delete_records(&self, offset: i64) {
         self.wanted_start.fetch_max(offset, Ordering::AcqRel);
         self.wake_keeper();
@@ -128,20 +129,23 @@ impl ArchivedLog {
         *self.trouble.lock() = error.cloned().map(Box::new);
     }
 
-    /// A snapshot that knows the producers which wrote below `offset`; empty where the bucket has none.
+    /// A snapshot that knows the producers which wrote below `offset`; empty if the manifest has no segments, and None if
+    /// there is no manifest.
     ///
     /// # Errors
     /// The bucket does not answer.
-    pub async fn producers_before(&self, offset: i64) -> Result<Bytes, TierError> {
+    pub async fn producers_before(&self, offset: i64) -> Result<Option<Bytes>, TierError> {
         let _turn = self.archive.manifests.acquire().await;
         let Some((manifest, _)) = Manifest::read(&self.archive.bucket, self.folder).await? else {
-            return Ok(Bytes::new());
+            return Ok(None);
         };
         match manifest.segments_from(offset.saturating_sub(1)).first().or(manifest.segments.last()) {
-            Some(segment) => {
-                self.archive.read_producers(&self.archive.object(self.folder, &manifest, segment)?).await
-            }
-            None => Ok(Bytes::new()),
+            Some(segment) => self
+                .archive
+                .read_producers(&self.archive.object(self.folder, &manifest, segment)?)
+                .await
+                .map(Some),
+            None => Ok(Some(Bytes::new())),
         }
     }
 }

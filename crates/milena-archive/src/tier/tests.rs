@@ -3,5 +3,6 @@
 #![allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, clippy::cast_sign_loss)]
 
 mod cases;
+mod mistakes;
 mod node;
 mod simulation;

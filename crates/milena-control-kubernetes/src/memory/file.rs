@@ -121,6 +121,9 @@ pub enum Record {
         replicas: i32,
         /// By partition number.
         partitions: Vec<Option<String>>,
+        /// Remote states by partition number.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        remote: BTreeMap<i32, String>,
         /// The KafkaMirror that it belongs to.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         mirror: Option<String>,
@@ -349,6 +352,7 @@ impl Record {
             name: topic.name.to_string(),
             config: topic.config.clone(),
             replicas: topic.replicas.unwrap_or_default(),
+            remote: topic.remote.iter().map(|(index, state)| (*index, state.to_string())).collect(),
             mirror: topic.mirror.as_deref().map(str::to_owned),
             origin: topic.origin.as_ref().map(Origin::text),
             partitions: topic
@@ -378,12 +382,13 @@ impl Record {
 
     /// The topic of a record about one.
     pub fn topic(&self) -> Option<Topic> {
-        let Record::Topic { id, name, config, replicas, partitions, mirror, origin } = self else {
+        let Record::Topic { id, name, config, replicas, partitions, remote, mirror, origin } = self else {
             return None;
         };
         let most = usize::try_from(MAX_PARTITIONS).unwrap_or(usize::MAX);
         let state = |text: &Option<String>| text.as_deref().and_then(|text| text.parse().ok());
         Some(Topic {
+            remote: remote.iter().filter_map(|(index, text)| Some((*index, text.parse().ok()?))).collect(),
             mirror: mirror.as_deref().map(Arc::from),
             origin: origin.as_deref().and_then(Origin::read),
             id: *id,

@@ -9,7 +9,7 @@ use milena_crds::{
     deleted::DeletedTopic,
     mirror::MirrorPlans,
     names,
-    partition::{Offline, PartitionKey, PartitionState},
+    partition::{Offline, PartitionKey, PartitionState, RemoteState},
     settings::{Config, usual},
 };
 use milena_internal::{Endpoint, PublicKey};
@@ -163,6 +163,8 @@ pub struct Topic {
     pub replicas: Option<i32>,
     /// By partition number; none where the state is not known (yet).
     pub partitions: Vec<Option<PartitionState>>,
+    /// Whether each partition has records in the bucket, by partition number. Partitions may have no entry.
+    pub remote: BTreeMap<i32, RemoteState>,
     /// The KafkaMirror that it belongs to, before the cut and after it.
     pub mirror: Option<Arc<str>>,
     /// The topic that it follows at that mirror's source.
@@ -301,6 +303,7 @@ mod tests {
                 partitions,
                 mirror: None,
                 origin: None,
+                remote: Default::default(),
             }));
         }
         image

@@ -19,7 +19,7 @@ use milena_crds::{
     credentials::UserCredentials,
     elections::Wish,
     names,
-    partition::{Offline, PartitionKey},
+    partition::{Offline, PartitionKey, RemoteChange},
     settings::{Config, usual},
     user::SharedQuotas,
 };
@@ -301,6 +301,12 @@ impl Store {
             return vec![Outcome::Unknown; changes.len()];
         }
         done.into_iter().map(|done| if done { Outcome::Succeeded } else { Outcome::Conflict }).collect()
+    }
+
+    /// Applies leaders' changes of remote states.
+    pub fn change_remote(&mut self, changes: &[RemoteChange]) -> Result<(), FileError> {
+        let writes = self.controller.change_remote(changes);
+        self.write_partitions(writes)
     }
 
     /// Decides on elections and moves.

@@ -30,7 +30,13 @@ impl Partition {
         limits: ReadLimits,
         from_disk: impl Fn(FetchFrom) -> Result<Fetched, PartitionError>,
     ) -> Result<Fetched, PartitionError> {
-        let Some(archived) = self.archived() else { return from_disk(from) };
+        let Some(archived) = self.archived() else {
+            // A broker that was started without its bucket lets the consumer wait, as during an outage.
+            if from.offset < self.reader().log_start_offset() && self.may_have_remote_records() {
+                return Ok(Fetched { is_from_bucket: true, ..self.check_fetch(from)? });
+            }
+            return from_disk(from);
+        };
         loop {
             let local_start = self.reader().log_start_offset();
             if from.offset >= local_start {
@@ -134,6 +140,9 @@ impl Partition {
     /// As [`Partition::earliest_offset`].
     pub fn latest_tiered_offset(&self) -> Result<FoundOffset, PartitionError> {
         self.starts()?;
+        if self.may_have_remote_records() && self.manifest().is_none() {
+            return Err(self.manifest_unknown());
+        }
         let last = self.manifest().and_then(|manifest| manifest.segments.last().map(|last| last.end - 1));
         Ok(last.map_or(FoundOffset::NONE, |last| self.found_at(last)))
     }
@@ -156,6 +165,14 @@ impl Partition {
         manifest.epoch_end(epoch).filter(|(_, end)| *end <= self.reader().log_start_offset())
     }
 
+    /// Makes the client retry if a search on disk found a deleted record that the keeper has not removed from there yet.
+    fn unless_deleted(&self, found: FoundOffset, start: i64) -> Result<FoundOffset, PartitionError> {
+        if (0..start).contains(&found.offset) {
+            return Err(self.error(ResponseError::OffsetNotAvailable, "records are being deleted"));
+        }
+        Ok(found)
+    }
+
     /// As [`Partition::offset_for_time`], in the bucket first.
     ///
     /// # Errors
@@ -171,7 +188,7 @@ impl Partition {
             }
             let found = self.offset_for_time(reach, time_ms);
             if self.archived().is_none() || self.reader().log_start_offset() == local_start {
-                return found;
+                return self.unless_deleted(found?, start);
             }
         }
     }
@@ -185,6 +202,9 @@ impl Partition {
         let on_disk = self.max_timestamp_offset(reach)?;
         let (start, local_start) = self.starts()?;
         let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) else { return Ok(on_disk) };
+        if start > local_start {
+            return self.unless_deleted(on_disk, start);
+        }
         let found = archived.newest_record(&manifest, start..local_start, on_disk.timestamp.max(0)).await;
         match found.map_err(|error| self.tier_error(&error))? {
             Some(found) => self.readable(reach, self.tells_latest(reach)?, Some(found)),

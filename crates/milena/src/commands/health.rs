@@ -98,6 +98,7 @@ fn table(ailing: &[Ailing]) -> Table {
         let state = match ailing.condition {
             Condition::Offline => Cell::styled("offline", Style::Bad),
             Condition::ReadOnly => Cell::styled("too few in sync to write", Style::Bad),
+            Condition::RemoteUnavailable => Cell::styled("tiered records unavailable", Style::Bad),
             Condition::UnderReplicated => Cell::styled("under-replicated", Style::Warn),
         };
         table.row([

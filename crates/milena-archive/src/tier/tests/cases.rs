@@ -162,7 +162,7 @@ async fn a_new_replica_learns_the_producers_of_before_its_start() {
     settle(&mut keeper, &policy()).await;
 
     let new = Node::new(&bucket, &policy().log);
-    let snapshot = new.archived.producers_before(1).await.unwrap();
+    let snapshot = new.archived.producers_before(1).await.unwrap().unwrap();
     let mut log = new.log.lock();
     log.truncate_fully_and_start_at(1, 0).unwrap();
     log.add_earlier_producers(&snapshot, 0);
@@ -291,20 +291,40 @@ async fn a_manifest_that_cannot_be_read_is_never_replaced() {
 }
 
 #[tokio::test]
-async fn objects_stay_for_a_week_after_their_manifest_is_lost_under_its_leader() {
+async fn a_missing_or_outdated_manifest_stops_the_leader_until_it_is_back() {
+    let bucket = Bucket::in_memory();
+    let (node, mut keeper) = filled(&bucket, 0, 1);
+    settle(&mut keeper, &policy()).await;
+    let outdated = bucket.get(&FOLDER.manifest()).await.unwrap().0;
+    fill(&node, 1);
+    settle(&mut keeper, &policy()).await;
+    let current = bucket.get(&FOLDER.manifest()).await.unwrap().0;
+    fill(&node, 1);
+
+    bucket.delete(&FOLDER.manifest()).await.unwrap();
+    let mut keeper = node.lead(1);
+    assert!(matches!(keeper.run_round(&policy()).await, Err(TierError::ManifestMissing(_))));
+    bucket.put(&FOLDER.manifest(), outdated).await.unwrap();
+    assert!(matches!(keeper.run_round(&policy()).await, Err(TierError::ManifestOutdated { .. })));
+    assert_eq!((node.manifest(), node.reader().log_start_offset()), (None, 4));
+
+    bucket.put(&FOLDER.manifest(), current).await.unwrap();
+    settle(&mut keeper, &policy()).await;
+    assert_eq!(offsets(&node).await, [0, 1, 2, 3, 4, 5]);
+}
+
+#[tokio::test]
+async fn nothing_is_uploaded_before_the_remote_state_is_recorded() {
     let bucket = Bucket::in_memory();
     let (node, mut keeper) = filled(&bucket, 0, 2);
-    let mut policy = crate::tier::Policy { delete_delay_ms: 500, ..policy() };
-    settle(&mut keeper, &policy).await;
-    bucket.delete(&FOLDER.manifest()).await.unwrap();
-    let lost = names(&bucket).await;
-    fill(&node, 4);
-    for (days, left) in [(0, 2), (1, 2), (2, 2), (8, 0)] {
-        policy.now_ms = 1_000 + days * plan::DAY_MS;
-        settle(&mut keeper, &policy).await;
-        let there = names(&bucket).await;
-        assert_eq!(lost.iter().filter(|name| there.contains(name)).count(), left, "after {days} days");
-    }
+    node.records_at_once.store(false, SeqCst);
+    settle(&mut keeper, &policy()).await;
+    assert_eq!((names(&bucket).await, node.reader().log_start_offset()), (vec![FOLDER.manifest()], 0));
+
+    let proposed = node.remote().to_record(0, None);
+    node.remote.lock().observe(proposed);
+    settle(&mut keeper, &policy()).await;
+    assert_eq!(node.reader().log_start_offset(), 4);
 }
 
 #[test]

@@ -2,10 +2,11 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicI32, AtomicI64, Ordering::SeqCst},
+    atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering::SeqCst},
 };
 
 use bytes::Bytes;
+use milena_crds::partition::RemoteData;
 use milena_records::{Batch, BatchBuilder, Batches};
 use milena_storage::{CleanerLimits, Log, LogConfig, LogReader, Origin, TierConfig};
 use parking_lot::Mutex;
@@ -15,7 +16,7 @@ use crate::{
     bucket::Bucket,
     layout::PartitionFolder,
     manifest::Manifest,
-    tier::{Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, Policy, Wanted},
+    tier::{Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, Policy, RemoteTracker, Wanted},
 };
 
 pub const FOLDER: PartitionFolder = PartitionFolder { topic_id: Uuid::from_u128(33), partition: 0 };
@@ -69,6 +70,9 @@ pub struct Node {
     /// The leader epoch in which it believes to lead.
     pub epoch: AtomicI32,
     pub high_watermark: AtomicI64,
+    pub remote: Mutex<RemoteTracker>,
+    /// Whether a proposed remote state takes effect immediately, without a control plane.
+    pub records_at_once: AtomicBool,
     _dir: tempfile::TempDir,
 }
 
@@ -81,6 +85,8 @@ impl Node {
             archived: ArchivedLog::new(Archive::new(bucket.clone(), limits), FOLDER),
             epoch: AtomicI32::new(FOLLOWS),
             high_watermark: AtomicI64::new(0),
+            remote: Mutex::default(),
+            records_at_once: AtomicBool::new(true),
             _dir: dir,
         })
     }
@@ -104,6 +110,30 @@ impl Node {
         self.high_watermark.store(self.reader().log_end_offset(), SeqCst);
     }
 
+    /// Copies the leader's new records, and takes over its log start offset.
+    pub fn follow(&self, leader: &Node) {
+        let (source, mut log) = (leader.reader(), self.log.lock());
+        if log.log_end_offset() < source.log_start_offset() {
+            log.truncate_fully_and_start_at(source.log_start_offset(), 0).unwrap();
+        }
+        while log.log_end_offset() < source.log_end_offset() {
+            let read = source.read(log.log_end_offset(), 1 << 20, i64::MAX, true).unwrap();
+            assert!(!read.bytes.is_empty(), "no batch at offset {}", log.log_end_offset());
+            log.append_as_follower(&read.bytes, 0).unwrap();
+        }
+        log.delete_records(source.log_start_offset()).unwrap();
+        log.retention(0, 0).unwrap().remove().unwrap();
+        self.high_watermark.store(source.log_end_offset(), SeqCst);
+    }
+
+    /// Handles DeleteRecords as the leader.
+    pub fn delete_records(&self, offset: i64) {
+        if !self.remote().may_have_records(self.reader().log_start_offset()) {
+            self.log.lock().delete_records(offset).unwrap();
+        }
+        self.archived.delete_records(offset);
+    }
+
     pub fn roll(&self) {
         self.log.lock().roll(0).unwrap();
     }
@@ -116,7 +146,7 @@ impl Node {
     pub fn start(&self) -> i64 {
         let (manifest, local_start) = (self.manifest().unwrap(), self.reader().log_start_offset());
         match manifest.segments.is_empty() {
-            true => local_start.max(manifest.start),
+            true => local_start.max(manifest.start).max(self.archived.wanted_start()),
             false => manifest.start.max(self.archived.wanted_start()),
         }
     }
@@ -209,14 +239,36 @@ impl LocalLog for Node {
     }
 
     fn note_start_known(&self, _: i32) {}
+
+    fn is_held(&self) -> bool {
+        false
+    }
+
+    fn is_mirrored(&self) -> bool {
+        false
+    }
+
+    fn remote(&self) -> RemoteTracker {
+        *self.remote.lock()
+    }
+
+    fn propose_remote(&self, leader_epoch: i32, data: RemoteData) {
+        let mut remote = self.remote.lock();
+        remote.propose(leader_epoch, data);
+        if self.records_at_once.load(SeqCst) {
+            let state = remote.to_record(leader_epoch, None);
+            remote.observe(state);
+        }
+    }
 }
 
 /// Runs rounds until nothing is left to do.
 pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
     for _ in 0..1000 {
+        let before = keeper.local.remote();
         match keeper.run_round(policy).await {
-            Ok(false) => return,
-            Ok(true) | Err(crate::tier::TierError::Changed) => {}
+            Ok(false) if keeper.local.remote() == before => return,
+            Ok(_) | Err(crate::tier::TierError::Changed) => {}
             Err(error) => panic!("{error}"),
         }
     }

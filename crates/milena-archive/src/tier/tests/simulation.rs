@@ -119,20 +119,8 @@ impl World {
     fn replicate(&self) {
         let leader = self.leader();
         leader.commit();
-        let (source, followers) = (leader.reader(), self.brokers.iter().filter(|one| !one.is_cut_off));
-        for follower in followers.filter(|one| !Arc::ptr_eq(&one.node, &leader)) {
-            let mut log = follower.node.log.lock();
-            if log.log_end_offset() < source.log_start_offset() {
-                log.truncate_fully_and_start_at(source.log_start_offset(), 0).unwrap();
-            }
-            while log.log_end_offset() < source.log_end_offset() {
-                let read = source.read(log.log_end_offset(), 1 << 20, i64::MAX, true).unwrap();
-                log.append_as_follower(&read.bytes, 0).unwrap();
-            }
-            log.delete_records(source.log_start_offset()).unwrap();
-            log.retention(0, 0).unwrap().remove().unwrap();
-            follower.node.high_watermark.store(source.log_end_offset(), SeqCst);
-        }
+        let followers = self.brokers.iter().filter(|one| !one.is_cut_off && !Arc::ptr_eq(&one.node, &leader));
+        followers.for_each(|follower| follower.node.follow(&leader));
     }
 
     fn produce(&mut self) {
@@ -185,8 +173,7 @@ impl World {
         let leader = self.leader();
         if self.policy.log.cleanup_delete {
             let offset = self.random.random_range(self.deleted.0..=leader.stable_end().max(self.deleted.0));
-            leader.log.lock().delete_records(offset).unwrap();
-            leader.archived.delete_records(offset);
+            leader.delete_records(offset);
             self.deleted.0 = offset;
             self.replicate();
         }

@@ -1,0 +1,129 @@
+//! A replica's view of its partition's remote state, and the change that it has proposed as leader (rule 18). Pure.
+
+use milena_crds::partition::{RemoteData, RemoteState};
+use milena_storage::{LogConfig, TierConfig};
+
+use crate::manifest::Manifest;
+
+/// Tracks whether a partition has records in the bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RemoteTracker {
+    /// State recorded in the control plane.
+    recorded: Option<RemoteState>,
+    /// Change that is not recorded yet, with the leader epoch in which it was proposed.
+    proposed: Option<(i32, RemoteState)>,
+    /// Whether a release that records no remote state may have tiered the partition.
+    may_be_legacy: bool,
+}
+
+impl RemoteTracker {
+    /// Takes in the state that the control plane shows, and returns whether it changed.
+    pub fn observe(&mut self, shown: Option<RemoteState>) -> bool {
+        // A restored backup, or an operator of an earlier release, can take an entry back.
+        let is_outdated = self.is_present() && version(shown) < version(self.recorded);
+        if is_outdated || shown == self.recorded {
+            return false;
+        }
+        self.recorded = shown;
+        self.proposed = self.proposed.filter(|(_, proposed)| proposed.version > version(shown));
+        true
+    }
+
+    /// Notes that the partition may have been tiered without a recorded state.
+    pub fn suspect_legacy(&mut self) {
+        self.may_be_legacy = true;
+    }
+
+    /// Returns the recorded state.
+    pub fn recorded(&self) -> Option<RemoteState> {
+        self.recorded
+    }
+
+    /// Returns whether the partition is recorded as having a manifest.
+    pub fn is_present(&self) -> bool {
+        matches!(self.recorded, Some(RemoteState { data: RemoteData::Present { .. }, .. }))
+    }
+
+    /// Returns whether a user gave up the records in the bucket.
+    pub fn is_discarded(&self) -> bool {
+        matches!(self.recorded, Some(RemoteState { data: RemoteData::Discarded { .. }, .. }))
+    }
+
+    /// Returns whether no state is recorded and only the bucket can tell if it holds records.
+    pub fn is_unverified(&self) -> bool {
+        self.recorded.is_none() && self.may_be_legacy
+    }
+
+    /// Returns whether the bucket may hold records of a partition whose local log starts at `local_start`.
+    pub fn may_have_records(&self, local_start: i64) -> bool {
+        self.is_present() || (self.is_unverified() && local_start > 0)
+    }
+
+    /// Returns whether compaction on disk must keep tombstones, because the values that they delete may be in the bucket.
+    pub fn keeps_tombstones(&self) -> bool {
+        self.is_present() || self.is_unverified()
+    }
+
+    /// Returns whether the leader of that epoch may upload segments and delete their local copies. It may not while it has
+    /// proposed another state, because that state can be recorded at any time.
+    pub fn allows_tiering(&self, leader_epoch: i32) -> bool {
+        self.is_present() && self.proposal(leader_epoch).is_none()
+    }
+
+    /// Returns whether `manifest` names records that a user has given up.
+    pub fn has_discarded(&self, manifest: &Manifest) -> bool {
+        let Some(RemoteState { version, data: RemoteData::Discarded { leader_epoch } }) = self.recorded
+        else {
+            return false;
+        };
+        !manifest.segments.is_empty()
+            && manifest.leader_epoch <= leader_epoch
+            && manifest.remote_version < version
+    }
+
+    /// Proposes a change. It is ignored while an earlier proposal of the same leader epoch is pending.
+    pub fn propose(&mut self, leader_epoch: i32, data: RemoteData) {
+        if self.proposal(leader_epoch).is_none() {
+            let version = version(self.recorded).saturating_add(1);
+            self.proposed = Some((leader_epoch, RemoteState { version, data }));
+        }
+    }
+
+    /// Proposes the changes that need no access to the bucket. `is_held` says that the log is empty and waits for the manifest,
+    /// and `discards` is the result of [`discards_remote_data`].
+    pub fn propose_from_config(
+        &mut self,
+        leader_epoch: i32,
+        local_start: i64,
+        is_held: bool,
+        discards: bool,
+    ) {
+        if self.may_have_records(local_start) || is_held {
+            if discards {
+                self.propose(leader_epoch, RemoteData::Discarded { leader_epoch });
+            }
+        } else if self.recorded.is_none() && local_start > 0 {
+            // After a restart, the log would look like one that an earlier release has tiered.
+            self.propose(leader_epoch, RemoteData::Absent);
+        }
+    }
+
+    /// Returns the state that the leader of that epoch has to write to a control plane that shows `shown`.
+    pub fn to_record(&self, leader_epoch: i32, shown: Option<RemoteState>) -> Option<RemoteState> {
+        self.proposal(leader_epoch).or(self.recorded).filter(|state| state.version > version(shown))
+    }
+
+    fn proposal(&self, leader_epoch: i32) -> Option<RemoteState> {
+        self.proposed.filter(|(epoch, _)| *epoch == leader_epoch).map(|(_, state)| state)
+    }
+}
+
+/// Returns whether a topic's config gives up its records in the bucket. A compacted topic never does, because the bucket may
+/// hold the only copy of a key's current value.
+pub fn discards_remote_data(tier: &TierConfig, log: &LogConfig) -> bool {
+    !tier.enabled && tier.delete_on_disable && !log.cleanup_compact
+}
+
+fn version(state: Option<RemoteState>) -> u32 {
+    state.map_or(0, |state| state.version)
+}

@@ -1,0 +1,128 @@
+//! What a replica knows about its partition's records in the bucket (rules 18 and 20). This applies even if the broker was started
+//! without a bucket.
+
+use std::{
+    fs,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use milena_archive::tier::{RemoteTracker, TierError, discards_remote_data};
+use milena_crds::partition::{RemoteChange, RemoteState};
+use milena_storage::Log;
+use parking_lot::Mutex;
+
+use super::Partition;
+
+/// Marker file in the log's directory: the log was created empty for a partition that may have records in the bucket.
+pub(super) const HOLD_FILE: &str = "begins-in-bucket";
+
+/// The remote state of one replica.
+#[derive(Default)]
+pub(super) struct Remote {
+    tracker: Mutex<RemoteTracker>,
+    /// Whether the tracker is present or unverified, so that requests for other partitions need not lock it.
+    is_relevant: AtomicBool,
+    /// Whether the log is empty and serves nothing until the manifest or a leader tells where it starts (rule 20).
+    pub(super) is_held: AtomicBool,
+}
+
+impl Partition {
+    /// Sets the remote state of a replica that has just been opened. `may_be_legacy` says that a release which records no remote
+    /// state may have tiered the partition.
+    #[must_use]
+    pub fn with_remote_state(self, recorded: Option<RemoteState>, may_be_legacy: bool) -> Partition {
+        self.update_remote(|tracker| {
+            tracker.observe(recorded);
+            if may_be_legacy {
+                tracker.suspect_legacy();
+            }
+        });
+        if self.remote().is_present() && self.reader().log_end_offset() == 0 {
+            self.remote.is_held.store(true, Ordering::Release);
+        }
+        self
+    }
+
+    /// Returns a snapshot of the remote state.
+    pub fn remote(&self) -> RemoteTracker {
+        *self.remote.tracker.lock()
+    }
+
+    pub(super) fn update_remote<T>(&self, update: impl FnOnce(&mut RemoteTracker) -> T) -> T {
+        let mut tracker = self.remote.tracker.lock();
+        let result = update(&mut tracker);
+        self.remote.is_relevant.store(tracker.is_present() || tracker.is_unverified(), Ordering::Release);
+        result
+    }
+
+    /// Takes in the remote state that the control plane shows.
+    pub fn observe_remote_state(&self, shown: Option<RemoteState>) {
+        if !self.update_remote(|tracker| tracker.observe(shown)) {
+            return;
+        }
+        if self.remote().is_discarded() {
+            self.with_log(|log| self.release_hold(log));
+        }
+        if let Some(archived) = self.archived() {
+            archived.wake_keeper();
+        }
+        self.announce_change();
+    }
+
+    /// Returns whether the bucket may hold records of this partition, whatever the topic config says.
+    pub fn may_have_remote_records(&self) -> bool {
+        self.remote.is_relevant.load(Ordering::Acquire)
+            && self.remote().may_have_records(self.reader().log_start_offset())
+    }
+
+    /// Proposes the changes that need no access to the bucket, and returns what this leader has to write to a control plane
+    /// that shows `shown`.
+    pub fn next_remote_change(&self, shown: Option<RemoteState>) -> Option<RemoteChange> {
+        let (leader_epoch, config) = (self.state().leader_epoch, self.config.load());
+        if !self.leads_in(leader_epoch) {
+            return None;
+        }
+        let local_start = self.reader().log_start_offset();
+        let discards = discards_remote_data(&config.tier, &config.log);
+        let state = self.update_remote(|tracker| {
+            tracker.propose_from_config(leader_epoch, local_start, self.is_held(), discards);
+            tracker.to_record(leader_epoch, shown)
+        })?;
+        Some(RemoteChange { key: self.key(), leader_epoch, state })
+    }
+
+    /// Returns why this leader cannot use the partition's records in the bucket, or None if it can or there are none.
+    pub fn remote_failure(&self) -> Option<String> {
+        if !self.is_leader() || !(self.may_have_remote_records() || self.is_held()) {
+            return None;
+        }
+        let Some(archived) = self.archived() else {
+            return Some(
+                "the broker has no bucket; restore --object-storage (spec.objectStorage of the KafkaCluster)"
+                    .to_owned(),
+            );
+        };
+        match archived.trouble() {
+            // Another broker is about to take over.
+            Some(TierError::Fenced(_)) | None => {
+                self.awaits_manifest().then(|| "the leader has not read the manifest yet".to_owned())
+            }
+            Some(error) => Some(error.to_string()),
+        }
+    }
+
+    /// Returns whether the log is empty and waits to learn where it starts.
+    pub fn is_held(&self) -> bool {
+        self.remote.is_held.load(Ordering::Acquire)
+    }
+
+    /// Lets a held log serve, and returns whether it was held.
+    pub(super) fn release_hold(&self, log: &Log) -> bool {
+        if !self.is_held() {
+            return false;
+        }
+        // A leftover file only makes the next start read the manifest.
+        let _ = fs::remove_file(log.dir().join(HOLD_FILE));
+        self.remote.is_held.swap(false, Ordering::AcqRel)
+    }
+}

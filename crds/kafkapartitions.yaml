@@ -65,6 +65,12 @@ spec:
                   replicas, eligible leader replicas.
                 type: object
                 x-kubernetes-map-type: atomic
+              remote:
+                additionalProperties:
+                  type: string
+                description: Whether a partition has records in the bucket, by `<topic id>/<partition>`. Written by the partition's leader.
+                type: object
+                x-kubernetes-map-type: atomic
               restorable:
                 additionalProperties:
                   type: string

@@ -4,9 +4,11 @@ import glob
 import json
 import os
 import random
+import re
 import shutil
 import struct
 import subprocess
+import tarfile
 import threading
 import time
 import urllib.request
@@ -14,8 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from harness import tools, wait, wire
-from harness.broker import BINARY
+from harness import released, tools, wait, wire
+from harness.backups import milena
+from harness.broker import BINARY, Broker
 from harness.clients import BY_NAME
 from harness.driver import ClientError
 from harness.records import Record, numbered
@@ -126,6 +129,51 @@ class Cluster:
 
     def values(self):
         return [record.value for record in self.admin.read_all(self.topic)]
+
+    def unavailable(self):
+        """The causes for which `milena health` reports tiered records as unavailable."""
+        report = milena("-b", self.brokers.bootstrap, "health", "-o", "json", check=False).stdout
+        ailing = json.loads(report)["ailing"]
+        return " ".join(why for one in ailing if one["condition"] == "remote-unavailable" for why in one["reasons"])
+
+    def fetch_error(self, offset):
+        """The error code of Fetch 0."""
+        place = wire.string(self.topic) + struct.pack(">iiqi", 1, 0, offset, 1 << 20)
+        with self.leader() as leader:
+            response = leader.ask(FETCH, 0, struct.pack(">iiii", -1, 0, 0, 1) + place)
+        return struct.unpack_from(">h", response, response.index(self.topic.encode()) + len(self.topic) + 8)[0]
+
+    def restart_with(self, mistake):
+        """Restarts the brokers with a mistake that hides the bucket, and returns a function that undoes it."""
+        brokers, away = self.brokers, self.bucket.with_name("away")
+        right, at = list(brokers.arguments), brokers.arguments.index("--object-storage")
+        if brokers.process:
+            brokers.stop()
+        if mistake == "no URL":
+            del brokers.arguments[at : at + 2]
+        elif mistake == "wrong prefix":
+            brokers.arguments[at + 1] += "-typo"
+        elif mistake == "unmounted":
+            self.bucket.rename(away)
+            self.bucket.mkdir()
+        else:
+            shutil.copytree(self.bucket, away)
+            for manifest in files(self.bucket, "topics/*/*/manifest.json"):
+                manifest.unlink()
+        brokers.start()
+
+        def undo():
+            if away.exists():
+                shutil.copytree(away, self.bucket, dirs_exist_ok=True, ignore=self.ignore_existing)
+            else:
+                brokers.arguments = right
+                brokers.restart()
+
+        return undo
+
+    def ignore_existing(self, folder, names):
+        there = self.bucket / Path(folder).relative_to(self.bucket.with_name("away"))
+        return [name for name in names if (there / name).is_file()]
 
     def tier(self, records, **options):
         """Writes records, and waits until the bucket alone has them."""
@@ -286,6 +334,140 @@ def test_a_partition_goes_on_from_the_bucket_after_its_only_disk_is_lost(cluster
     two.order("start", 1)
     assert two.admin.produce(two.topic, [Record(b"new")]) == [[0, 5]]
     assert two.values() == [*old, b"new"]
+
+
+MISTAKES = {
+    "no URL": "--object-storage",
+    "wrong prefix": "bucket-typo",
+    "unmounted": "mounted",
+    "no manifest": "manifest.json is missing",
+}
+
+
+def check_consumers_wait(cluster, cause):
+    wait.until(lambda: cause in cluster.unavailable(), f"milena health to name {cause}")
+    assert cluster.ask_offset(EARLIEST)[0] == OFFSET_NOT_AVAILABLE
+    assert cluster.fetch_error(0) == 0, "OFFSET_OUT_OF_RANGE would make consumers skip the records"
+
+
+def set_default(cluster, value):
+    milena("-b", cluster.brokers.bootstrap, "settings", "set", "brokers", f"log.remote.storage.enable={value}")
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_tiered_records_are_unavailable_until_a_mistake_is_undone(cluster, mistake):
+    one = cluster()
+    set_default(one, "true")
+    one.admin.create(one.topic, local_retention_bytes=0, retention_ms=-1)
+    old = one.tier(numbered(5, "old"))
+    set_default(one, "false")
+    undo = one.restart_with(mistake)
+    one.admin.produce(one.topic, [Record(b"new")])
+    check_consumers_wait(one, MISTAKES[mistake])
+    assert not files(one.bucket.parent, "bucket-typo/cluster.json")
+
+    undo()
+    wait.until(lambda: not one.unavailable(), "the partition to recover")
+    assert one.values() == [*old, b"new"]
+
+
+@pytest.mark.parametrize("mistake", ["no URL", "unmounted"])
+def test_records_in_a_bucket_that_is_gone_can_be_given_up(cluster, mistake):
+    one = cluster()
+    one.create()
+    one.tier(numbered(5))
+    undo = one.restart_with(mistake)
+    one.admin.produce(one.topic, [Record(b"new")])
+    one.alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    one.until_offset(EARLIEST, 5)
+    assert (one.values(), one.unavailable()) == ([b"new"], "")
+    if mistake == "no URL":
+        undo()
+        wait.until(lambda: not one.objects(), "the objects to be deleted")
+        assert one.values() == [b"new"]
+
+
+def test_a_replica_with_an_empty_disk_waits_for_a_missing_manifest(cluster):
+    two = cluster(brokers=2)
+    two.create([[1]], unclean_leader_election_enable="true")
+    old = two.tier(numbered(5, "old"))
+    two.order("stop", 1)
+    shutil.rmtree(files(two.brokers.data_dir, "**/broker.1")[0])
+    [manifest] = files(two.bucket, "topics/*/*/manifest.json")
+    away = manifest.rename(two.bucket.with_name("away"))
+    two.order("start", 1)
+    wait.until(lambda: "manifest.json is missing" in two.unavailable(), "milena health to name the manifest")
+    assert two.ask_offset(LATEST)[0] != 0
+
+    away.rename(manifest)
+    assert two.admin.produce(two.topic, [Record(b"new")]) == [[0, 5]]
+    assert two.values() == [*old, b"new"]
+
+
+def test_a_compacted_topic_keeps_its_keys_and_tombstones_when_tiering_is_switched_off(cluster):
+    two = cluster(brokers=2)
+    set_default(two, "true")
+    config = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0", "segment.ms": "1"}
+    two.admin.call("create_topic", topic=two.topic, partitions=1, assignment=[[0, 1]], config=config)
+    two.tier([Record(b"value", b"kept"), Record(b"value", b"deleted")])
+    with pytest.raises(ClientError, match="compacted topic"):
+        two.alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    set_default(two, "false")
+    two.brokers.restart()
+    two.admin.produce(two.topic, [Record(None, b"deleted")])
+
+    def is_cleaned(value):
+        two.admin.produce(two.topic, [Record(b"filler", b"other")])
+        try:
+            return not any(value in path.read_bytes() for path in two.brokers.segments(two.topic))
+        except FileNotFoundError:
+            return False
+
+    # A tombstone survives the first cleaning in any case.
+    for value in (b"first", b"second", b"third"):
+        two.admin.produce(two.topic, [Record(value, b"other")])
+        wait.until(lambda value=value: is_cleaned(value), "both replicas to be compacted")
+    two.order("stop", 0)
+    wait.until(lambda: two.admin.partitions(two.topic)[0][0] == 1, "the next leader")
+    state = {record.key: record.value for record in two.admin.read_all(two.topic)}
+    assert (state[b"kept"], state.get(b"deleted")) == (b"value", None)
+
+
+def test_lookups_return_no_deleted_offsets_after_a_kill(cluster):
+    two = cluster(brokers=2)
+    two.create([[0, 1]], local_retention_bytes=-1)
+    two.admin.produce(two.topic, numbered(10))
+    two.until_offset(LATEST_TIERED, 9)
+    assert two.delete_records(7) == (7, 0)
+    two.brokers.restart(kill=True)
+    assert [two.offset(0), two.offset(EARLIEST)] == [7, 7]
+    two.order("stop", two.admin.partitions(two.topic)[0][0])
+    assert [two.offset(0), two.offset(EARLIEST)] == [7, 7]
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_partitions_that_the_previous_release_tiered_are_recognized(admin_of, tmp_path, mistake):
+    """The archive has a data directory and its bucket. Offsets 0 to 4 of `orders` are only in the bucket, and tiering was then
+    switched off. `plain` was never tiered, and retention has deleted its 5 records."""
+    with tarfile.open(released.ARCHIVES / "buckets" / "without-remote-state.tar.xz") as packed:
+        packed.extractall(tmp_path, filter="data")
+    data, url = tmp_path / "data", f"file://{tmp_path / 'bucket'}"
+    for noted in data.rglob("log-generation"):
+        noted.write_text(re.sub(r"(?m)^inode=.*\n", "", noted.read_text()))
+    (data / "object-storage").write_text(json.dumps([url, json.loads((data / "object-storage").read_text())[1]]))
+    arguments = ["--object-storage", url]
+    # The first start of this release already has the mistake.
+    brokers = Broker(config=QUICK, arguments=arguments, data_dir=data)
+    one = Cluster(brokers, admin_of(brokers), tmp_path / "bucket", None, "orders")
+    try:
+        undo = one.restart_with(mistake)
+        check_consumers_wait(one, MISTAKES[mistake])
+        undo()
+        wait.until(lambda: not one.unavailable(), "both partitions to recover")
+        assert one.values() == [b"%d" % number for number in range(5)]
+    finally:
+        one.admin.client.close(brokers.bootstrap)
+        brokers.close()
 
 
 @pytest.mark.long

@@ -327,7 +327,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   remote.log.delete.on.disable:
-                    description: 'Delete what the bucket has of the topic when remote.storage.enable is switched off, which is refused otherwise. Default: false.'
+                    description: 'Delete what the bucket has of the topic when remote.storage.enable is switched off, which is refused otherwise. A compacted topic keeps its records in the bucket. Default: false.'
                     enum:
                     - false
                     - 'false'

@@ -339,7 +339,7 @@ def test_a_partition_goes_on_from_the_bucket_after_its_only_disk_is_lost(cluster
 MISTAKES = {
     "no URL": "--object-storage",
     "wrong prefix": "bucket-typo",
-    "unmounted": "mounted",
+    "unmounted": "mount",
     "no manifest": "manifest.json is missing",
 }
 

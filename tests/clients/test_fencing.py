@@ -22,8 +22,7 @@ def start(start_broker, admin_of, tmp_path):
     def start(directory, *more):
         http = wait.free_ports()
         arguments = ["--object-storage", f"file://{tmp_path}/bucket", "--http-listen", f"127.0.0.1:{http}", *more]
-        # By size, because time-based retention pauses on a data directory that was last used long ago.
-        config = {**TIERED, "log.local.retention.bytes": 0, "milena.remote.delete.delay.ms": 0}
+        config = {**TIERED, "milena.remote.delete.delay.ms": 0}
         broker = start_broker(config=config, arguments=arguments, data_dir=tmp_path / directory)
         broker.admin, broker.metric = admin_of(broker), lambda name: metric(http, name)
         return broker

@@ -2,6 +2,7 @@
 
 pub mod coordinators;
 mod mirror;
+mod preflight;
 mod records;
 mod topics;
 mod way_back;
@@ -91,6 +92,8 @@ impl Mirrors {
 
         // Topics, settings and rights.
         topics::start(mirror, self.coordinators.peers(), &mut tasks);
+
+        preflight::start(mirror, &mut tasks);
 
         tasks
     }

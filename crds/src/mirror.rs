@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use patterns::Patterns;
 pub use plan::{ClientProperties, MirrorPlan, MirrorPlans, Phase};
 pub use record::{MIRRORS_KEY, MirrorRecord, MirrorRecords, plans_of};
-pub use report::{Lag, MirrorReport, PartReport, ReadyPartition, Trouble};
+pub use report::{Blocker, Lag, MirrorReport, PartReport, ReadyPartition, Trouble};
 
 use crate::ConfigValue;
 
@@ -112,6 +112,10 @@ pub struct KafkaMirrorSpec {
     /// Whether what is written here after the cut is written to the source, too, so that it can serve again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_source_in_step: bool,
+    /// Failed checks that do not block a cutover or a failback, by the names in the conditions: a config key, `group/NAME` or
+    /// `topic/NAME`. Patterns as for topics.
+    #[serde(default, skip_serializing_if = "Patterns::is_empty")]
+    pub skip_checks: Patterns,
 }
 
 /// How the source is reached.

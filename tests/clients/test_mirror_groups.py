@@ -1,18 +1,22 @@
 """Groups and transactions of a mirror: offsets that follow, requests that are passed on, the cut and the way back."""
 
 import contextlib
+import copy
 import signal
 import struct
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from conftest import Admin
-from harness import clients, mirror, streams, wait, wire
+from harness import clients, mirror, share_groups, streams, wait, wire
 from harness.broker import Broker
 from harness.clients import BY_NAME
 from harness.driver import RETRIABLE, ClientError
 from harness.records import Record, contents, numbered
+from harness.shares import ACCEPT, SETTINGS, Member, Queue
+from harness.source_proxy import SourceProxy
 from test_groups import gather, shares, spread
 from test_streams import INPUTS, await_outputs, nothing_missing_nothing_twice, send, written
 
@@ -20,7 +24,7 @@ pytestmark = pytest.mark.own_broker
 
 LIBRDKAFKA, JAVA = "confluent-kafka 2.16.1", "Java client 4.3"
 NEW_PROTOCOL = ", group.protocol=consumer"
-OFFSET_FETCH, JOIN_GROUP, HEARTBEAT, SYNC_GROUP, LIST_GROUPS, DELETE_GROUPS = 9, 11, 12, 14, 16, 42
+OFFSET_FETCH, JOIN_GROUP, HEARTBEAT, LEAVE_GROUP, SYNC_GROUP, LIST_GROUPS, DELETE_GROUPS = 9, 11, 12, 13, 14, 16, 42
 REBALANCE_IN_PROGRESS = 27
 SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 QUICK_HEARTBEATS = "group.consumer.min.heartbeat.interval.ms=500\ngroup.consumer.heartbeat.interval.ms=500\n"
@@ -119,6 +123,9 @@ class SlowMember:
 
     def heartbeat(self):
         return self._ask(HEARTBEAT, 1, self._names_itself())[0]
+
+    def leave(self):
+        assert self._ask(LEAVE_GROUP, 1, wire.string(self.id))[0] == 0
 
 
 def open_driver(client, server):
@@ -344,6 +351,106 @@ def test_offsets_go_back_to_the_source(source, name, without_source):
         here.apply({"milena.dev/cut-without-source": "false"}, serving="Source")
         here.serves("Source")
         assert there.committed(group, name) == 6
+
+
+def test_members_at_the_source_block_a_failback_that_would_replay_records(source, name):
+    there, group = Admin(source.bootstrap), f"{name}-g"
+    there.produce(there.create(name), numbered(6))
+    there.commit(group, name, 0, 3)
+    with mirroring(source, name, keepSourceInStep=True) as here:
+        here.cut()
+        Admin(here.bootstrap).commit(group, name, 0, 6)
+        member = SlowMember(source, group)
+        member.join()
+        member.sync()
+        here.set_serving("Source")
+        here.tells("'type': 'Ready'", "'reason': 'MembersAtSource'", f"group/{group}")
+        assert (here.status()["serving"], there.committed(group, name)) == ("Here", 3)
+        member.leave()
+        here.serves("Source")
+        assert there.committed(group, name) == 6
+
+
+def test_idle_groups_follow_a_source_that_does_not_list_them(start_broker, name):
+    source = start_broker(config=SMALL)
+    there, (named, seen) = Admin(source.bootstrap), (f"{name}-{group}" for group in ("named", "seen"))
+    there.produce(there.create(name), numbered(6))
+    there.commit(named, name, 0, 4)
+    member = SlowMember(source, seen)
+    member.join()
+    member.sync()
+
+    def hide_idle(response):
+        # The active group commits and becomes idle between two of the mirror's comparisons.
+        if is_leaving.is_set() and not has_left.is_set():
+            member.leave()
+            there.commit(seen, name, 0, 5)
+            has_left.set()
+            response["Groups"] = []
+        response["Groups"] = [one for one in response["Groups"] if one["GroupState"] != "Empty"]
+
+    is_leaving, has_left = threading.Event(), threading.Event()
+    with (
+        SourceProxy(source, ListGroups=hide_idle) as proxy,
+        mirror.Mirroring(proxy, config=SMALL, groups=[named, f"{name}-s*"]) as here,
+    ):
+        here.tells("IdleGroupsNotListed", named)
+        wait.until(lambda: is_listed(here, seen), "the active group")
+        is_leaving.set()
+        wait.until(has_left.is_set, "the group to become idle")
+        here.cut()
+        assert [Admin(here.bootstrap).committed(group, name) for group in (named, seen)] == [4, 5]
+
+
+def share_queue_at(server, queue):
+    """The same topic and share group on another cluster."""
+    other = copy.copy(queue)
+    other.bootstrap = server.bootstrap
+    return other
+
+
+@pytest.mark.parametrize("release", ["Milena", pytest.param(mirror.RELEASES[-1], marks=pytest.mark.long)])
+def test_a_share_group_keeps_its_backlog_through_cutover_and_failback(start_broker, name, release):
+    with contextlib.ExitStack() as stack:
+        config = {**SMALL, **SETTINGS}
+        is_milena = release == "Milena"
+        source = start_broker(config=config) if is_milena else stack.enter_context(mirror.ApacheKafka(release))
+        there = Queue(source.bootstrap, name, share_isolation_level="read_committed")
+        there.produce(*[1] * 10)
+        assert share_groups.ShareGroup(there).reset(**{name: {0: 2}})["ErrorCode"] == 0
+        here = stack.enter_context(mirror.Mirroring(source, config=config, keepSourceInStep=True))
+        here.tells("ShareGroupsNotProxied", name)
+        here.has(source, name)
+        assert share_groups.ShareGroup(there).reset(**{name: {0: 4}})["ErrorCode"] == 0
+        here.cut()
+        queue = share_queue_at(here, there)
+        asked = [{"ResourceType": 32, "ResourceName": name, "ConfigurationKeys": ["share.isolation.level"]}]
+        (described,) = queue.ask_any("DescribeConfigs", 4, Resources=asked)["Results"]
+        assert described["Configs"][0]["Value"] == "read_committed"
+        consumer = Member(queue)
+        assert consumer.fetch() == [(4, 9, 1)]
+        assert consumer.acknowledge((4, 6, ACCEPT)) == 0
+        here.set_serving("Source")
+        here.serves("Source")
+        assert there.start_offset() == 7
+
+
+def test_a_share_group_that_started_past_its_backlog_blocks_the_cutover(start_broker, name):
+    config = {**SMALL, **SETTINGS}
+    source = start_broker(config=config)
+    there = Queue(source.bootstrap, name)
+    there.produce(10)
+    assert share_groups.ShareGroup(there).reset(**{name: {0: 2}})["ErrorCode"] == 0
+    with mirror.Mirroring(source, config=config, groups=[]) as here:
+        here.has(source, name)
+        queue = share_queue_at(here, there)
+        group = share_groups.ShareGroup(queue)
+        assert group.reset(**{name: {0: 10}})["ErrorCode"] == 0
+        here.apply(groups=["*"], serving="Here")
+        here.tells("'type': 'Ready'", "'reason': 'ShareGroupSkipsRecords'", f"{name}-0: 2")
+        assert group.delete()["ErrorCode"] == 0
+        here.serves("Here")
+        assert queue.start_offset() == 2
 
 
 @pytest.mark.long

@@ -6,7 +6,7 @@
 //! | `link` | the way to the source's coordinators |
 //! | `members`, `streams`, `offsets`, `transactions` | requests that are passed on |
 //! | `follow` | the task of one mirror, phase by phase |
-//! | `follow_groups`, `follow_transactions`, `return_offsets` | what it compares with the source |
+//! | `follow_groups`, `follow_transactions`, `return_offsets`, `share_groups` | what it compares with the source |
 
 mod follow;
 mod follow_groups;
@@ -15,6 +15,7 @@ mod link;
 mod members;
 mod offsets;
 mod return_offsets;
+mod share_groups;
 mod streams;
 mod transactions;
 

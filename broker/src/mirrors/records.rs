@@ -11,6 +11,7 @@ mod relay;
 mod route;
 mod session;
 mod slot;
+mod tombstones;
 
 use std::{
     collections::HashMap,

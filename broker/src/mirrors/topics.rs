@@ -5,7 +5,7 @@ pub(super) mod ask;
 pub(super) mod follow;
 pub(super) mod logs;
 pub mod pass_on;
-mod rights;
+pub(super) mod rights;
 
 use std::{sync::Arc, time::Duration};
 

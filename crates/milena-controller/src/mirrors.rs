@@ -4,6 +4,7 @@
 //! that it answers by compare-and-swap. Only where that succeeds does the rest of the answer count.
 
 mod admission;
+mod blockers;
 mod missing;
 mod partitions;
 mod rounds;
@@ -155,6 +156,7 @@ impl Mirrors {
         let (mut record, refused) = admission::admit(mirror, scene, &step.records);
         let mut obstacle = refused;
         if let Some(record) = &mut record {
+            blockers::store_topic_blockers(record, scene);
             let progress = self.progress.entry(name.to_owned()).or_default();
             let outcome = Round { object, scene, record, progress, now, notes: &mut step.notes }.advance();
             step.switches.extend(outcome.switches);

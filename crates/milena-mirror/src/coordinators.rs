@@ -1,11 +1,13 @@
 //! Groups and transactional ids of a mirror: which cluster answers for them, and what is taken over from the source.
 
 mod offsets;
+mod share_offsets;
 
 use milena_coordinators::transactions::Producer;
 use milena_crds::mirror::Phase;
 
-pub use offsets::{Known, OffsetFollower, Place, Theirs, offsets_to_return};
+pub use offsets::{Known, OffsetFollower, Place, Theirs, is_source_behind, offsets_to_return};
+pub use share_offsets::{ShareComparison, ShareFollower, StartOffsets};
 
 /// What a broker does with a request of a mirror's group or transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,6 +8,7 @@ mod ready;
 mod rewrite;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 
 pub use compare::{OwnLog, is_stored};
 pub use cursor::{Answer, Cursor, Step, Taken};
@@ -15,3 +16,4 @@ pub use fault::{Fault, Faults};
 pub use lag::LagClock;
 pub use ready::{Ends, Fingerprint, Readiness, Sighting};
 pub use rewrite::rewrite;
+pub use tombstones::first_gap;

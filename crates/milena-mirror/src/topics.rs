@@ -7,6 +7,7 @@ pub mod rights;
 pub mod settings;
 #[cfg(test)]
 mod tests;
+mod vendors;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -127,12 +128,13 @@ pub enum Difference<'a> {
     Unsettled(&'a str),
 }
 
-/// Whether a mirror takes the topic of that name.
+/// Whether a mirror takes the topic of that name. A wildcard does not match a vendor's internal topic.
 #[must_use]
 pub fn is_taken_by(plan: &MirrorPlan, name: &str) -> bool {
     let is_kafkas =
         names::is_internal(name) || matches!(name, "__cluster_metadata" | "__remote_log_metadata");
-    !is_kafkas && plan.topics.matches(name)
+    let is_wanted = !vendors::is_vendor_topic(name) || plan.topics.literals().any(|literal| literal == name);
+    !is_kafkas && is_wanted && plan.topics.matches(name)
 }
 
 /// Whether this very KafkaMirror has made or claimed a topic. What an earlier one of its name mirrored may have been served

@@ -27,6 +27,27 @@ impl Patterns {
         is_taken && !left_out.any(|pattern| fits(pattern, name))
     }
 
+    /// Returns whether there are no patterns, in which case no name matches.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the names that are listed in full and not excluded.
+    pub fn literals(&self) -> impl Iterator<Item = &str> {
+        let is_literal = |pattern: &&str| !pattern.starts_with('!') && !pattern.contains('*');
+        let is_excluded = |name: &str| {
+            self.0.iter().filter_map(|pattern| pattern.strip_prefix('!')).any(|pattern| fits(pattern, name))
+        };
+        self.0.iter().map(String::as_str).filter(is_literal).filter(move |name| !is_excluded(name))
+    }
+
+    /// Returns whether names other than the [`Self::literals`] can match.
+    #[must_use]
+    pub fn has_wildcard(&self) -> bool {
+        !self.is_empty() && self.taking().iter().any(|pattern| pattern.contains('*'))
+    }
+
     /// A name that these patterns and the others both take, with `~` for any text.
     #[must_use]
     pub fn common_name(&self, other: &Self) -> Option<String> {
@@ -95,6 +116,21 @@ mod tests {
             ("a-* !a-1", "*x*", Some("a-~x~")),
         ] {
             assert_eq!(patterns(one).common_name(&patterns(other)).as_deref(), common, "{one} | {other}");
+        }
+    }
+
+    #[test]
+    fn literals_are_separated_from_wildcards() {
+        for (text, literals, has_wildcard) in [
+            ("a b !b", "a", false),
+            ("a b-* !c", "a", true),
+            ("!a", "", true),
+            (".*", "", true),
+            ("", "", false),
+        ] {
+            let patterns = Patterns(text.split_whitespace().map(str::to_owned).collect());
+            let found = patterns.literals().collect::<Vec<_>>().join(" ");
+            assert_eq!((found.as_str(), patterns.has_wildcard()), (literals, has_wildcard), "{text}");
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MirrorPlan, MirrorPlans, MissingRecords};
+use super::{Blocker, MirrorPlan, MirrorPlans, MissingRecords};
 
 /// The key of a cluster's records in its Secret of credentials. No user's key has a dot.
 pub const MIRRORS_KEY: &str = "mirrors.json";
@@ -23,6 +23,9 @@ pub struct MirrorRecord {
     /// What a cut without the source may have left there.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_be_missing: Vec<MissingRecords>,
+    /// Reported blockers that last until their topic is deleted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topic_blockers: Vec<Blocker>,
 }
 
 /// What brokers are told of these records.

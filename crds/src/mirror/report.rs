@@ -35,6 +35,9 @@ pub struct PartReport {
     pub lag: BTreeMap<String, Lag>,
     /// What people have to know.
     pub troubles: Vec<Trouble>,
+    /// Failed checks that block the next cutover or failback.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub blockers: Vec<Blocker>,
 }
 
 /// A partition that is ready, as long as its leader epoch lasts.
@@ -69,6 +72,29 @@ pub struct Trouble {
     pub stops_cut: bool,
 }
 
+/// A failed check. Unlike a [`Trouble`], it leaves the mirror Ready, and `spec.skipChecks` overrides it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Blocker {
+    /// Type of the condition that lists it, such as `PreflightFailed`.
+    pub reason: String,
+    /// Name that `spec.skipChecks` is matched against.
+    pub check: String,
+    /// The problem and its remedy.
+    pub message: String,
+    /// Id of a topic whose data failed the check. Such a blocker lasts until the topic is deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic_id: Option<Uuid>,
+}
+
+impl Blocker {
+    /// Creates a blocker that lasts as long as a broker reports it.
+    #[must_use]
+    pub fn new(reason: &str, check: &str, message: String) -> Self {
+        Self { reason: reason.to_owned(), check: check.to_owned(), message, topic_id: None }
+    }
+}
+
 impl Lag {
     /// Counts further partitions in.
     pub fn add(&mut self, other: Lag) {
@@ -85,6 +111,7 @@ impl PartReport {
         for (topic, lag) in &other.lag {
             self.lag.entry(topic.clone()).or_default().add(*lag);
         }
+        self.blockers.extend(other.blockers.iter().cloned());
         self.troubles.extend(other.troubles.iter().cloned());
         self.troubles.sort();
         self.troubles.dedup();

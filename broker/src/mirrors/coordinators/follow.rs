@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use milena_crds::mirror::{MirrorPlan, PartReport, ReadyPartition, Trouble};
+use milena_crds::mirror::{Blocker, MirrorPlan, PartReport, Phase, ReadyPartition, Trouble};
 use milena_mirror::coordinators::{OffsetFollower, Stage};
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use super::{Kind, Relay, link::Link};
+use super::{Kind, Relay, follow_groups::keep_first, link::Link, share_groups::ShareGroups};
 use crate::{
     coordinators::{OFFSETS_TOPIC, Orphans, TRANSACTIONS_TOPIC},
     mirrors::Mirror,
@@ -53,6 +53,9 @@ impl From<milena_admin::Error> for Unfinished {
 struct Follower {
     link: Arc<Link>,
     offsets: OffsetFollower,
+    shares: ShareGroups,
+    /// Groups whose offsets a failback could not write to the source.
+    failback_blockers: Vec<Blocker>,
     orphans: Orphans,
     /// Groups with members that are connected to the source.
     left_behind: Vec<String>,
@@ -71,6 +74,8 @@ pub fn follow(relay: Arc<Relay>, mirror: Arc<Mirror>) -> impl Future<Output = ()
     let mut follower = Follower {
         link: Link::new(relay, mirror),
         offsets: OffsetFollower::default(),
+        shares: ShareGroups::default(),
+        failback_blockers: Vec::new(),
         orphans: Orphans::default(),
         left_behind: Vec::new(),
         refusal: None,
@@ -128,7 +133,7 @@ impl Follower {
         let mut troubles = self.link.troubles();
         troubles.extend(self.refusal.iter().map(|refusal| Trouble {
             reason: "GroupsNotFollowing".to_owned(),
-            message: format!("the source refuses what groups and transactions need: {refusal}"),
+            message: format!("cannot mirror groups or transactions: {refusal}"),
             stops_cut: true,
         }));
         if !self.left_behind.is_empty() {
@@ -145,8 +150,18 @@ impl Follower {
                 stops_cut: false,
             });
         }
+        let blockers = if matches!(plan.phase, Phase::Here | Phase::Returning) {
+            self.failback_blockers.clone()
+        } else {
+            troubles.extend(self.shares.trouble());
+            self.shares.blockers()
+        };
         let (ready, waits_for) = (self.ready.clone().unwrap_or_default(), waits_for.into_iter().collect());
-        self.link.mirror.note(PART, plan, PartReport { ready, waits_for, troubles, ..PartReport::default() });
+        self.link.mirror.note(
+            PART,
+            plan,
+            PartReport { ready, waits_for, troubles, blockers, ..PartReport::default() },
+        );
     }
 
     fn is_survey_due(&mut self, interval: Duration) -> bool {
@@ -169,9 +184,11 @@ impl Follower {
     }
 
     async fn follow_source(&mut self) -> Result<(), Unfinished> {
+        self.failback_blockers.clear();
         self.ensure_topics().await?;
         let groups = self.link.locate_groups().await?;
-        let followed = self.link.follow_offsets(&groups, Some(&mut self.offsets)).await;
+        let mut followed = self.link.follow_offsets(&groups, Some(&mut self.offsets)).await;
+        keep_first(&mut followed, self.shares.follow(&self.link, &groups, false).await);
         if self.is_survey_due(SURVEY_INTERVAL) {
             self.left_behind = self.link.survey_members(&groups).await?;
             // A failure shows at the cut; until then only a cut without the source depends on it.
@@ -197,14 +214,17 @@ impl Follower {
             _ if plan.without_source && stage != Stage::Returning => {}
             Stage::Returning => {
                 link.end_own_transactions(self.began.elapsed() >= RETURN_GRACE)?;
-                self.left_behind = link.return_offsets().await?;
+                self.failback_blockers = link.return_offsets().await?;
             }
             Stage::Holding => {
                 let groups = async {
                     let groups = link.locate_groups().await?;
-                    let (followed, left_behind) =
-                        tokio::join!(link.follow_offsets(&groups, None), link.survey_members(&groups));
-                    followed.and(groups.complete).and(left_behind)
+                    let (followed, shares, left_behind) = tokio::join!(
+                        link.follow_offsets(&groups, None),
+                        self.shares.follow(&link, &groups, true),
+                        link.survey_members(&groups)
+                    );
+                    followed.and(shares).and(groups.complete).and(left_behind)
                 };
                 let (groups, transactions) = tokio::join!(groups, link.follow_transactional_ids(stage));
                 self.left_behind = groups?;
@@ -235,10 +255,20 @@ impl Follower {
         if plan.without_source {
             self.left_behind.clear();
             self.orphans.abort(coordinators, &plan.name).await;
-        } else if self.is_survey_due(LATE_SURVEY_INTERVAL) {
-            // The source may be switched off by now.
-            let surveyed = async { link.survey_members(&link.locate_groups().await?).await };
-            self.left_behind = surveyed.await.unwrap_or_default();
+        }
+        let interval = if plan.keep_source_in_step { SURVEY_INTERVAL } else { LATE_SURVEY_INTERVAL };
+        if !self.failback_blockers.is_empty() || !plan.without_source && self.is_survey_due(interval) {
+            let surveyed = async {
+                let groups = link.locate_groups().await?;
+                let occupied = link.survey_members(&groups).await?;
+                let blockers = match plan.keep_source_in_step {
+                    true => link.failback_blockers(&groups, &occupied).await?,
+                    false => Vec::new(),
+                };
+                Ok::<_, Unfinished>((occupied, blockers))
+            };
+            // The source may be switched off by now. A failback checks again.
+            (self.left_behind, self.failback_blockers) = surveyed.await.unwrap_or_default();
         }
         Ok(())
     }

@@ -16,14 +16,18 @@ use milena_protocol::messages::StreamsGroupDescribeRequest;
 use milena_replicas::clock::now_ms;
 
 use super::{
-    Kind,
+    Kind, NotPassed,
     follow::Unfinished,
     link::{Link, check},
     members::lacks_consumer_group,
     offsets::{Wanted, fetch},
+    share_groups::SourceShareGroup,
     text,
 };
-use crate::coordinators::{OFFSETS_TOPIC, coordinator_of, log_ends};
+use crate::{
+    coordinators::{OFFSETS_TOPIC, coordinator_of, log_ends},
+    mirrors::topics::ask::is_transient,
+};
 
 /// So many groups are asked about in one request, or at a time where the source needs one for each.
 const GROUPS_AT_A_TIME: usize = 200;
@@ -32,6 +36,8 @@ const GROUPS_AT_A_TIME: usize = 200;
 pub struct Groups {
     /// By their coordinator at the source.
     pub by_broker: BTreeMap<i32, Vec<Group>>,
+    /// The source's share groups, which have no committed offsets.
+    pub shares: BTreeMap<String, SourceShareGroup>,
     /// Whether none may be missing.
     pub complete: Result<(), Unfinished>,
 }
@@ -45,6 +51,8 @@ pub struct Group {
     pub has_undecided_offsets: bool,
     members: Vec<String>,
     is_empty_at_source: bool,
+    /// Whether a complete list of the source's groups lacks it.
+    is_unlisted: bool,
 }
 
 /// A member of a group at the source.
@@ -73,47 +81,91 @@ pub fn keep_first(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished
 }
 
 impl Link {
-    /// Finds the groups of both sides. That the source does not list one proves nothing, so its coordinator is asked.
+    /// Finds the groups of both sides. A source may omit idle groups from its list, so its coordinators are also asked for the
+    /// groups that exist here, that it listed earlier, and that `spec.groups` names in full.
     pub async fn locate_groups(&self) -> Result<Groups, Unfinished> {
-        if self.mirror.plan().groups.0.is_empty() {
+        let plan = self.mirror.plan();
+        let mut found = Groups { by_broker: BTreeMap::new(), shares: BTreeMap::new(), complete: Ok(()) };
+        if plan.groups.is_empty() {
             self.listed.lock().clear();
-            return Ok(Groups { by_broker: BTreeMap::new(), complete: Ok(()) });
+            return Ok(found);
         }
-        let image = self.image();
-        let (mut here, mut complete) = (self.groups_here(), Ok(()));
-        let mut by_broker = BTreeMap::<i32, Vec<Group>>::new();
-        let is_led_here = |id: &str| coordinator_of(&image, OFFSETS_TOPIC, id) == Some(self.relay.node.id);
-        let mut listed = BTreeMap::new();
+        let (image, mut here) = (self.image(), self.groups_here());
+        let is_ours = |id: &str| {
+            coordinator_of(&image, OFFSETS_TOPIC, id) == Some(self.relay.node.id)
+                && self.owns(&image, Kind::Group, id)
+        };
+        let (mut listed, mut is_list_complete) = (BTreeMap::new(), true);
         for (broker, answer) in
             self.mirror.source().await?.ask_all(&ListGroupsRequest::default(), i16::MAX).await?
         {
             let answer =
                 answer.and_then(|answer| check(answer.error_code, "the list of groups").map(|()| answer));
             let groups = answer.map(|answer| answer.groups).unwrap_or_else(|error| {
-                keep_first(&mut complete, Err(error.into()));
+                is_list_complete = false;
+                // Literal names need no list.
+                if plan.groups.has_wildcard() || is_transient(&error) {
+                    keep_first(&mut found.complete, Err(error.into()));
+                }
                 Vec::new()
             });
             for theirs in groups {
-                let id = theirs.group_id.to_string();
-                // Share groups have no committed offsets.
-                let is_wanted = !theirs.group_type.eq_ignore_ascii_case("share") && !listed.contains_key(&id);
-                if is_wanted && is_led_here(&id) && self.owns(&image, Kind::Group, &id) {
-                    let mut group = here.remove(&id).unwrap_or_default();
-                    (group.id, group.is_empty_at_source) =
-                        (id.clone(), *theirs.group_state == *State::Empty.name());
-                    by_broker.entry(broker).or_default().push(group);
-                    listed.insert(id, theirs);
+                let (id, is_empty) =
+                    (theirs.group_id.to_string(), *theirs.group_state == *State::Empty.name());
+                if !is_ours(&id) || listed.contains_key(&id) {
+                    continue;
                 }
+                if theirs.group_type.eq_ignore_ascii_case("share") {
+                    found.shares.insert(id, SourceShareGroup { broker, has_members: !is_empty });
+                    continue;
+                }
+                let mut group = here.remove(&id).unwrap_or_default();
+                (group.id, group.is_empty_at_source) = (id.clone(), is_empty);
+                found.by_broker.entry(broker).or_default().push(group);
+                listed.insert(id, theirs);
             }
         }
-        *self.listed.lock() = listed;
-        for group in here.into_values() {
+        {
+            let (mut previous, mut unlisted) = (self.listed.lock(), self.unlisted.lock());
+            let candidates =
+                std::mem::take(&mut *previous).into_keys().chain(plan.groups.literals().map(str::to_owned));
+            for id in candidates.filter(|id| !listed.contains_key(id)) {
+                unlisted.entry(id).or_default();
+            }
+            unlisted
+                .retain(|id, _| is_ours(id) && !listed.contains_key(id) && !found.shares.contains_key(id));
+            for id in unlisted.keys() {
+                here.entry(id.clone()).or_insert_with(|| Group { id: id.clone(), ..Group::default() });
+            }
+            *previous = listed;
+        }
+        for mut group in here.into_values() {
+            group.is_unlisted = is_list_complete;
             match self.find_coordinator(Kind::Group, &group.id).await {
-                Ok(broker) => by_broker.entry(broker).or_default().push(group),
-                Err(error) => keep_first(&mut complete, Err(error.into())),
+                Ok(broker) => found.by_broker.entry(broker).or_default().push(group),
+                Err(error) => keep_first(&mut found.complete, Err(error.into())),
             }
         }
-        Ok(Groups { by_broker, complete })
+        Ok(found)
+    }
+
+    /// Forgets an unlisted group that has no offsets at the source, and warns about one that has.
+    fn track_unlisted(&self, group_id: &str, theirs: &Theirs) {
+        let mut unlisted = self.unlisted.lock();
+        if theirs.values().all(|there| there.error.is_none() && there.offset < 0) {
+            unlisted.remove(group_id);
+            return;
+        }
+        let sightings = unlisted.entry(group_id.to_owned()).or_default();
+        *sightings = sightings.saturating_add(1);
+        // The first time, the group may have been created just after the list.
+        if *sightings > 1 && self.mirror.plan().groups.has_wildcard() {
+            let message = format!(
+                "the source has offsets for group {group_id} but does not list it, so a wildcard may miss other idle groups: \
+                 list every group by its full name in spec.groups"
+            );
+            self.tell("IdleGroupsNotListed", message);
+        }
     }
 
     /// Those that have something of the mirror's. Groups that are being loaded are there the next time.
@@ -128,7 +180,7 @@ impl Link {
                     has_undecided_offsets: here.has_undecided_offsets(&id),
                     members: here.copied_members(&id).into_iter().map(|member| member.member_id).collect(),
                     id: id.clone(),
-                    is_empty_at_source: false,
+                    ..Group::default()
                 };
                 if !group.offsets.is_empty() || !group.members.is_empty() || group.has_undecided_offsets {
                     groups.insert(id, group);
@@ -161,6 +213,9 @@ impl Link {
             });
             for (group, (code, mut theirs)) in groups.iter().zip(answers) {
                 if code == 0 || code == Error::GroupIdNotFound.code() {
+                    if group.is_unlisted {
+                        self.track_unlisted(&group.id, &theirs);
+                    }
                     theirs.retain(|(topic, _), _| self.topic(&image, topic).is_some());
                     fetched.push((*broker, group, theirs));
                 } else {
@@ -238,14 +293,21 @@ impl Link {
                 here.copy_offsets(group_id, changes, token, now_ms, effects)
             }),
         );
-        copied
-            .await
-            .map(drop)
-            .map_err(|_| Unfinished::because(format!("offsets of group {group_id} are being written")))
+        match copied.await {
+            Ok(_) => Ok(()),
+            Err(NotPassed::Failed(code)) if code == Error::GroupIdNotFound.code() => {
+                let reason = format!(
+                    "group {group_id} is a share group here and a consumer group at the source. Delete it here, or add \
+                     \"!{group_id}\" to spec.groups"
+                );
+                Err(Unfinished { reason, is_refused: true })
+            }
+            Err(_) => Err(Unfinished::because(format!("offsets of group {group_id} are being written"))),
+        }
     }
 
     /// Those of these topics that the source still has. Offsets of a cluster or a topic that was made anew say nothing of ours.
-    async fn same_topics(&self, names: BTreeSet<&str>) -> Result<BTreeSet<String>, Unfinished> {
+    pub async fn same_topics(&self, names: BTreeSet<&str>) -> Result<BTreeSet<String>, Unfinished> {
         let names: Vec<&str> = names.into_iter().collect();
         let source = self.mirror.source().await?;
         let metadata = source.metadata(&Topics::Named(&names)).await?;

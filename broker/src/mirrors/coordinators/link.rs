@@ -49,6 +49,9 @@ pub struct Link {
     pub mirror: Arc<Mirror>,
     /// The source's groups whose coordinator here is this broker, as it listed them last.
     pub listed: Mutex<BTreeMap<String, ListedGroup>>,
+    /// Groups that the source no longer lists and that may still have offsets there, with the number of comparisons that found
+    /// some. Azure Event Hubs lists only groups that have members.
+    pub unlisted: Mutex<BTreeMap<String, u8>>,
     /// Requests of transactions that the source may have, and this cluster's log has not yet.
     pub transactions_under_way: AtomicUsize,
     coordinators: Mutex<HashMap<(Kind, String), i32>>,
@@ -88,8 +91,16 @@ pub fn check(code: i16, what: &str) -> Result<(), Error> {
 impl Link {
     pub fn new(relay: Arc<Relay>, mirror: Arc<Mirror>) -> Arc<Link> {
         let (listed, transactions_under_way, coordinators, idle, troubles) = Default::default();
-        let link =
-            Arc::new(Link { relay, mirror, listed, transactions_under_way, coordinators, idle, troubles });
+        let link = Arc::new(Link {
+            relay,
+            mirror,
+            listed,
+            unlisted: Mutex::default(),
+            transactions_under_way,
+            coordinators,
+            idle,
+            troubles,
+        });
         let mut links = link.relay.links.lock();
         links.retain(|_, link| link.strong_count() > 0);
         links.insert(link.mirror.name.to_string(), Arc::downgrade(&link));

@@ -24,7 +24,7 @@ use milena_coordinators::{
     },
     transactions::Producer,
 };
-use milena_mirror::coordinators::Theirs;
+use milena_mirror::{coordinators::Theirs, topics::is_taken_by};
 
 use super::{Kind, NotPassed, Relay, UNAVAILABLE, link::Call, text};
 use crate::coordinators::Codes;
@@ -165,7 +165,7 @@ impl Relay {
         // A member may be assigned a topic a moment before that is here. Without its offset it would begin anew.
         let is_mirrored = |name: &str| match image.topic(name) {
             Some(_) => link.topic(&image, name).is_some(),
-            None => plan.topics.matches(name),
+            None => is_taken_by(&plan, name),
         };
         let mirrored: Option<Vec<FetchTopic>> =
             topics.map(|topics| topics.iter().filter(|topic| is_mirrored(&topic.name)).cloned().collect());

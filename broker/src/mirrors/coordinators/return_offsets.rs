@@ -4,22 +4,47 @@ use milena_coordinators::groups::{
     classic::LeavingMember,
     offsets::{CommitPartition, CommitRequest, CommitTopic},
 };
-use milena_mirror::coordinators::{Theirs, offsets_to_return};
+use milena_crds::mirror::Blocker;
+use milena_mirror::coordinators::{Theirs, is_source_behind, offsets_to_return};
 
 use super::{
     follow::Unfinished,
-    follow_groups::{Group, Protocol, keep_first},
+    follow_groups::{Group, Groups, Protocol, keep_first},
     link::{Link, check},
     members::{leave, leave_consumer_group},
     offsets::commit,
     streams::leave_streams_group,
 };
 
+/// Returns the failback blocker for a group whose offsets the source would reject.
+pub fn members_at_source(group_id: &str) -> Blocker {
+    let message = "The group is further along here, and its offsets cannot be written back while it has members at the source: \
+                   stop those members, or wait until they catch up";
+    Blocker::new("MembersAtSource", &format!("group/{group_id}"), message.to_owned())
+}
+
 impl Link {
-    /// Returns the groups that keep the source's offsets, for they have members there.
-    pub async fn return_offsets(&self) -> Result<Vec<String>, Unfinished> {
+    /// Predicts the blockers of [`Link::return_offsets`] without writing. `occupied` names the groups with members at the source.
+    pub async fn failback_blockers(
+        &self,
+        groups: &Groups,
+        occupied: &[String],
+    ) -> Result<Vec<Blocker>, Unfinished> {
+        let (mut outcome, mut blockers) = (Ok(()), self.share_failback_blockers(groups).await?);
+        if !occupied.is_empty() {
+            for (_, group, theirs) in self.fetch_offsets(groups, false, &mut outcome).await {
+                if occupied.contains(&group.id) && is_source_behind(&group.offsets, &theirs) {
+                    blockers.push(members_at_source(&group.id));
+                }
+            }
+        }
+        outcome.map(|()| blockers)
+    }
+
+    /// Commits this cluster's offsets at the source. Returns a blocker for each group that would replay records there.
+    pub async fn return_offsets(&self) -> Result<Vec<Blocker>, Unfinished> {
         let groups = self.locate_groups().await?;
-        let (mut outcome, mut left_behind) = (Ok(()), Vec::new());
+        let (mut outcome, mut blockers) = (Ok(()), self.share_failback_blockers(&groups).await?);
         for (broker, group, theirs) in self.fetch_offsets(&groups, false, &mut outcome).await {
             if group.has_undecided_offsets {
                 let reason = format!("a transaction with offsets of group {} is open", group.id);
@@ -27,13 +52,19 @@ impl Link {
                 continue;
             }
             match self.return_group(broker, group, &theirs).await {
-                Ok(is_returned) => left_behind.extend((!is_returned).then(|| group.id.clone())),
+                Ok(false) if is_source_behind(&group.offsets, &theirs) => {
+                    blockers.push(members_at_source(&group.id))
+                }
+                // Members at the source that are further along keep their offsets.
+                Ok(_) => {}
                 Err(why) => keep_first(&mut outcome, Err(why)),
             }
         }
-        outcome.and(groups.complete).map(|()| left_behind)
+        keep_first(&mut outcome, self.return_share_offsets(&groups).await);
+        outcome.and(groups.complete).map(|()| blockers)
     }
 
+    /// Returns false if members at the source prevent the commit.
     async fn return_group(&self, broker: i32, group: &Group, theirs: &Theirs) -> Result<bool, Unfinished> {
         let mut topics: Vec<CommitTopic> = Vec::new();
         for ((name, partition), value) in offsets_to_return(&group.offsets, theirs) {

@@ -188,6 +188,7 @@ impl Keeper {
                 fault.get_or_insert_with(|| missed.clone());
             }
             fault.iter().for_each(|fault| faults.add(&replica.topic, replica.index, fault));
+            report.blockers.extend(status.has_missed_tombstones.then(|| slot.missed_tombstones_blocker()));
             let source_start = status.sure_route().map(|_| status.source_start);
             drop(status);
             // Followers may have lacked it when the source told.
@@ -200,6 +201,7 @@ impl Keeper {
             faults.add(topic, *index, &Fault::WrittenAfterCut { offset: *offset });
         }
         report.lag = topics.iter().map(|(topic, (lag, _))| (topic.to_string(), *lag)).collect();
+        report.blockers.dedup();
         report.troubles = faults.troubles();
         for trouble in report.troubles.iter().filter(|trouble| !self.told.contains(&trouble.reason)) {
             warn!(mirror = %self.mirror.name, reason = trouble.reason, "{}", trouble.message);

@@ -301,6 +301,9 @@ impl Fetcher {
             Step::Store(taken) => Some((records.slice(taken.bytes.clone()), taken)),
             Step::Nothing | Step::SkipTo(_) => None,
         };
+        if let Some((records, taken)) = &taken {
+            slot.check_tombstones(records, taken.from);
+        }
         let (now, mut status) = (steady_ms(), slot.status.lock());
         if status.ticket != *ticket {
             return false;

@@ -50,6 +50,10 @@ pub(super) struct Status {
     pub loss: Option<Fault>,
     /// What the source deleted too early, and when that was noticed.
     pub missed: Option<(Fault, i64)>,
+    /// Whether the source may have removed tombstones before they were fetched.
+    pub has_missed_tombstones: bool,
+    /// Estimated time at which the log was last complete before this broker became its leader.
+    pub resumed_from: Option<i64>,
     pub lag: LagClock,
     /// The source's log start offset and last stable offset; -1 where it does not say.
     pub source_start: i64,
@@ -76,6 +80,8 @@ impl Slot {
             fault: None,
             loss: None,
             missed: None,
+            has_missed_tombstones: false,
+            resumed_from: None,
             lag: LagClock::new(replica.reader().log_end_offset(), now),
             source_start: -1,
             source_stable: -1,

@@ -43,6 +43,11 @@ pub fn check(code: i16, message: Option<&str>, what: &str) -> Result<()> {
     Kafka::new(code, message).map_or(Ok(()), |error| Err(Error::Refused { what: what.to_owned(), error }))
 }
 
+/// Returns whether a request may succeed if it is retried.
+pub fn is_transient(error: &Error) -> bool {
+    error.is_retriable() || matches!(error, Error::Unreachable { .. } | Error::Lost { .. })
+}
+
 /// The one answer to a request about one thing.
 pub fn only<T>(answers: impl IntoIterator<Item = T>) -> Result<T> {
     answers.into_iter().next().ok_or_else(|| Error::Missing("answer of the source".to_owned()))

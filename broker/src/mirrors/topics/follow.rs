@@ -16,7 +16,7 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
-    mirror::{MirrorPlan, PartReport, Trouble},
+    mirror::{MirrorPlan, PartReport, Phase, Trouble},
     moves::Moves,
     settings::Config,
 };
@@ -37,7 +37,7 @@ use super::{ask, logs::Log, rights::Rights};
 use crate::{mirrors::Mirror, node::Node, peers::Peers, topics};
 
 /// The settings of so many topics are asked for at a time: an answer has a few kilobytes for each.
-const SETTINGS_AT_ONCE: usize = 500;
+pub const SETTINGS_AT_ONCE: usize = 500;
 /// So many changes are on their way to the control plane at a time.
 const CHANGES_AT_ONCE: usize = 32;
 /// A topic that could not be claimed is looked at again after so long.
@@ -69,12 +69,16 @@ pub struct Follower {
 pub struct Rotation(Option<Arc<str>>);
 
 impl Rotation {
-    /// The next of those that are wanted.
+    /// Returns the next wanted topics, or all of them for the last comparison of a cutover or a failback.
     pub fn next<'a>(
         &mut self,
+        phase: Phase,
         image: &'a ClusterImage,
         is_wanted: &dyn Fn(&Topic) -> bool,
     ) -> Vec<&'a Topic> {
+        if matches!(phase, Phase::Holding | Phase::Returning) {
+            return image.topics.values().map(|topic| &**topic).filter(|topic| is_wanted(topic)).collect();
+        }
         let from = self.0.take().map_or(Bound::Unbounded, Bound::Excluded);
         let rest = image.topics.range::<_, Arc<str>>((from, Bound::Unbounded)).map(|(_, topic)| &**topic);
         let next: Vec<&Topic> = rest.filter(|topic| is_wanted(topic)).take(SETTINGS_AT_ONCE).collect();
@@ -247,20 +251,29 @@ impl Follower {
                 && is_taken_by(pass.plan, &topic.name)
                 && pass.listing.origin_of(topic).is_some()
         };
-        let next = self.settings.next(image, &is_followed);
-        let names: Vec<&str> = next.iter().map(|topic| &*topic.name).collect();
-        let mut described = ask::describe_settings(pass.source, &names, None).await?;
+        let next = self.settings.next(pass.plan.phase, image, &is_followed);
         let mut jobs = Vec::new();
-        for topic in next {
-            let Some(theirs) = described.remove(&*topic.name) else { continue };
-            let found = theirs.map(|theirs| settings_changes(pass.node, topic, &theirs));
-            if let Some((changes, _)) = found.as_ref().ok().filter(|(changes, _)| !changes.is_empty()) {
-                let altered = pass.node.control.alter_topic(&topic.name, changes.clone());
-                jobs.push(
-                    async move { altered.await.err().map(|refusal| not_followed(&topic.name, &refusal)) },
-                );
+        for some in next.chunks(SETTINGS_AT_ONCE) {
+            let names: Vec<&str> = some.iter().map(|topic| &*topic.name).collect();
+            let mut described = ask::describe_settings(pass.source, &names, None).await?;
+            for &topic in some {
+                let theirs = match described.remove(&*topic.name) {
+                    // No later comparison would pick up the change.
+                    Some(Err(error)) if error.is_retriable() && pass.plan.phase == Phase::Holding => {
+                        return Err(error);
+                    }
+                    Some(theirs) => theirs,
+                    None => continue,
+                };
+                let found = theirs.map(|theirs| settings_changes(pass.node, topic, &theirs));
+                if let Some((changes, _)) = found.as_ref().ok().filter(|(changes, _)| !changes.is_empty()) {
+                    let altered = pass.node.control.alter_topic(&topic.name, changes.clone());
+                    jobs.push(async move {
+                        altered.await.err().map(|refusal| not_followed(&topic.name, &refusal))
+                    });
+                }
+                self.unfollowed.insert(topic.name.clone(), found.map(|(_, lacking)| lacking));
             }
-            self.unfollowed.insert(topic.name.clone(), found.map(|(_, lacking)| lacking));
         }
         let mut troubles: Vec<Trouble> = side_by_side(jobs).await.into_iter().flatten().collect();
         self.unfollowed.retain(|name, found| {

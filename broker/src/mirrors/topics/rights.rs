@@ -14,11 +14,14 @@ use milena_mirror::topics::{
     first_acls::AllRules,
     first_few,
     rights::{SourceQuotas, shared_quota_changes, user_changes},
-    told,
+    stopping, told,
 };
 use tokio::time::Instant;
 
-use super::{ask::check, follow::side_by_side};
+use super::{
+    ask::{check, is_transient},
+    follow::side_by_side,
+};
 use crate::{auth::bindings, node::Node};
 
 /// A source that refuses is asked no more often, but for the last time in a cut: it logs each refusal.
@@ -33,7 +36,7 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Brings the mirror's KafkaUsers and shared quotas in line. Nothing here holds a cut up.
+    /// Brings the mirror's KafkaUsers and shared quotas in line. A cutover is retried if its last comparison fails temporarily.
     pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<Trouble> {
         if plan.phase != Phase::Holding && self.refused.is_some_and(|since| since.elapsed() < AFTER_REFUSAL) {
             return self.troubles.clone();
@@ -46,6 +49,16 @@ impl Rights {
             .flatten()
             .any(is_refusal)
             .then(Instant::now);
+        let failure = [rules.as_ref().err(), quotas.as_ref().err()]
+            .into_iter()
+            .flatten()
+            .find(|error| is_transient(error));
+        if let Some(error) = failure.filter(|_| plan.phase == Phase::Holding) {
+            return vec![stopping(
+                "SourceUnreachable",
+                format!("cannot read the source's ACLs and quotas: {error}"),
+            )];
+        }
         let users = node.view().image.users.clone();
         // A cluster that checks no rights needs none.
         if let Some(error) = rules.as_ref().err().filter(|it| users.authorization.is_some() && is_refusal(it))
@@ -97,7 +110,8 @@ fn shown(entity: &QuotaEntity) -> String {
         .join(" with ")
 }
 
-async fn list_rules(source: &Cluster, left_out: &mut Vec<String>) -> Result<Vec<Binding>> {
+/// Lists the source's ACLs. Those that this cluster cannot represent are added to `left_out`.
+pub async fn list_rules(source: &Cluster, left_out: &mut Vec<String>) -> Result<Vec<Binding>> {
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(bindings::ANY)
         .with_resource_name_filter(None)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use milena_admin::{Cluster, Error, Result};
 use milena_control::{Mirrored, cluster::Topic};
-use milena_crds::mirror::{MirrorPlan, PartReport};
+use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
 use milena_mirror::topics::{Listing, active_mirror, first_few, is_taken_by, stopping, told};
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
         Mirror,
         topics::{
             ask,
-            follow::{Rotation, side_by_side},
+            follow::{Rotation, SETTINGS_AT_ONCE, side_by_side},
             logs::Log,
         },
     },
@@ -77,11 +77,18 @@ impl Keeper {
             let names = first_few(differing.iter().map(|topic| &topic.name));
             report.waits_for.push(format!("topics that the source has to get: {names}"));
         }
-        let next = self.settings.next(&image, &|topic| is_kept(topic) && is_in_step(topic));
-        if let Err(error) = write_settings(&source, &next).await {
-            report
-                .troubles
-                .push(told("SettingsLeftOut", format!("the source does not take a setting: {error}")));
+        let next = self.settings.next(plan.phase, &image, &|topic| is_kept(topic) && is_in_step(topic));
+        for some in next.chunks(SETTINGS_AT_ONCE) {
+            match write_settings(&source, some).await {
+                // After the failback the source's configs would overwrite ours.
+                Err(error) if ask::is_transient(&error) && plan.phase == Phase::Returning => {
+                    return Err(error);
+                }
+                Err(error) => report
+                    .troubles
+                    .push(told("SettingsLeftOut", format!("the source does not take a setting: {error}"))),
+                Ok(()) => {}
+            }
         }
         Ok(report)
     }

@@ -87,6 +87,13 @@ spec:
                 - Source
                 - Here
                 type: string
+              skipChecks:
+                description: |-
+                  Failed checks that do not block a cutover or a failback, by the names in the conditions: a config key, `group/NAME` or
+                  `topic/NAME`. Patterns as for topics.
+                items:
+                  type: string
+                type: array
               source:
                 description: How the other cluster is reached.
                 properties:

@@ -431,6 +431,7 @@ fn known_fields(kind: &str) -> &'static [&'static str] {
             "serving",
             "bytesPerSecond",
             "keepSourceInStep",
+            "skipChecks",
         ],
         _ => &[
             "brokers",

@@ -73,7 +73,7 @@ fn first_record(mirror: &WantedMirror, scene: &Scene<'_>) -> MirrorRecord {
     let (phase, without_source) =
         (if was_cut { Phase::Here } else { Phase::Following }, !may_be_missing.is_empty());
     let plan = MirrorPlan { phase, round, without_source, ..MirrorPlan::default() };
-    MirrorRecord { plan, decided: false, may_be_missing }
+    MirrorRecord { plan, may_be_missing, ..MirrorRecord::default() }
 }
 
 /// Where another mirror takes the same groups or transactional ids. That is only told: most have `*` for both.

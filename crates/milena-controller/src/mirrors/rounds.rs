@@ -13,7 +13,7 @@ use milena_crds::mirror::{Lag, MirrorRecord, Phase, Serving};
 use milena_crds::{KafkaMirror, names};
 
 use super::scene::Scene;
-use super::{CALM_LOOK, MirrorNote, Now, Obstacle, Switch, missing};
+use super::{CALM_LOOK, MirrorNote, Now, Obstacle, Switch, blockers, missing};
 
 /// Brokers are asked so often while clients wait; in a phase that lasts, a tenth of its age apart.
 pub(super) const QUICK_LOOK: Duration = Duration::from_millis(10);
@@ -175,9 +175,18 @@ impl Round<'_> {
         annotations.and_then(|all| all.get(names::CUT_WITHOUT_SOURCE)).is_some_and(|value| value == "true")
     }
 
+    /// Returns the first failed check. A forced cutover ignores them all, and still gets the source's last records if it can.
+    fn blocker(&self) -> Option<Obstacle> {
+        let is_forced = self.object.spec.serving == Serving::Here && self.may_do_without_source();
+        let all = blockers::obstacles(self.record, self.scene, &self.object.spec.skip_checks);
+        all.into_iter().next().filter(|_| !is_forced)
+    }
+
     /// An ordinary round is tried first where it may succeed: an annotation that was forgotten loses nothing then.
     fn begin_cut(&mut self) -> Option<Obstacle> {
-        let Some(obstacle) = self.why_no_round(true) else { return self.begin_round(Phase::Draining) };
+        let Some(obstacle) = self.why_no_round(true) else {
+            return self.blocker().or_else(|| self.begin_round(Phase::Draining));
+        };
         let is_heard = self.scene.unheard_broker(&self.record.plan).is_none() || self.age() >= REPORT_TIMEOUT;
         if self.may_do_without_source() && is_heard {
             return self.begin_cut_without_source();
@@ -242,7 +251,7 @@ impl Round<'_> {
                            keepSourceInStep: true to bring it there first. To mirror anew, delete the topics here";
             return Some(Obstacle::new("SourceNotInStep", message));
         }
-        self.why_no_round(false).or_else(|| self.begin_round(Phase::Returning))
+        self.why_no_round(false).or_else(|| self.blocker()).or_else(|| self.begin_round(Phase::Returning))
     }
 
     fn continue_return(&mut self) -> Option<Obstacle> {
@@ -273,7 +282,7 @@ impl Round<'_> {
             PHASE_TIMEOUT.saturating_mul(self.progress.failures.saturating_add(1)).min(LONGEST_PHASE);
         let overdue = unfinished.filter(|_| self.age() >= timeout);
         let overdue = overdue.map(|unfinished| format!("after {} s, {unfinished}", timeout.as_secs()));
-        let trouble = self.scene.stopping_trouble(&self.record.plan);
+        let trouble = self.scene.stopping_trouble(&self.record.plan).or_else(|| self.blocker());
         trouble.map(|trouble| trouble.message.trim_end_matches('.').to_owned()).or(overdue)
     }
 

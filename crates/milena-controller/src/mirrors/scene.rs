@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_crds::mirror::{Lag, MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Trouble};
+use milena_crds::mirror::{
+    Blocker, Lag, MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Trouble,
+};
 use milena_crds::partition::{PartitionKey, PartitionState};
 
 use super::{Obstacle, Reports, Switch};
@@ -139,6 +141,12 @@ impl<'a> Scene<'a> {
     pub(super) fn troubles(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a Trouble> {
         let counts = move |report: &&MirrorReport| plan.phase != Phase::Here || is_current(report, plan);
         self.reports().filter(counts).flat_map(|report| &report.found.troubles)
+    }
+
+    /// Returns the failed checks that brokers report. Cutover blockers do not carry over to a failback.
+    pub(super) fn blockers(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a Blocker> {
+        let counts = move |report: &&MirrorReport| plan.phase != Phase::Here || is_current(report, plan);
+        self.reports().filter(counts).flat_map(|report| &report.found.blockers)
     }
 
     /// The first trouble by which a round would lose or falsify something.

@@ -11,7 +11,7 @@ use milena_crds::{KafkaMirror, KafkaMirrorStatus};
 
 use super::rounds::is_caught_up;
 use super::scene::Scene;
-use super::{MirrorNote, Obstacle, missing};
+use super::{MirrorNote, Obstacle, blockers, missing};
 
 /// Most topics that a status names.
 const MAX_TOPICS: usize = 200;
@@ -46,8 +46,10 @@ pub(super) fn of_mirror(
         (None, Serving::Here) => condition("Ready", true, "Here", "this cluster serves"),
     }];
     let lag = scene.lag();
+    let blocked =
+        record.map(|record| blockers::obstacles(record, scene, &object.spec.skip_checks)).unwrap_or_default();
     let mut told: BTreeMap<&str, String> =
-        warning.iter().map(|one| (one.reason.as_str(), one.message.clone())).collect();
+        warning.iter().chain(&blocked).map(|one| (one.reason.as_str(), one.message.clone())).collect();
     if let Some(MirrorRecord { plan, may_be_missing, .. }) = record {
         if serving == Serving::Source || plan.keep_source_in_step {
             let is_known = scene.stopping_trouble(plan).or_else(|| scene.offline_partition(false)).is_none()
@@ -58,6 +60,12 @@ pub(super) fn of_mirror(
                 (true, true) => {
                     condition("CaughtUp", false, "CatchingUp", "a change of spec.serving would wait")
                 }
+                (true, false) if !blocked.is_empty() => condition(
+                    "CaughtUp",
+                    true,
+                    "CaughtUp",
+                    "the lag is low, but a failed check blocks a change of spec.serving",
+                ),
                 (true, false) => {
                     condition("CaughtUp", true, "CaughtUp", "a change of spec.serving begins at once")
                 }

@@ -1,5 +1,6 @@
 //! The cut and the way back, step by step.
 
+mod blockers;
 mod random;
 mod scene;
 mod sources;

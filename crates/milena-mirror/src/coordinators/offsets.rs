@@ -116,6 +116,12 @@ pub fn offsets_to_return<'a>(
     })
 }
 
+/// Returns whether an offset committed here is ahead of the source's, so that a failback without it would replay records.
+pub fn is_source_behind(known: &Known, theirs: &Theirs) -> bool {
+    offsets_to_return(known, theirs)
+        .any(|(place, own)| theirs.get(place).is_none_or(|there| there.offset < own.offset))
+}
+
 #[cfg(test)]
 mod tests {
     use milena_coordinators::groups::Error;
@@ -203,6 +209,9 @@ mod tests {
         here.known.values_mut().for_each(|known| known.value.topic_id = Some(Uuid::max()));
         assert_eq!(offsets_to_return(&here.known, &source(Some(20))).count(), 1);
         assert_eq!(offsets_to_return(&here.known, &source(Some(10))).count(), 0);
+        let is_behind =
+            [None, Some(9), Some(10), Some(20)].map(|there| is_source_behind(&here.known, &source(there)));
+        assert_eq!(is_behind, [true, true, false, false]);
     }
 
     proptest! {

@@ -15,8 +15,6 @@ use super::{
 
 /// Where compaction has left nothing to compare, a check begins so many times as far back.
 const STEP_BACK: i64 = 16;
-/// And not further back than so many offsets.
-const FURTHEST_BACK: i64 = 65_536;
 
 /// What the source says of a partition.
 #[derive(Clone, Copy, Debug)]
@@ -177,8 +175,8 @@ impl Cursor {
         }
         if !check.found_same {
             let (span, lowest) = (end.saturating_sub(check.from).max(1), self.lowest_common(log));
-            if check.from > lowest && span < FURTHEST_BACK {
-                self.check_from(end.saturating_sub(span * STEP_BACK).max(lowest));
+            if check.from > lowest {
+                self.check_from(end.saturating_sub(span.saturating_mul(STEP_BACK)).max(lowest));
                 return Ok(Step::Nothing);
             }
             if let Some(loss) = &self.loss {

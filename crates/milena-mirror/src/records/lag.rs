@@ -67,6 +67,11 @@ impl LagClock {
         heard.filter(|_| has_all).map_or(self.had_all_at, |heard| heard.max(self.had_all_at))
     }
 
+    /// Returns when the log last had all of the source's records, or `None` if that is only an estimate.
+    pub fn complete_at(&self, heard: Option<i64>) -> Option<i64> {
+        (!self.is_estimate).then(|| self.had_all_at(heard))
+    }
+
     /// The source's high watermark, if it was heard.
     pub fn source_end(&self) -> Option<i64> {
         self.source_end

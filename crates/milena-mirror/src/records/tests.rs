@@ -209,6 +209,16 @@ fn a_check_steps_back_over_what_compaction_has_taken() {
 }
 
 #[test]
+fn a_check_finds_a_difference_behind_any_amount_of_compaction() {
+    let (mut here, mut source) = (log_of(0..5), log_of(10..15));
+    here.end = 10_000_000;
+    here.write(0, [5]);
+    source.end = 20_000_000;
+    source.write(0, [15]);
+    assert_eq!(here.catch_up(&source, None), Err(Fault::Differs { offset: 0 }));
+}
+
+#[test]
 fn what_the_source_has_lost_is_not_given_up_to_its_retention() {
     let (mut here, source) = (log_of(0..5), Log { start: 8, ..log_of(10..20) });
     let loss = Fault::Differs { offset: 4 };

@@ -45,10 +45,16 @@ fn is_of_one_cluster(name: &str) -> bool {
         || name.starts_with("local.retention.")
 }
 
-/// The settings of a topic whose settings at the source may not be read: they delete nothing.
+/// The settings of a topic whose settings at the source may not be read: they delete nothing, and accept any batch that fits
+/// in a request of the default maximum size.
 #[must_use]
 pub fn cautious() -> Config {
-    let all = [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+    let all = [
+        ("cleanup.policy", "delete"),
+        ("max.message.bytes", "104857600"),
+        ("retention.bytes", "-1"),
+        ("retention.ms", "-1"),
+    ];
     all.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect()
 }
 

@@ -285,3 +285,17 @@ fn a_shared_quota_that_was_given_here_stays() {
         assert_eq!((changes.get(&key.0).map(|it| it[&key.1]), !differing.is_empty()), (change, differs));
     }
 }
+
+#[test]
+fn vendor_topics_are_mirrored_only_if_named_in_full() {
+    for name in ["__amazon_msk_canary", "_confluent-metrics", "_redpanda.audit_log", "__strimzi_store_topic"]
+    {
+        assert!(!is_taken_by(&plan(&["*", "_*"]), name), "{name}");
+        assert!(is_taken_by(&plan(&["*", name]), name), "{name}");
+    }
+    for name in
+        ["_schemas", "_confluent-ksql-default__command_topic", "__amazon_msk_connect_offsets_a", "__own"]
+    {
+        assert!(is_taken_by(&plan(&["*"]), name), "{name}");
+    }
+}

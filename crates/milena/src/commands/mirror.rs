@@ -94,7 +94,19 @@ async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> Done {
         eprintln!("{NO_MIRRORS}");
         return Ok(());
     }
-    Ok(out.show(&mirrors, |mirror| mirror.name.clone(), table)?)
+    out.show(&mirrors, |mirror| mirror.name.clone(), table)?;
+    if !out.writes_tables() {
+        return Ok(());
+    }
+    // The table has no room for warnings, and a Ready mirror can have one that blocks its cutover.
+    for mirror in &mirrors {
+        for warning in
+            mirror.conditions.iter().filter(|one| !matches!(one.kind.as_str(), "Ready" | "CaughtUp"))
+        {
+            out.say(&format!("\n{}: {}: {}", mirror.name, warning.kind, warning.message))?;
+        }
+    }
+    Ok(())
 }
 
 fn table(mirrors: &[Mirror], wide: bool) -> Table {

@@ -34,6 +34,7 @@ pub fn mirror(name: &str, topics: &[&str]) -> WantedMirror {
         serving: Serving::Source,
         bytes_per_second: None,
         keep_source_in_step: true,
+        skip_checks: Patterns::default(),
     };
     WantedMirror { object: Arc::new(KafkaMirror::new(name, spec)), client: Ok(ClientProperties::default()) }
 }

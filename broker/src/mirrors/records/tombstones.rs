@@ -1,0 +1,57 @@
+//! Blocks the cutover of a compacted topic that may have missed tombstones, because deleted keys would reappear.
+
+use milena_crds::mirror::Blocker;
+use milena_mirror::records::{OwnLog as _, first_gap};
+use milena_records::BatchHeader;
+use milena_replicas::clock::now_ms;
+use tracing::warn;
+
+use super::{
+    slot::{LogOf, Slot},
+    steady_ms,
+};
+
+impl Slot {
+    /// Checks fetched batches that continue the log at `log_end`. Call this before the response updates the lag.
+    ///
+    /// The source keeps a tombstone for `delete.retention.ms`. An offset gap can therefore hide one only if the log was last
+    /// complete longer ago than that.
+    pub fn check_tombstones(&self, records: &[u8], log_end: i64) {
+        let config = self.replica.config();
+        if !config.log.cleanup_compact {
+            return;
+        }
+        let known = {
+            let status = self.status.lock();
+            status.lag.complete_at(status.heard()).or(status.resumed_from)
+        };
+        let complete_at = known.unwrap_or_else(|| self.estimate_complete_at(log_end));
+        let is_late = steady_ms().saturating_sub(complete_at) > config.log.delete_retention_ms;
+        // An empty log has no value that a missed tombstone would have deleted.
+        if is_late
+            && log_end > LogOf(&self.replica).start()
+            && let Some(offset) = first_gap(records, log_end)
+            && !std::mem::replace(&mut self.status.lock().has_missed_tombstones, true)
+        {
+            warn!(partition = %self.replica.name(), offset, "the source may have removed tombstones before they were mirrored");
+        }
+    }
+
+    /// Estimates when the log was last complete from its newest batch. A new leader has no other information.
+    fn estimate_complete_at(&self, log_end: i64) -> i64 {
+        let log = LogOf(&self.replica);
+        let newest = (log_end > log.start()).then(|| log.batch_at(log_end.saturating_sub(1)).ok()).flatten();
+        let header = newest.and_then(|bytes| BatchHeader::parse(&bytes).ok());
+        let age_ms = header.map_or(0, |header| now_ms().saturating_sub(header.max_timestamp).max(0));
+        *self.status.lock().resumed_from.insert(steady_ms().saturating_sub(age_ms))
+    }
+
+    /// Returns the blocker for a partition that may have missed tombstones.
+    pub fn missed_tombstones_blocker(&self) -> Blocker {
+        let message = "The mirror fell behind by more than delete.retention.ms and the source compacted the topic, so deleted keys \
+                       may still exist here: delete the KafkaTopic here to copy the topic again";
+        let blocker =
+            Blocker::new("TombstonesMissed", &format!("topic/{}", self.replica.topic), message.to_owned());
+        Blocker { topic_id: Some(self.replica.topic_id), ..blocker }
+    }
+}

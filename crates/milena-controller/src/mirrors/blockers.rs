@@ -1,0 +1,60 @@
+//! Failed checks that block a cutover or a failback while the mirror itself is healthy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_crds::mirror::{Blocker, MirrorRecord, Patterns, Phase};
+
+use super::Obstacle;
+use super::scene::Scene;
+
+/// Maximum number of blockers stored in a mirror's record.
+const MAX_STORED: usize = 200;
+/// Length in bytes after which a message lists no further blockers, so that the advice still fits in a condition.
+const MAX_LISTED: usize = 1_500;
+
+/// Stores the blockers that concern a topic's data, because the broker that reported one forgets it when it restarts. A stored
+/// blocker is removed when its topic is deleted or cut over.
+pub(super) fn store_topic_blockers(record: &mut MirrorRecord, scene: &Scene<'_>) {
+    let MirrorRecord { plan, topic_blockers: stored, .. } = record;
+    for blocker in scene.blockers(plan).filter(|blocker| blocker.topic_id.is_some()) {
+        let is_stored = |one: &Blocker| (one.topic_id, &one.reason) == (blocker.topic_id, &blocker.reason);
+        if stored.len() < MAX_STORED && !stored.iter().any(is_stored) {
+            stored.push(blocker.clone());
+        }
+    }
+    if !stored.is_empty() {
+        let topics: BTreeSet<_> = scene.partitions.iter().map(|partition| partition.key.topic_id).collect();
+        stored.retain(|one| plan.phase != Phase::Here && one.topic_id.is_some_and(|id| topics.contains(&id)));
+    }
+}
+
+/// Returns one obstacle per reason. Each lists the failed checks that `skipped` does not match.
+pub(super) fn obstacles(record: &MirrorRecord, scene: &Scene<'_>, skipped: &Patterns) -> Vec<Obstacle> {
+    let mut by_reason = BTreeMap::<&str, BTreeMap<&str, &str>>::new();
+    let reported: Vec<&Blocker> = scene.blockers(&record.plan).collect();
+    for Blocker { reason, check, message, .. } in record.topic_blockers.iter().chain(reported) {
+        if !skipped.matches(check) {
+            by_reason.entry(reason).or_default().entry(check).or_insert(message);
+        }
+    }
+    let operation = match record.plan.phase {
+        Phase::Following | Phase::Draining | Phase::Holding => "Cutover",
+        Phase::Here | Phase::Returning => "Failback",
+    };
+    by_reason
+        .into_iter()
+        .map(|(reason, checks)| Obstacle::new(reason, describe(operation, &checks)))
+        .collect()
+}
+
+fn describe(operation: &str, checks: &BTreeMap<&str, &str>) -> String {
+    let mut text = format!("{operation} is blocked.");
+    for (listed, (check, message)) in checks.iter().enumerate() {
+        if text.len() > MAX_LISTED {
+            text.push_str(&format!(" {} more checks failed.", checks.len() - listed));
+            break;
+        }
+        text.push_str(&format!(" [{check}] {message}."));
+    }
+    text + " To accept the risk instead, add the name in brackets to spec.skipChecks"
+}

@@ -97,14 +97,6 @@ fn allow_many_files() {
     }
 }
 
-/// Most of what a start has run never runs again.
-fn unmap_code_of_start() {
-    // A debugger's breakpoints would go with the pages.
-    if !cfg!(debug_assertions) {
-        milena_system::unmap_program_pages();
-    }
-}
-
 /// A broker that serves.
 pub struct Running {
     broker: Arc<Broker>,

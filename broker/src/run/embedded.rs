@@ -34,7 +34,7 @@ use uuid::Uuid;
 
 use super::{
     Running, StopSignals, USUAL_PAGE, announce_schemas, control, former_rates::FormerRates, listen_http,
-    listen_zookeeper, serve_http, settings::Started, unmap_code_of_start,
+    listen_zookeeper, serve_http, settings::Started,
 };
 use crate::{
     advertised::Advertised, api, archive, broker::Broker, cli::Cli, connections::serve_schemas,
@@ -60,10 +60,7 @@ pub struct Serving {
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(cli: Cli) -> Result<(), String> {
     let mut signals = StopSignals::install()?;
-    let on_serving = |serving: Serving| {
-        tell(&serving.greeting);
-        unmap_code_of_start();
-    };
+    let on_serving = |serving: Serving| tell(&serving.greeting);
     serve(cli, on_serving, signals.wait()).await
 }
 

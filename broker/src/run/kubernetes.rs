@@ -28,7 +28,7 @@ use tracing::{info, warn};
 
 use super::{
     Running, StopSignals, announce_schemas, former_rates::FormerRates, listen_http, listen_schemas,
-    listen_zookeeper, serve_http, settings::Started, unmap_code_of_start,
+    listen_zookeeper, serve_http, settings::Started,
 };
 use crate::{
     advertised::Advertised, api, archive, auth::rights, broker::Broker, cli::Cli, connections::serve_schemas,
@@ -124,7 +124,6 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
         tokio::spawn(zookeeper::serve(listener, kubernetes.clone(), advertised, serving));
     }
     info!(broker = id, listen = %cli.listen, data = %dir.path().display(), "serving Kafka clients");
-    unmap_code_of_start();
 
     let outcome = tokio::select! {
         signal = signals.wait() => {

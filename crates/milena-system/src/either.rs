@@ -50,7 +50,6 @@ either! {
     sync_file_system(dir: &File, path: &Path) -> io::Result<()>;
     syncs_tell_of_lost_writes(dir: &File) -> bool;
     unlock_file(file: &File);
-    unmap_program_pages();
     wait_for_write_back(file: &File, position: u64, len: u64) -> io::Result<()>;
     wake_reader_at(socket: impl AsFd, bytes: usize);
 }

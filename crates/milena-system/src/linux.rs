@@ -5,7 +5,6 @@ mod file_systems;
 mod files;
 mod heap;
 mod process;
-mod program;
 mod sockets;
 
 pub use file_systems::{lock_file, subvolume_id, sync_file_system, syncs_tell_of_lost_writes, unlock_file};
@@ -15,7 +14,6 @@ pub use files::{
 };
 pub use heap::Heap;
 pub use process::{Thread, available_memory, fit_heaps, memory_limit, share_heaps};
-pub use program::unmap_program_pages;
 pub use sockets::{
     hold_partial_packets, send_file, send_slices, set_congestion_control, set_unsent_limit, wake_reader_at,
 };

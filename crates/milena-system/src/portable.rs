@@ -205,9 +205,6 @@ pub fn share_heaps() {}
 /// Leaves the allocator as it is.
 pub fn fit_heaps(_limit: usize) {}
 
-/// Leaves the pages to the system.
-pub fn unmap_program_pages() {}
-
 /// None: there are no control groups.
 pub fn memory_limit() -> Option<usize> {
     None

@@ -24,9 +24,9 @@ def ticks():
     return found[7], sum(found)
 
 
-def resident(pids):
-    """Resident memory of the processes now, in bytes."""
-    pattern = re.compile(r"VmRSS:\s+(\d+)")
+def resident(pids, field="VmRSS"):
+    """Returns the resident memory of the processes in bytes. The field RssAnon leaves out mapped files."""
+    pattern = re.compile(rf"{field}:\s+(\d+)")
     return sum(int(pattern.search(Path(f"/proc/{pid}/status").read_text()).group(1)) for pid in pids) * 1024
 
 

@@ -18,7 +18,7 @@ def fresh(start, plan):
     """Idle; then 10,000 connections that asked once; then partitions that were never written to."""
     with start() as server:
         time.sleep(plan.settle_seconds)
-        found = {"idle": server.resident() / MIB}
+        found = {"idle": server.resident("RssAnon") / MIB}
         if isinstance(server, Milena):
             found["connection"] = growth(server, plan, CONNECTIONS) / CONNECTIONS / KIB
     count = PARTITIONS[server.name]
@@ -62,4 +62,4 @@ def growth(server, plan, count):
 
 def after_load(server, plan):
     time.sleep(plan.settle_seconds)
-    return {"resident": server.resident() / MIB}
+    return {"resident": server.resident() / MIB, "anonymous": server.resident("RssAnon") / MIB}

@@ -189,7 +189,7 @@ ROWS = [
         "a fresh broker",
         memory.fresh,
         [
-            Quantity("idle", "idle", "MiB", Bound(15, 8, outright=True)),
+            Quantity("idle", "idle, anonymous", "MiB", Bound(10, 4, outright=True)),
             Quantity("connection", "each of 10,000 idle connections", "KiB", Bound(16, 4, outright=True)),
             Quantity("partition", "each of 10,000 idle partitions", "KiB", Bound(8, 2, outright=True)),
         ],
@@ -210,7 +210,13 @@ ROWS = [
         rounds=1,
         kafka=False,
     ),
-    Row("Memory", "after all of the above", memory.after_load, [Quantity("resident", "resident", "MiB")], rounds=1),
+    Row(
+        "Memory",
+        "after all of the above",
+        memory.after_load,
+        [Quantity("resident", "RSS", "MiB"), Quantity("anonymous", "anonymous", "MiB")],
+        rounds=1,
+    ),
     Row(
         "Start",
         "from exec to the first answer, empty data",
@@ -290,6 +296,7 @@ HEADLINES = [
     ("Replication 3: the same by TLS, from the client and from broker to broker", "cpu", "… and between brokers"),
     ("Replication 3: transactions of 100 records, one after the other", "rate", "transactions of 100 records"),
     ("Latency: end to end at a tenth of full load (30 MB/s of 1 KB records)", "p99", "end to end at 30 MB/s: p99"),
-    ("Memory: a fresh broker", "idle", "memory of an idle broker"),
+    ("Memory: a fresh broker", "idle", "anonymous memory of an idle broker"),
+    ("Memory: after all of the above", "resident", "RSS after the load"),
     ("Start: from exec to the first answer, empty data", "seconds", "from exec to the first answer"),
 ]

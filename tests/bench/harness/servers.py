@@ -54,8 +54,8 @@ class Server:
     def cpu(self):
         return machine.cpu_seconds(self.pids())
 
-    def resident(self):
-        return machine.resident(self.pids())
+    def resident(self, field="VmRSS"):
+        return machine.resident(self.pids(), field)
 
     def admin(self):
         if self.client is None:

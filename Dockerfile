@@ -1,12 +1,10 @@
-# Three images from one file: `--target operator`, `--target broker`, and `--target kafka`, which takes the place of Kafka's
-# images in compose files and Testcontainers.
-#
-# Where the base image cannot be pulled, run `.ci/static DIR/out` and `.ci/kafka-root DIR/out/kafka`, and put that folder
-# in the place of the build stage: `--build-context build=DIR` (docker buildx and buildah both know it).
+# Builds three images: `--target operator`, `--target broker` and `--target kafka`. The last one replaces Kafka's images in
+# Compose files and Testcontainers.
 ARG RUST_VERSION=1.95
+ARG RUST_IMAGE=docker.io/library/rust:${RUST_VERSION}-slim-trixie
 
-# Runs where the builder is and compiles for the image's architecture, so nothing is emulated.
-FROM --platform=$BUILDPLATFORM docker.io/library/rust:${RUST_VERSION}-slim-trixie AS build
+# Cross-compiles on the builder's own architecture, because compiling under emulation is slow.
+FROM --platform=$BUILDPLATFORM ${RUST_IMAGE} AS build
 ARG TARGETARCH
 RUN case $(dpkg --print-architecture)-$TARGETARCH in \
       amd64-arm64) cross="gcc-aarch64-linux-gnu libc6-dev-arm64-cross"; rustup target add aarch64-unknown-linux-gnu ;; \
@@ -15,27 +13,31 @@ RUN case $(dpkg --print-architecture)-$TARGETARCH in \
     apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev make $cross
 WORKDIR /source
 COPY . .
-ARG PROFILE=dist
+ARG PROFILE=release
 RUN ARCH=${TARGETARCH} PROFILE=${PROFILE} .ci/static /out && ARCH=${TARGETARCH} .ci/kafka-root /out/kafka
 
-# Without a USER: the volumes of Kafka's images belong to different users, and the broker runs as the one whose data it finds.
-FROM scratch AS kafka
+FROM scratch AS runtime
+# Panics print a backtrace. Ordinary errors capture none, because that is slow and clients can trigger them.
+ENV RUST_BACKTRACE=1 RUST_LIB_BACKTRACE=0
+
+# No USER: each vendor's image uses another user for its volume, so the broker runs as the owner of the data it finds.
+FROM runtime AS kafka
 COPY --from=build /out/kafka/ /
 COPY --from=build /out/milena-broker /out/milena-kafka /usr/bin/
 ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin:/opt/kafka/bin
-# As in the images of Apache and Confluent: compose keeps it when it makes the container anew.
+# The same volume as in Apache's and Confluent's images. Compose keeps it when it re-creates the container.
 VOLUME /var/lib/kafka/data
 EXPOSE 9092
 CMD ["/etc/confluent/docker/run"]
 
-FROM scratch AS operator
+FROM runtime AS operator
 COPY --from=build /out/milena-operator /milena-operator
-# A number, so that the kubelet can check runAsNonRoot.
+# Numeric, so that the kubelet can check runAsNonRoot.
 USER 65532:65532
 EXPOSE 8080
 ENTRYPOINT ["/milena-operator"]
 
-FROM scratch AS broker
+FROM runtime AS broker
 COPY --from=build /out/milena-broker /milena-broker
 COPY --from=build /out/bin /bin
 # For `kubectl exec demo-0 -- milena topics`.

@@ -81,7 +81,7 @@ pub fn run(cli: Cli) -> Result<(), String> {
         Some(_) => runtime.block_on(kubernetes::run(cli)),
         #[cfg(not(feature = "kubernetes"))]
         Some(_) => {
-            Err("this build cannot join a KafkaCluster. The images can; so can a build with --features full"
+            Err("cannot join a KafkaCluster: this broker was built without the `kubernetes` feature"
                 .to_owned())
         }
     }

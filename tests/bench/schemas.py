@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 os.environ.setdefault("MILENA_TEST_PATIENCE", "300")
-os.environ.setdefault("MILENA_BROKER", str(Path(__file__).resolve().parents[2] / "target/dist/milena-broker"))
+os.environ.setdefault("MILENA_BROKER", str(Path(__file__).resolve().parents[2] / "target/release/milena-broker"))
 sys.path[0] = str(Path(__file__).resolve().parents[1] / "clients")
 from harness.broker import Broker  # noqa: E402
 from harness.karapace import PROGRAM, Karapace, ask  # noqa: E402

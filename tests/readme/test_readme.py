@@ -19,11 +19,12 @@ from walk import Walk
 
 # Commands that are in no walk, and what runs them instead.
 ELSEWHERE = {
-    "cargo run --release": "test_one_command_runs_the_broker",
+    "cargo run -- --data-dir /var/lib/kafka/data": "tests/clients/test_kafka_directories.py",
+    "cargo run ": "test_one_command_runs_the_broker",
     "cargo test --workspace": "test_one_command_runs_the_tests",
     "cargo install --path crates/milena": "crates/milena/tests",
     "kubectl run python-1": "the walk's Python programs, run where pods are; this takes an image from the internet",
-    "cargo run --release -- --data-dir /var/lib/kafka/data": "tests/clients/test_kafka_directories.py",
+    "minikube image load": "nothing: the test cluster loads images as kind does",
     "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_b_objects.py",
     "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_i_lost_node.py",
     "kubectl annotate --overwrite kc demo milena.dev/restored=": "tests/cluster/test_l_restore.py",
@@ -123,7 +124,7 @@ def test_examples_are_taken():
 
 def test_laptop(tmp_path):
     tool("MILENA_KAFKA_TOOLS")
-    assert os.access(BINARY, os.X_OK), f"no broker at {BINARY}: cargo build --release --features full"
+    assert os.access(BINARY, os.X_OK), f"no broker at {BINARY}: cargo build --release"
     assert wait.is_free(9092), "the walk needs port 9092"
     link(tmp_path, "examples")
     Walk(tmp_path).go(steps("laptop"))
@@ -189,12 +190,6 @@ def walk(cluster, tmp_path):
     for name in ("operator.tar", "broker.tar"):
         assert (images / name).is_file(), f"no {images / name}: .ci/images {images}"
     link(tmp_path, "charts", "examples")
-    (tmp_path / "target").mkdir()
-    (tmp_path / "target/images").symlink_to(images.resolve())
-    # The images are built before this test, which takes minutes: here it is looked whether they are there.
-    (tmp_path / ".ci").mkdir()
-    (tmp_path / ".ci/images").write_text('#!/bin/sh\ntest -f "$1/operator.tar" -a -f "$1/broker.tar"\n')
-    (tmp_path / ".ci/images").chmod(0o755)
     return Walk(tmp_path, inside=[cluster, "exec"], brokers=3)
 
 

@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from . import certificates, machine, wire
 
 REPOSITORY = Path(__file__).resolve().parents[3]
-BINARY = Path(os.environ.get("MILENA_BROKER") or REPOSITORY / "target/dist/milena-broker")
+BINARY = Path(os.environ.get("MILENA_BROKER") or REPOSITORY / "target/release/milena-broker")
 KAFKA_TOOLS = os.environ.get("MILENA_KAFKA_TOOLS")
 # Both delete what retention no longer keeps after seconds rather than minutes, or the disk would fill. The delay is
 # set for brokers: a topic's own setting goes with the topic.

@@ -1,4 +1,4 @@
-"""The engine that compose and Testcontainers find in DOCKER_HOST."""
+"""Connects to the Docker engine in DOCKER_HOST, which Compose and Testcontainers also use."""
 
 import contextlib
 import os
@@ -11,7 +11,6 @@ import docker
 import pytest
 
 import images
-from engine.api import serving
 
 # Testcontainers reads these when it is imported.
 os.environ |= {
@@ -24,25 +23,18 @@ os.environ |= {
 
 @pytest.fixture(scope="session", autouse=True)
 def engine() -> Iterator[docker.DockerClient]:
-    assert images.ARCHIVE.exists(), f"needs {images.ARCHIVE}, which .ci/images makes"
-    # So that containers and namespaces are removed then, too.
+    # Remove the containers when the run is terminated.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="milena-engine-")))
-        real = os.environ.get("MILENA_TEST_DOCKER_HOST")
-        assert real or os.geteuid() == 0, "the stand-in needs root; MILENA_TEST_DOCKER_HOST names a real engine"
-        host = real or stack.enter_context(serving(folder, images.prepare_images(folder)))
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         # Testcontainers would take an engine that the user's own settings name before DOCKER_HOST.
         patch.setattr("testcontainers.core.config.testcontainers_config.tc_properties", {})
-        patch.setenv("DOCKER_HOST", host)
         # Without the user's logins at registries.
         patch.setenv("DOCKER_CONFIG", str(folder))
         for name in ("DOCKER_CONTEXT", "DOCKER_AUTH_CONFIG"):
             patch.delenv(name, raising=False)
-        client = stack.enter_context(contextlib.closing(docker.DockerClient(host)))
-        if real:
-            with images.ARCHIVE.open("rb") as archive:
-                client.images.load(archive)
+        client = stack.enter_context(contextlib.closing(docker.DockerClient(os.environ["DOCKER_HOST"])))
+        images.load_kafka(client)
         yield client

@@ -1,53 +1,35 @@
-"""The images that the stand-in for Docker's engine has, by the names that people's files use."""
+"""The images that the tests start. None is pulled from a registry."""
 
-import hashlib
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
-from engine.files import Image, Mount
+import docker
 
 HERE = Path(__file__).parent
 ARCHIVE = Path(os.environ.get("MILENA_IMAGES") or HERE / "../../target/images") / "kafka.tar"
-CACHE = Path(os.environ.get("MILENA_TEST_CACHE") or Path.home() / ".cache/milena-tests")
 KAFKA = "milena.dev/kafka:dev"
-KAFKA_NAMES = [
-    "milena.dev/kafka",
-    "apache/kafka",
-    "apache/kafka-native",
-    "bitnami/kafka",
-    "bitnamilegacy/kafka",
-    "confluentinc/confluent-local",
-    "confluentinc/cp-kafka",
-    "confluentinc/cp-server",
-]
-ZOOKEEPER_NAMES = ["bitnami/zookeeper", "bitnamilegacy/zookeeper", "confluentinc/cp-zookeeper"]
+ZOOKEEPER = "milena.test/zookeeper:1"
+JAVA_MODULES = "java.desktop,java.management,java.naming,java.security.jgss,java.security.sasl,java.sql,jdk.unsupported"
 
 
-def prepare_images(folder: Path) -> dict[str, Image]:
-    kafka, zookeeper = Image.unpack(ARCHIVE, folder / "kafka"), make_zookeeper(folder / "zookeeper")
-    return dict.fromkeys(KAFKA_NAMES, kafka) | dict.fromkeys(ZOOKEEPER_NAMES, zookeeper)
+def load_kafka(engine: docker.DockerClient) -> None:
+    assert ARCHIVE.exists(), f"{ARCHIVE} is missing: run .ci/images {ARCHIVE.parent}"
+    with ARCHIVE.open("rb") as archive:
+        engine.images.load(archive)
 
 
-def make_zookeeper(root: Path) -> Image:
-    """People replace Kafka's image alone, so this is a real ZooKeeper, on this machine's Java and shell."""
-    source = HERE / "zookeeper"
-    digest = hashlib.sha256((source / "pom.xml").read_bytes()).hexdigest()
-    libraries = CACHE / f"zookeeper-{digest[:12]}"
-    if not (libraries / ".complete").exists():
-        fetch = ["dependency:copy-dependencies", f"-DoutputDirectory={libraries}"]
-        subprocess.run(["mvn", "-q", "-B", "-f", source / "pom.xml", *fetch], check=True)
-        (libraries / ".complete").touch()
-    for name in ("etc", "tmp"):
-        (root / name).mkdir(parents=True)
-    (root / "etc/passwd").write_text("root:x:0:0::/tmp:/bin/bash\n")
-    java = Path(shutil.which("java") or "java").resolve(strict=True).parents[1]
-    borrowed = {*map(Path, ["/bin", "/lib", "/lib64", "/usr"]), *Path("/etc").glob("java*"), java}
-    places = {str(path): path for path in borrowed if path.exists()} | {"/zookeeper": source, "/jars": libraries}
-    config = {
-        "Cmd": ["zookeeper-server"],
-        "Env": [f"PATH=/zookeeper:{java}/bin:/usr/bin:/bin", "CLASSPATH=/zookeeper:/jars/*"],
-    }
-    mounts = tuple(Mount(path, place, False, None) for place, path in places.items())
-    return Image(f"sha256:{digest}", root, config, "1970-01-01T00:00:00Z", mounts)
+def build_zookeeper(engine: docker.DockerClient, folder: Path) -> None:
+    """Builds an image with a real ZooKeeper, because users replace only Kafka's image in their files."""
+    shutil.copytree(HERE / "zookeeper", folder, dirs_exist_ok=True)
+    fetch = ["dependency:copy-dependencies", f"-DoutputDirectory={folder / 'jars'}"]
+    subprocess.run(["mvn", "-q", "-B", "-f", folder / "pom.xml", *fetch], check=True)
+    java = folder / "java"
+    subprocess.run(["jlink", "--add-modules", JAVA_MODULES, "--output", java], check=True)
+    linked = subprocess.check_output(["ldd", java / "bin/java", java / "lib/server/libjvm.so"], text=True)
+    (folder / "lib").mkdir()
+    for library in set(re.findall(r"=> (/\S+)", linked)):
+        shutil.copy(library, folder / "lib")
+    engine.images.build(path=str(folder), tag=ZOOKEEPER, rm=True)

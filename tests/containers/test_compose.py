@@ -14,6 +14,7 @@ from pathlib import Path
 import docker
 import pytest
 
+import images
 from kafka_client import PATIENCE, broker_ports, read, wait_until, write
 
 FIRST, SECOND = [f"a{n}" for n in range(9)], [f"b{n}" for n in range(9)]
@@ -177,7 +178,7 @@ def test_the_broker_of_a_paused_container_stops_and_comes_back(project: Open, en
     create = "--create --topic orders --partitions 6 --replication-factor 3"
     files.exec("kafka-1", f"kafka-topics --bootstrap-server kafka-1:19092 {create}")
     pid = engine.containers.get(files.run("ps", "--quiet", "kafka-3").strip()).attrs["State"]["Pid"]
-    # What `docker pause` does by cgroups, which the stand-in lacks.
+    # `docker pause` needs the cgroup freezer, which an engine inside a container may lack.
     os.kill(pid, signal.SIGSTOP)
     try:
         files.wait_for_brokers(1, 2)
@@ -188,11 +189,8 @@ def test_the_broker_of_a_paused_container_stops_and_comes_back(project: Open, en
     assert read(files.addresses[2], "orders", len(FIRST), "billing") == FIRST
 
 
-def test_brokers_and_tools_meet_at_zookeeper(project: Open, engine: docker.DockerClient) -> None:
-    try:
-        engine.images.get("confluentinc/cp-zookeeper:7.8.0")
-    except docker.errors.ImageNotFound:
-        pytest.skip("the engine has no confluentinc/cp-zookeeper:7.8.0, and these tests pull nothing")
+def test_brokers_and_tools_meet_at_zookeeper(project: Open, engine: docker.DockerClient, tmp_path: Path) -> None:
+    images.build_zookeeper(engine, tmp_path)
     files = project("zookeeper")
     files.run("up", "--detach", "--pull", "never")
     assert files.exit_code("topics") == 0

@@ -12,7 +12,7 @@ x-settings: &settings
 
 services:
   zookeeper:
-    image: confluentinc/cp-zookeeper:7.8.0
+    image: milena.test/zookeeper:1
     environment:
       ZOOKEEPER_CLIENT_PORT: 2181
 

@@ -1,4 +1,3 @@
-<!-- The last line that zookeeper-shell prints is its answer. -->
 <configuration>
   <appender name="errors" class="ch.qos.logback.core.ConsoleAppender">
     <target>System.err</target>

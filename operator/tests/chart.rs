@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -59,10 +60,13 @@ struct Helm(PathBuf);
 impl Helm {
     fn find() -> Option<Self> {
         let assets = std::env::var_os("KUBEBUILDER_ASSETS");
-        assert!(
-            assets.is_some() || std::env::var_os("CI").is_none(),
-            "KUBEBUILDER_ASSETS names no folder with helm"
-        );
+        if assets.is_none() {
+            let why = "set KUBEBUILDER_ASSETS to a directory that contains helm";
+            assert!(std::env::var_os("CI").is_none(), "{why}");
+            // Unlike eprintln!, this bypasses the test runner's output capture.
+            let test = std::thread::current();
+            let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
+        }
         let beside = Path::new(&assets?).join("helm");
         Some(Self(if beside.exists() { beside } else { "helm".into() }))
     }

@@ -12,6 +12,7 @@ mod administration;
 mod alter_configs;
 mod assignments;
 mod clocks;
+#[cfg(target_os = "linux")]
 mod cold_reads;
 mod compaction;
 mod consumer_groups;

@@ -52,7 +52,8 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 /// A test cannot run here, as it has to in CI. Says so past the capture of tests' output.
 pub fn left_out(why: &str) {
     assert!(std::env::var_os("CI").is_none(), "{why}");
-    let _ = writeln!(std::io::stderr(), "left out: {why}");
+    let test = std::thread::current();
+    let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
 }
 
 /// A broker that ends with the test.

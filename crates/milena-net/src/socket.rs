@@ -96,6 +96,7 @@ mod tests {
         assert_eq!(unsent(&config(&[("milena.queued.max.unsent.bytes", "1")]), 1), Some(16_384));
     }
 
+    #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn what_is_set_is_told_to_the_system() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

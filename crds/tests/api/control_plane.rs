@@ -41,7 +41,8 @@ pub fn assets() -> Option<PathBuf> {
         let why = "KUBEBUILDER_ASSETS names no folder with etcd and kube-apiserver";
         assert!(std::env::var_os("CI").is_none(), "{why}");
         // Past the capture of tests' output.
-        let _ = writeln!(std::io::stderr(), "left out: {why}");
+        let test = std::thread::current();
+        let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
     }
     assets
 }

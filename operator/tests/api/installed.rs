@@ -29,7 +29,8 @@ pub fn has_programs(assets: &Path) -> bool {
         let why = "KUBEBUILDER_ASSETS names no folder with kube-controller-manager and helm";
         assert!(std::env::var_os("CI").is_none(), "{why}");
         // Past the capture of tests' output.
-        let _ = writeln!(std::io::stderr(), "left out: {why}");
+        let test = std::thread::current();
+        let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
     }
     has
 }

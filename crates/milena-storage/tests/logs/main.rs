@@ -13,6 +13,7 @@
 )]
 
 mod bit_flips;
+#[cfg(target_os = "linux")]
 mod cold_end;
 mod compaction;
 mod compaction_retention;
@@ -37,5 +38,6 @@ mod set_aside;
 #[path = "../support/mod.rs"]
 mod support;
 mod transactions;
+#[cfg(target_os = "linux")]
 mod volumes;
 mod wrong_times;

@@ -12,7 +12,8 @@ pub const NOW: i64 = 1_700_000_000_000;
 /// A test cannot run here, as it has to in CI. Says so past the capture of tests' output.
 pub fn left_out(why: &str) {
     assert!(std::env::var_os("CI").is_none(), "{why}");
-    let _ = writeln!(std::io::stderr(), "left out: {why}");
+    let test = std::thread::current();
+    let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
 }
 
 /// A batch of records with these values, one millisecond apart.

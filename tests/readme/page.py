@@ -6,7 +6,12 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 MANUAL = [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/*.md"))]
-BESIDE_CODE = [*REPOSITORY.glob("tests/*/README.md"), *REPOSITORY.glob("crates/**/README.md")]
+BESIDE_CODE = [
+    REPOSITORY / "CONTRIBUTING.md",
+    REPOSITORY / "SECURITY.md",
+    *REPOSITORY.glob("tests/*/README.md"),
+    *REPOSITORY.glob("crates/**/README.md"),
+]
 FENCE = re.compile(r"^```(?P<info>[^\n`]*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\((?!https?://)(?P<path>[^)#]*)#?(?P<anchor>[^)]*)\)")
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)

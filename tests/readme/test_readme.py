@@ -24,6 +24,7 @@ ELSEWHERE = {
     "cargo test --workspace": "test_one_command_runs_the_tests",
     "cargo install --path crates/milena": "crates/milena/tests",
     "kubectl run python-1": "the walk's Python programs, run where pods are; this takes an image from the internet",
+    "docker buildx build --platform": "nothing: it pushes to a registry",
     "minikube image load": "nothing: the test cluster loads images as kind does",
     "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_b_objects.py",
     "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_i_lost_node.py",

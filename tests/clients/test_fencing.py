@@ -73,7 +73,9 @@ def copy_directory(source, target):
 
 
 def objects(tmp_path):
-    return {path: path.read_bytes() for path in (tmp_path / "bucket").rglob("*") if path.is_file()}
+    """Returns the bucket's objects, without the temporary files of writes that a stopped broker left behind."""
+    files = (path for path in (tmp_path / "bucket").rglob("*") if path.is_file() and ".unfinished" not in str(path))
+    return {path: path.read_bytes() for path in files}
 
 
 @pytest.mark.parametrize("state", ["running", "stopped"])

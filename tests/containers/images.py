@@ -24,8 +24,7 @@ def load_kafka(engine: docker.DockerClient) -> None:
 def build_zookeeper(engine: docker.DockerClient, folder: Path) -> None:
     """Builds an image with a real ZooKeeper, because users replace only Kafka's image in their files."""
     shutil.copytree(HERE / "zookeeper", folder, dirs_exist_ok=True)
-    fetch = ["dependency:copy-dependencies", f"-DoutputDirectory={folder / 'jars'}"]
-    subprocess.run(["mvn", "-q", "-B", "-f", folder / "pom.xml", *fetch], check=True)
+    shutil.copytree(os.environ["MILENA_TEST_ZOOKEEPER_JARS"], folder / "jars")
     java = folder / "java"
     subprocess.run(["jlink", "--add-modules", JAVA_MODULES, "--output", java], check=True)
     linked = subprocess.check_output(["ldd", java / "bin/java", java / "lib/server/libjvm.so"], text=True)

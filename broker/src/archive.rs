@@ -6,6 +6,7 @@ mod catalog;
 mod claim;
 mod claimant;
 mod condition;
+mod marks;
 mod metrics;
 mod offsets;
 mod restore;
@@ -21,7 +22,7 @@ use backon::{BackoffBuilder as _, ExponentialBuilder};
 use milena_admin::BrokerCondition;
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Ownership, Renewal, Scheme},
-    catalog::{Claim, delete_copy},
+    catalog::{Claim, RestorePoints, delete_copy},
     tier::Archive,
 };
 use milena_control::cluster::ClusterImage;
@@ -36,6 +37,7 @@ use uuid::Uuid;
 
 pub use args::ObjectStorageArgs;
 pub use claimant::Claimant;
+pub use marks::answer_restore_point;
 pub use metrics::metrics_text;
 pub use tokens::is_copy_of_bucket_owner;
 
@@ -71,6 +73,14 @@ pub struct Storage {
     /// Why this broker, whose turn it is, has not written the last moment.
     missed_moment: Mutex<Option<String>>,
     outlook: Mutex<condition::Outlook>,
+    /// Locked for a whole attempt, so that the last restore point before a stop waits for the one in progress.
+    restore_points: tokio::sync::Mutex<RestorePoints>,
+    /// This broker's part in the restore point that is being taken.
+    attempt: Mutex<marks::Attempt>,
+    /// Whether a topic deletion was recorded in the bucket since restore points were last expired.
+    has_deleted_topics: AtomicBool,
+    /// Deleted topics that no restore point has, so that their objects can be deleted.
+    unreferenced_topics: Mutex<Vec<Uuid>>,
     /// What tiered partitions share.
     archive: OnceLock<Arc<Archive>>,
 }
@@ -87,32 +97,41 @@ pub struct OriginTopic {
     pub bucket: Bucket,
     /// The topic's id there.
     pub id: Uuid,
-    /// How many partitions it has there.
-    pub partitions: i32,
     /// Up to when records are taken; none: all that there are.
     pub moment_ms: Option<i64>,
+    /// Sequence number of the consistent cut to take instead, if there is one.
+    pub sequence: Option<u64>,
 }
 
 impl Storage {
-    /// Whose records a topic begins with. None for one that was deleted and made anew.
-    pub fn origin_of(&self, name: &str, id: Uuid) -> Option<OriginTopic> {
+    /// Returns the origin of a partition's first records. None if it begins empty, or its topic was deleted and re-created.
+    pub fn origin_of(&self, name: &str, id: Uuid, partition: i32) -> Option<OriginTopic> {
         let claimed = self.claimed.borrow().clone()?;
         let beginning = claimed.claim.beginning.as_ref()?;
         let topic = beginning
             .topics
             .get(name)
-            .filter(|topic| topic.tiered && topic.id.is_none_or(|own| own == id))?;
+            .filter(|topic| topic.tiered && topic.id.is_none_or(|own| own == id))
+            .filter(|topic| partition < topic.partitions && topic.empty.binary_search(&partition).is_err())?;
         Some(OriginTopic {
             bucket: claimed.origin.clone()?,
             id: topic.origin_id,
-            partitions: topic.partitions,
             moment_ms: beginning.until_ms,
+            sequence: topic.sequence,
         })
     }
 
     /// Whether clients have to wait until topics and offsets are in place.
     pub fn is_restoring(&self) -> bool {
         self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_restoring())
+    }
+
+    /// Returns whether the cluster began from a restore point and is not a copy.
+    fn is_restored(&self) -> bool {
+        self.claimed
+            .borrow()
+            .as_ref()
+            .is_some_and(|claimed| claimed.claim.beginning.is_some() && !claimed.claim.is_copy())
     }
 
     /// Whether the cluster began as a copy, and is still said to be one.
@@ -194,6 +213,10 @@ pub async fn open(
     let storage = node.object_storage.get_or_init(|| {
         let (was_open, claimed, obstacle, missed_moment, outlook, archive) = Default::default();
         Arc::new(Storage {
+            restore_points: RestorePoints::new(bucket.clone()).into(),
+            attempt: Mutex::default(),
+            unreferenced_topics: Mutex::default(),
+            has_deleted_topics: AtomicBool::new(false),
             bucket,
             ungated,
             gate,

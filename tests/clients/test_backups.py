@@ -4,13 +4,16 @@ import json
 import os
 import shutil
 import subprocess
+import tarfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import wait
+from harness import clients, released, wait
 from harness.backups import TIERED, milena, moments, next_moment, wait_in_bucket
 from harness.broker import Broker
-from harness.records import contents, numbered
+from harness.records import Record, contents, numbered
 
 pytestmark = pytest.mark.own_broker
 
@@ -102,6 +105,7 @@ def test_a_lost_cluster_is_made_from_its_bucket_alone(start_broker, admin_of, ur
     assert [admin.committed("ahead", topic) for topic in ("orders", "local")] == [20, 0], "no new record is passed over"
     assert values(admin, "orders") == expected(first)
     assert values(admin, "local") == []
+    new.says("because they were not tiered: local")
     assert [len(replicas) for _, replicas, _ in admin.partitions("orders")] == [2, 2]
     config = admin.call("describe_config", topic="orders")
     assert [config[name][0] for name in ("max.message.bytes", "retention.ms")] == ["77777", str(720 * 3_600_000)]
@@ -187,3 +191,165 @@ def test_a_prefix_is_one_clusters_and_mistakes_are_named(start_broker, admin_of,
         assert says in refusal(*arguments)
     assert "only a new cluster" in refusal(*own, *origin, data_dir=second.data_dir)
     assert f"such as {urls('first')}" in milena("backup", "list", f"file://{tmp_path}", check=False).stderr
+
+
+@pytest.fixture
+def restore(start_broker, urls):
+    """Starts a new cluster from a restore point in the prefix `main`."""
+
+    def start(name, moment=None, **options):
+        arguments = ["--object-storage", urls(name), "--restore-from", urls("main")]
+        return start_broker(arguments=arguments + (["--moment", moment] if moment else []), **options)
+
+    return start
+
+
+def in_bucket(folder, text):
+    def has_text(path):
+        try:
+            return text in path.read_bytes()
+        except (FileNotFoundError, IsADirectoryError):
+            return False
+
+    return any(has_text(folder / root / name) for root, _, names in os.walk(folder) for name in names)
+
+
+def state(admin, topic):
+    newest = {record.key: record.value for record in admin.read_all(topic)}
+    return {key: value for key, value in newest.items() if value is not None}
+
+
+def pipeline(bootstrap, name, stop):
+    """Transaction n writes n to every partition of `out` and commits offset n + 1. Aborted ones write other values."""
+    driver, number = clients.BY_NAME["confluent-kafka 2.16.1"].open(bootstrap), 0
+    try:
+        while not stop.is_set() and number < 5000:
+            for commit in [False, True] if number % 5 == 4 else [True]:
+                value = b"%d" % number if commit else b"aborted"
+                records = [Record(value, name.encode(), partition=partition).wire() for partition in range(3)]
+                offsets = [[name, "in", 0, number + 1]]
+                driver.call("transaction", id=name, topic="out", records=records, offsets=offsets, commit=commit)
+            number += 1
+    finally:
+        driver.close()
+
+
+@pytest.mark.parametrize("segment_ms", [100, pytest.param(600_000, marks=pytest.mark.long)])
+def test_restore_points_under_load_have_whole_transactions_and_their_offsets(
+    start_broker, admin_of, urls, restore, segment_ms
+):
+    config = {**TIERED, "milena.remote.segment.ms": segment_ms, "transaction.state.log.num.partitions": 3}
+    config["log.local.retention.ms"] = segment_ms
+    main = start_broker(config=config, arguments=["--brokers", "3", "--object-storage", urls("main")])
+    admin, names, stop = admin_of(main), ["first", "second", "third"], threading.Event()
+    admin.produce(admin.create("in"), numbered(5000))
+    admin.call("create_topic", topic="out", partitions=3, replicas=3, config={})
+    with ThreadPoolExecutor() as threads:
+        running = [threads.submit(pipeline, main.bootstrap, name, stop) for name in names]
+        try:
+            wait.until(lambda: all((admin.committed(name, "in") or 0) > 5 for name in names), "the pipelines")
+            points = [next_moment(urls("main"))["moment"] for _ in range(3)]
+        finally:
+            stop.set()
+        for one in running:
+            one.result()
+    main.kill()
+
+    for number, moment in enumerate(points):
+        new = restore(f"new-{number}", moment, config={"offsets.topic.num.partitions": 1})
+        admin = admin_of(new)
+        records = admin.read_all("out", range(3))
+        for name in names:
+            offset = admin.committed(name, "in")
+            assert offset > 5
+            for partition in range(3):
+                found = [one.value for one in records if (one.key, one.partition) == (name.encode(), partition)]
+                assert found == [b"%d" % number for number in range(offset)], (moment, name, partition)
+        new.kill()
+
+
+def test_a_restore_point_has_open_segments_but_no_open_transaction(start_broker, admin_of, urls, restore):
+    config = {"log.remote.storage.enable": "true", "milena.backup.interval.ms": 200}
+    main = start_broker(config=config, arguments=["--object-storage", urls("main")])
+    admin = admin_of(main)
+    admin.create("orders")
+    transact = {"topic": "orders", "offsets": []}
+    admin.call("transaction", id="open", records=[Record(b"open").wire()], **transact)
+    admin.call("transaction", id="done", records=[Record(b"done").wire()], commit=True, **transact)
+    admin.call("transaction", id="last", records=[Record(b"open").wire()], **transact)
+    next_moment(urls("main"))
+    main.kill()
+
+    new = restore("new")
+    admin = admin_of(new)
+    assert values(admin, "orders") == [(1, b"done")]
+    assert milena("-b", new.bootstrap, "consume", "orders", "--template", "{value}\n").split() == ["done"]
+    admin.produce("orders", [Record(b"new")])
+    assert values(admin, "orders") == [(1, b"done"), (4, b"new")]
+
+
+def test_a_restore_point_outlasts_deletions_until_it_is_erased(start_broker, admin_of, urls, restore, tmp_path):
+    quick = {"milena.remote.delete.delay.ms": 0, "milena.deleted.topics.retention.ms": 0, "log.cleaner.backoff.ms": 100}
+    main = start_broker(config={**TIERED, **quick}, arguments=["--object-storage", urls("main")])
+    admin, secrets = admin_of(main), [Record(b"secret", b"%d" % key) for key in range(4)]
+    admin.create("compacted", cleanup_policy="compact", min_cleanable_dirty_ratio=0)
+    for topic in ("compacted", admin.create("expired"), admin.create("deleted")):
+        admin.produce(topic, secrets)
+        wait_in_bucket(main, topic, 4)
+    moment = next_moment(urls("main"))["moment"]
+
+    admin.produce("compacted", [Record(b"bad" if key < 2 else None, b"%d" % key) for key in range(4)])
+    admin.call("alter_config", topic="expired", changes={"retention.ms": "1"})
+    admin.call("delete_topic", topic="deleted")
+
+    def manifests():
+        return [json.loads(path.read_text()) for path in (tmp_path / "main").glob("topics/*/*/manifest.json")]
+
+    for field, value in (("cleanedTo", 8), ("start", 4)):
+        wait.until(lambda: any(one[field] == value and "retired" not in one for one in manifests()), field)  # noqa: B023
+    wait.until(lambda: list((tmp_path / "main").glob("catalog/deleted-topics/*")), "the topic's deletion")
+    next_moment(urls("main"))
+
+    def check(broker):
+        for topic in ("compacted", "expired", "deleted"):
+            assert contents(admin_of(broker).read_all(topic), "key", "value") == contents(secrets, "key", "value")
+
+    new = restore("new", moment)
+    check(new)
+    wait.until(lambda: new.output().count("all restored records are copied") == 3, "the copying")
+
+    milena("-b", main.bootstrap, "settings", "set", "brokers", "milena.backup.retention.ms=0")
+    wait.until(lambda: not in_bucket(tmp_path / "main", b"secret"), "the erasure")
+    assert state(admin, "compacted") == {b"0": b"bad", b"1": b"bad"}
+    new.restart(kill=True)
+    check(new)
+
+
+def test_a_restore_names_the_topics_whose_objects_are_missing(start_broker, admin_of, urls, restore, tmp_path):
+    main = start_broker(config=TIERED, arguments=["--object-storage", urls("main")])
+    admin = admin_of(main)
+    for topic in ("damaged", "whole"):
+        admin.produce(admin.create(topic), numbered(3, topic))
+    assert main.stop() == 0
+    for path, content in files(tmp_path / "main/topics").items():
+        if b"damaged" in content:
+            path.unlink()
+
+    new = restore("new")
+    new.says("objects are missing from the bucket: damaged\n", "RestoreIncomplete")
+    assert values(admin_of(new), "whole") == expected(numbered(3, "whole"))
+
+
+def test_restore_points_of_the_previous_release_restore_with_a_warning(admin_of, urls, restore, tmp_path):
+    """The archive has two restore points. After the first, `prices` was overwritten and compacted."""
+    with tarfile.open(released.ARCHIVES / "buckets/restore-points-without-cuts.tar.xz") as packed:
+        packed.extractall(tmp_path / "main", filter="data")
+    first, last = moments(urls("main"))
+    assert last["sequence"] is None
+
+    new = restore("new")
+    admin = admin_of(new)
+    new.says("is not a consistent cut", "in these topics: orders, prices")
+    assert values(admin, "orders") == [(number, b"%d" % number) for number in range(5)]
+    assert (admin.committed("readers", "orders"), state(admin, "prices")) == (3, {b"k": b"bad"})
+    restore("earlier", first["moment"]).says("were compacted after the restore point", "replaced: prices")

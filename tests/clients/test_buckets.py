@@ -184,32 +184,16 @@ def test_a_part_that_an_emulator_takes_twice_damages_no_segment(proxy, tiered, a
 
 @long
 def test_a_group_of_a_copy_is_not_beyond_its_end_while_production_goes_on(proxy, tiered, admin_of, name):
-    manifests, asked = [], set()
-
-    def production_goes_on(request, forward):
-        """The copy's leader finds the manifest of ten records; a look before or after it finds that of twenty."""
-        status, headers, body = forward(request)
-        if request.path.endswith("manifest.json"):
-            if "-copy/" in request.path:
-                asked.add(request.method)
-            elif request.method == "PUT":
-                manifests.append(request.body)
-            elif asked == {"GET"}:
-                body = earlier
-        return status, headers, body
-
-    proxy.fault = production_goes_on
     production = tiered()
     admin = admin_of(production)
     admin.produce(admin.create("orders"), numbered(10, "early"))
-    wait_in_bucket(production, "orders", 10)
-    earlier = manifests[-1]
+    admin.commit("readers", "orders", 0, 10)
+    moment = next_moment(proxy.url(name), proxy.env())["moment"]
     admin.produce("orders", numbered(10, "late"))
     wait_in_bucket(production, "orders", 20)
     admin.commit("readers", "orders", 0, 20)
-    next_moment(proxy.url(name), proxy.env())
 
-    admin = admin_of(tiered("-copy", "--copy-of", proxy.url(name)))
+    admin = admin_of(tiered("-copy", "--copy-of", proxy.url(name), "--moment", moment))
     assert (len(admin.read_all("orders")), admin.committed("readers", "orders")) == (10, 10)
 
 

@@ -30,6 +30,9 @@ QUICK = {
     "remote.log.manager.task.interval.ms": 200,
     "milena.remote.segment.ms": 300,
     "milena.remote.delete.delay.ms": 1000,
+    # Restore points would keep deleted objects for a week.
+    "milena.backup.interval.ms": 500,
+    "milena.backup.retention.ms": 0,
     "log.segment.delete.delay.ms": 0,
     "log.cleaner.backoff.ms": 200,
     "offsets.topic.num.partitions": 1,

@@ -40,7 +40,7 @@ pub struct ObjectStorageArgs {
     #[arg(long, env = "MILENA_COPY_OF", value_name = "URL", group = "origin", requires = "object_storage")]
     pub copy_of: Option<Location>,
 
-    /// How that cluster was at a time, such as 'yesterday 14:30' or one of milena backup list [default: the latest].
+    /// Use the last restore point at or before this time, such as 'yesterday 14:30' or a time from milena backup list [default: the latest].
     #[arg(long, env = "MILENA_MOMENT", value_name = "TIME", requires = "origin", value_parser = milena_admin::typed::time)]
     pub moment: Option<i64>,
 

@@ -190,19 +190,22 @@ async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginni
     let origin = storage.ungated.at(url).map_err(BucketError::Denied)?.read_only();
     let catalog_ms = find_moment(&origin, args.moment).await?;
     let filter = Filter { topics: &args.topics, excluded: &args.exclude_topics };
-    let topics = Catalog::read(&origin, catalog_ms).await?.choose(filter).map_err(BucketError::Denied)?;
+    let catalog = Catalog::read(&origin, catalog_ms).await?;
+    let topics = catalog.choose(filter).map_err(BucketError::Denied)?;
     let is_copy = args.copy_of.is_some();
     if is_copy {
         Claim::check_unused(&storage.ungated).await?;
     }
-    Ok(Some(Beginning {
+    let mut beginning = Beginning {
         url: url.to_string(),
         is_copy,
         catalog_ms,
         until_ms: args.moment,
         topics,
-        done: false,
-    }))
+        ..Beginning::default()
+    };
+    beginning.verify(&catalog, &origin).await?;
+    Ok(Some(beginning))
 }
 
 /// Whether a topic counts on this broker's disk. While that has no logs, the topic's partitions were made only now: from a

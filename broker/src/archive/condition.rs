@@ -123,6 +123,7 @@ fn judge(
         .or_else(|| Some(("PartitionFailing", failing_partition?)))
         .or_else(|| Some(("Behind", behind()?)))
         .or_else(|| Some(("NoMoment", missed_moment?)))
+        .or_else(|| Some(("RestoreIncomplete", super::restore::incomplete_topics(storage)?)))
         .or_else(|| {
             Some(("OriginIgnored", ignored_origin(storage).filter(|_| storage.claimed.borrow().is_some())?))
         })

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::try_join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -54,9 +55,8 @@ pub(super) async fn gather(broker: &Broker) -> Result<BTreeMap<String, GroupOffs
         let leader = leader.ok_or_else(|| format!("{OFFSETS_TOPIC}-{index} has no leader"))?;
         coordinators.entry(leader).or_default().push(group);
     }
-    let mut all = BTreeMap::new();
-    for (id, samples) in coordinators {
-        let of_broker = async {
+    let of_broker = |(id, samples): (i32, Vec<String>)| async move {
+        let offsets = async {
             // A list says nothing of partitions that the broker has not begun to load, whereas these are refused then.
             fetch(broker, id, &samples).await?;
             let groups = list(broker, id).await?;
@@ -64,12 +64,11 @@ pub(super) async fn gather(broker: &Broker) -> Result<BTreeMap<String, GroupOffs
             fetch(broker, id, &samples).await?;
             fetch(broker, id, &groups).await
         };
-        all.extend(
-            of_broker
-                .await
-                .map_err(|error| format!("broker {id} does not tell its groups' offsets: {error}"))?,
-        );
-    }
+        offsets.await.map_err(|error| format!("failed to read group offsets from broker {id}: {error}"))
+    };
+    // Concurrently, because commits are paused meanwhile.
+    let requests: Vec<_> = coordinators.into_iter().map(of_broker).collect();
+    let mut all: BTreeMap<_, _> = try_join_all(requests).await?.into_iter().flatten().collect();
     all.retain(|_, offsets: &mut GroupOffsets| !offsets.is_empty());
     Ok(all)
 }

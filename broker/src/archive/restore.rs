@@ -96,15 +96,28 @@ async fn restore(storage: &Storage, broker: &Broker) -> Result<(), String> {
         topic.id = Some(image.topic(name).ok_or_else(|| format!("topic {name} is gone again"))?.id);
     }
     beginning.done = true;
-    let empty = beginning.topics.values().filter(|topic| !topic.tiered).count();
     info!(from = beginning.url, moment, topics = beginning.topics.len(), "restored");
-    if empty > 0 {
-        warn!(topics = empty, "some topics begin empty: they did not have remote.storage.enable");
+    for warning in &beginning.warnings {
+        warn!("{warning}");
     }
     match claim.write(&storage.ungated, Some(&version)).await {
         Err(BucketError::LostRace) => Ok(()),
         written => written.map_err(said),
     }
+}
+
+/// Returns the message for the condition if the restore found records missing from the bucket.
+pub(super) fn incomplete_topics(storage: &Storage) -> Option<String> {
+    storage.args.restore_from.as_ref()?;
+    let claimed = storage.claimed.borrow().clone()?;
+    let names: Vec<&str> = claimed.claim.beginning.as_ref()?.incomplete.iter().map(String::as_str).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the origin's bucket no longer had all records of these topics: {}. Restore again from another restore point, \
+             or remove restoreFrom (--restore-from) to accept the result",
+            names.join(", ")
+        )
+    })
 }
 
 /// Those of `wanted` that are not `there`.
@@ -224,8 +237,8 @@ async fn grant_rights(node: &Node, catalog: &Catalog) -> Result<(), String> {
     }
 }
 
-/// Commits each group's offsets in the chosen topics. A group may have read what the bucket lacks: it goes on at the end, so
-/// that it passes over none of the records that are written here.
+/// Commits each group's offsets in the chosen topics. An offset can be beyond the restored end if the topic was not part of a
+/// consistent cut. It is lowered to the end, so that the group skips none of the records that are written here.
 async fn commit_offsets(
     storage: &Storage,
     broker: &Broker,
@@ -249,7 +262,8 @@ async fn commit_offsets(
         .flat_map(|(name, partitions)| partitions.keys().map(|index| (name.clone(), *index)))
         .collect();
     let ends = stream::iter(read).map(|(name, index)| {
-        let borrowing = image.topic(&name).filter(|topic| storage.origin_of(&name, topic.id).is_some());
+        let borrowing =
+            image.topic(&name).filter(|topic| storage.origin_of(&name, topic.id, index).is_some());
         let folder = borrowing.map(|topic| PartitionFolder { topic_id: topic.id, partition: index });
         async move {
             let end = restored_end(&storage.bucket, folder)

@@ -81,10 +81,15 @@ fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     {
         return false;
     }
-    let topic =
-        storage.origin_of(&replica.topic, replica.topic_id).filter(|topic| replica.index < topic.partitions);
-    let Some(topic) = topic else { return false };
-    replica.begin_with(Origin { bucket: topic.bucket, topic_id: topic.id, moment_ms: topic.moment_ms });
+    let Some(topic) = storage.origin_of(&replica.topic, replica.topic_id, replica.index) else {
+        return false;
+    };
+    replica.begin_with(Origin {
+        bucket: topic.bucket,
+        topic_id: topic.id,
+        moment_ms: topic.moment_ms,
+        sequence: topic.sequence,
+    });
     true
 }
 
@@ -94,7 +99,7 @@ pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
     tokio::spawn(async move {
         let keep = async {
             if let (Some(archive), Some(storage)) = (archive(&node), node.object_storage.get()) {
-                join!(keepers::run(&node, storage, archive), deleted::run(&node, archive));
+                join!(keepers::run(&node, storage, archive), deleted::run(&node, storage, archive));
             }
         };
         let work = async { join!(state::run(&node), keep) };

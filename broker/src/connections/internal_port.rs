@@ -4,7 +4,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use milena_internal::{Member, Question, lag, schemas};
+use milena_internal::{Member, Question, lag, restore_points, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tracing::{debug, warn};
@@ -12,6 +12,7 @@ use tracing::{debug, warn};
 use super::{invalid, stopped};
 use crate::{
     api,
+    archive::answer_restore_point,
     auth::Requester,
     broker::Broker,
     coordinators::answer_on_lag,
@@ -134,6 +135,11 @@ async fn serve_member(
             }
             _ if schemas::is_question(&frame) => {
                 answer_for_registry(&connection, &frame, member, &broker).await?
+            }
+            Member::Broker(_) if restore_points::is_question(&frame) => {
+                let question = restore_points::Question::decode(&frame).map_err(invalid)?;
+                let answer = Box::pin(answer_restore_point(&broker, &question)).await;
+                connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await?;
             }
             Member::Broker(_) => answer_broker(&connection, frame, &broker).await?,
             Member::Operator if lag::is_question(&frame) => {

@@ -183,6 +183,10 @@ impl Pool {
             let (now_ms, high_watermark) = (clock::now_ms(), replica.high_watermark());
             let task = replica.with_log(|log| log.clean_task(now_ms, high_watermark));
             let Some(task) = task.transpose()?.flatten() else { return Ok(()) };
+            // The task may replace marked records with later ones. A mark that is set after this check includes all of them.
+            if replica.archived().is_some_and(|archived| archived.is_marked()) {
+                return Ok(());
+            }
             let before = replica.size_in_bytes();
             let cleaned = task.keeping_tombstones(replica.keeps_tombstones()).run(limits, self)?;
             let stats = cleaned.stats();

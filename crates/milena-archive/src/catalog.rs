@@ -1,13 +1,17 @@
-//! What a cluster has beside records, at moments: with its manifests, that is all that another cluster is made from.
+//! Restore points: the topics, configuration, users, group offsets and records from which a new cluster can begin.
 //!
-//! Below a cluster's prefix `cluster.json` says whose it is ([`Claim`]), and `catalog/<time>.json` is one moment: a line of
-//! JSON that sums it up, and a line with all of it.
+//! Below a cluster's prefix `cluster.json` says whose it is ([`Claim`]), and `catalog/<time>.json` is one restore point: a line of
+//! JSON that sums it up, and a line with all of it. The objects with a partition's records are named by its [`History`].
 
 mod claim;
+mod cut;
+mod history;
 mod moments;
 mod plan;
+mod points;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::collections::BTreeMap;
 
@@ -16,8 +20,12 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub use claim::{Beginning, Borrowed, Claim, delete_copy};
+pub use cut::{Cluster, ClusterMetadata, CutError};
+pub use history::History;
+pub(crate) use history::is_needed;
 pub use moments::{Summary, delete_old_moments, find_moment, list_moments, read_summary, show_time};
 pub use plan::{Filter, Target, matches};
+pub use points::{RestorePoints, forget_topic_deletion, record_topic_deletion};
 
 /// A cluster at one moment. Passwords and keys are not in it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -37,6 +45,9 @@ pub struct Catalog {
     pub quotas: SharedQuotas,
     /// Committed offsets, by group id.
     pub groups: BTreeMap<String, GroupOffsets>,
+    /// The number under which each partition's [`History`] has its records. None if the restore point is not a consistent cut.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<u64>,
 }
 
 /// By topic, and by partition.
@@ -56,6 +67,12 @@ pub struct CatalogTopic {
     pub config: Config,
     /// Whether its records go to the bucket.
     pub tiered: bool,
+    /// The end offset of each partition, if the topic is tiered and the restore point is a consistent cut.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ends: Vec<i64>,
+    /// Whether `ends` may not match the rest of the cut, because the topic is mirrored or its copying is disabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub inconsistent: bool,
 }
 
 /// A committed offset. Its leader epoch would mean nothing in another cluster.

@@ -3,6 +3,8 @@
 //! ```text
 //! topics/<topic id>/<partition>/manifest.json
 //! topics/<topic id>/<partition>/<first offset>-<leader epoch>-<random>.segment
+//! topics/<topic id>/<partition>/restore-points.json
+//! topics/<topic id>/<partition>/<first offset>-<leader epoch>-<random>.tail
 //! ```
 
 use std::{fmt, str::FromStr};
@@ -33,6 +35,11 @@ impl PartitionFolder {
         format!("{self}/manifest.json")
     }
 
+    /// Returns the name of its [`History`](crate::catalog::History).
+    pub fn history(&self) -> String {
+        format!("{self}/restore-points.json")
+    }
+
     /// The name of one of its segments.
     pub fn segment(&self, id: ObjectId) -> String {
         format!("{self}/{id}")
@@ -40,6 +47,11 @@ impl PartitionFolder {
 
     /// The segment that a name in the bucket stands for, if it is one of this partition's.
     pub fn segment_of(&self, name: &str) -> Option<ObjectId> {
+        self.object_of(name).filter(|id| !id.is_tail)
+    }
+
+    /// Returns the segment or tail that a name in the bucket stands for, if it belongs to this partition.
+    pub fn object_of(&self, name: &str) -> Option<ObjectId> {
         let id = name.rsplit('/').next()?.parse().ok()?;
         (self.segment(id) == name).then_some(id)
     }
@@ -61,11 +73,14 @@ pub struct ObjectId {
     pub leader_epoch: i32,
     /// Tells uploads of the same records in one epoch apart.
     pub random: u64,
+    /// Whether a restore point uploaded it, with records that the manifest did not have yet (rule 23).
+    pub is_tail: bool,
 }
 
 impl fmt::Display for ObjectId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:020}-{}-{:016x}.segment", self.first_offset, self.leader_epoch, self.random)
+        let kind = if self.is_tail { "tail" } else { "segment" };
+        write!(f, "{:020}-{}-{:016x}.{kind}", self.first_offset, self.leader_epoch, self.random)
     }
 }
 
@@ -73,13 +88,15 @@ impl FromStr for ObjectId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<ObjectId, String> {
+        let tail = text.strip_suffix(".tail");
         let read = || {
-            let (first_offset, rest) = text.strip_suffix(".segment")?.split_once('-')?;
+            let (first_offset, rest) = tail.or_else(|| text.strip_suffix(".segment"))?.split_once('-')?;
             let (leader_epoch, random) = rest.split_once('-')?;
             Some(ObjectId {
                 first_offset: first_offset.parse().ok()?,
                 leader_epoch: leader_epoch.parse().ok()?,
                 random: u64::from_str_radix(random, 16).ok()?,
+                is_tail: tail.is_some(),
             })
         };
         read().ok_or_else(|| format!("'{text}' is no name of a segment"))

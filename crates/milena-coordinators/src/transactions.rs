@@ -10,6 +10,7 @@
 //! | `transaction` | one transactional id and what may become of it: pure values |
 //! | `requests` | InitProducerId, AddPartitionsToTxn, EndTxn: which producer may do what, with Kafka's error codes |
 //! | `markers` | partitions that have not heard yet how a transaction has ended |
+//! | `pause` | holding back commit markers while a restore point is taken |
 //! | `copies` | ids whose coordinator is at the source of a mirror |
 //! | `record` | the records of `__transaction_state`, in Kafka's format |
 //! | `coordinator` | all ids of a partition: writes under way, timeouts, expiry, loading |
@@ -19,6 +20,7 @@ mod copies;
 mod error;
 mod load;
 mod markers;
+mod pause;
 mod record;
 mod requests;
 mod transaction;

@@ -14,6 +14,7 @@ pub mod known_states;
 pub mod lag;
 pub mod log_ends;
 pub mod mirrors;
+pub mod restore_points;
 pub mod schemas;
 pub mod tls;
 pub mod usage;

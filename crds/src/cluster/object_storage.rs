@@ -42,7 +42,7 @@ pub struct Origin {
     /// The objectStorage.url of that cluster. Endpoint and credentials are those of this cluster's objectStorage.
     #[schemars(length(max = 512), regex(pattern = URL))]
     pub url: String,
-    /// A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Left out: all that the bucket has.
+    /// A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Default: the latest restore point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), regex(pattern = MOMENT))]
     pub moment: Option<String>,

@@ -724,13 +724,13 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.backup.interval.ms",
         long(100),
         "60000",
-        "How often topics, settings, rights and groups' offsets are written to the bucket, as a moment to restore.",
+        "Interval between restore points. Each one uploads the new records of tiered topics, group offsets, configuration and ACLs.",
     ),
     setting(
         "milena.backup.retention.ms",
         long(0),
         "604800000",
-        "How long one moment of each hour is kept. Those of the last hour are all kept.",
+        "How long restore points and their records are kept, including records that were deleted since. After an hour, one per hour is kept.",
     ),
     setting(
         "milena.deleted.topics.retention.ms",

@@ -48,6 +48,8 @@ pub fn inquiry(input: &[u8]) {
     }
     let _ = Question::decode(input);
     let _ = log_ends::Answer::decode(input);
+    let _ = milena_internal::restore_points::Question::decode(input);
+    let _ = milena_internal::restore_points::Answer::decode(input);
     let _ = known_states::Answer::decode(input);
     let _ = disk_topics::Answer::decode(input);
     let _ = milena_internal::usage::Answer::decode(input);

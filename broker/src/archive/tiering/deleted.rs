@@ -1,15 +1,19 @@
-//! The objects of topics whose deletion is recorded (rule 12). One broker deletes them for all.
+//! The objects of topics whose deletion is recorded (rule 12). One broker notes the deletion in the bucket, and deletes
+//! the objects once no restore point has the topic (rule 23).
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
 use backon::BackoffBuilder as _;
-use milena_archive::tier::{Archive, TierError};
+use milena_archive::{
+    catalog::{forget_topic_deletion, record_topic_deletion},
+    tier::{Archive, TierError},
+};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 use uuid::Uuid;
 
 use crate::{
-    archive::{RETRY_DELAYS, has_turn},
+    archive::{RETRY_DELAYS, Storage, has_turn},
     node::Node,
 };
 
@@ -27,7 +31,7 @@ enum Progress {
 }
 
 /// Deletes for ever.
-pub(super) async fn run(node: &Node, archive: &Archive) {
+pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
     let mut topics: HashMap<Uuid, Progress> = HashMap::new();
     let mut delays = RETRY_DELAYS.build();
     loop {
@@ -42,7 +46,8 @@ pub(super) async fn run(node: &Node, archive: &Archive) {
             topics.entry(*id).or_insert(Progress::Due);
         }
         drop(image);
-        if let Err(error) = delete_due(archive, &mut topics).await {
+        let recorded = record_due(storage, archive, &mut topics).await;
+        if let Err(error) = recorded.and(delete_unreferenced(node, storage, archive).await) {
             debug!(%error, "objects of deleted topics stay for now");
             sleep(delays.next().unwrap_or_default()).await;
         } else {
@@ -51,7 +56,25 @@ pub(super) async fn run(node: &Node, archive: &Archive) {
     }
 }
 
-async fn delete_due(archive: &Archive, topics: &mut HashMap<Uuid, Progress>) -> Result<(), TierError> {
+async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) -> Result<(), TierError> {
+    let topics = std::mem::take(&mut *storage.unreferenced_topics.lock());
+    for topic_id in topics {
+        // A restored backup of the custom resources can bring a deleted topic back (rule 13).
+        let image = node.view().image.clone();
+        if image.deleted.contains(&topic_id) || !image.known.contains(&topic_id) {
+            let objects = archive.delete_topic(topic_id).await?;
+            info!(%topic_id, objects, "deleted from the bucket");
+        }
+        forget_topic_deletion(&storage.bucket, topic_id).await?;
+    }
+    Ok(())
+}
+
+async fn record_due(
+    storage: &Storage,
+    archive: &Archive,
+    topics: &mut HashMap<Uuid, Progress>,
+) -> Result<(), TierError> {
     let now = Instant::now();
     let is_due = |progress: &Progress| match progress {
         Progress::Due => true,
@@ -67,8 +90,8 @@ async fn delete_due(archive: &Archive, topics: &mut HashMap<Uuid, Progress>) -> 
             continue;
         }
         if in_bucket.contains(topic_id) {
-            let objects = archive.delete_topic(*topic_id).await?;
-            info!(%topic_id, objects, "deleted from the bucket");
+            record_topic_deletion(&storage.bucket, *topic_id).await?;
+            storage.has_deleted_topics.store(true, Ordering::Release);
         }
         *progress = match progress {
             Progress::Due => Progress::AgainAt(now + SECOND_LOOK),

@@ -261,6 +261,7 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
         all_read_bucket: node.view().image.features().level(OBJECT_STORAGE) > 0,
         delete_delay_ms: broker.remote_delete_delay_ms,
         moments_ms: broker.backup_retention_ms,
+        copies_borrowed: node.object_storage.get().is_some_and(|storage| storage.is_restored()),
         cleaner: (broker.cleaner_enabled && broker.cleaner_threads > 0)
             .then(|| disks::cleaner_limits(&broker)),
         now_ms: believed(clock::now_ms()),

@@ -21,6 +21,8 @@ pub struct Status {
     pub lag_seconds: u64,
     /// Bytes of records in the bucket.
     pub bytes: u64,
+    /// Bytes of records that are read from the prefix of another cluster.
+    pub origin_bytes: u64,
     /// Segments in the bucket.
     pub segments: u64,
     /// Objects that wait for their deletion.
@@ -57,6 +59,9 @@ pub fn status(node: &Node) -> Status {
         status.lag_seconds = status.lag_seconds.max(u64::try_from(backlog.waited_ms / 1000).unwrap_or(0));
         if let Some(manifest) = replica.manifest() {
             status.bytes = status.bytes.saturating_add(manifest.bytes());
+            let borrowed = manifest.segments.iter().filter(|segment| segment.origin.is_some());
+            status.origin_bytes =
+                borrowed.map(|segment| segment.bytes).fold(status.origin_bytes, u64::saturating_add);
             status.segments += count(manifest.segments.len());
             status.retired += count(manifest.retired.len());
         }
@@ -94,6 +99,11 @@ pub fn metrics_text(node: &Node) -> String {
         ("remote_copy_lag_seconds", "For how long the oldest of those has been due", status.lag_seconds),
         ("remote_delete_lag_segments", "Objects that wait for their deletion", status.retired),
         ("remote_log_size_bytes", "Bytes in the bucket of partitions led here", status.bytes),
+        (
+            "remote_origin_bytes",
+            "Bytes that are still read from the prefix in restoreFrom or copyOf",
+            status.origin_bytes,
+        ),
         ("remote_log_metadata_count", "Segments in the bucket of partitions led here", status.segments),
         (
             "remote_failing_partitions",

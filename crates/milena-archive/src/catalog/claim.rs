@@ -1,6 +1,6 @@
 //! `cluster.json`: which cluster may write below a prefix, and what it began from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -52,6 +52,12 @@ pub struct Beginning {
     pub topics: BTreeMap<String, Borrowed>,
     /// Whether all of it is in place, so that clients may come.
     pub done: bool,
+    /// What the restore cannot deliver. Each warning names its topics.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// The topics whose records are no longer all in the origin's bucket.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub incomplete: BTreeSet<String>,
 }
 
 /// A topic that begins with the records of another cluster's.
@@ -66,6 +72,12 @@ pub struct Borrowed {
     pub tiered: bool,
     /// Its id here, once the beginning is done: a topic that is made anew under its name begins empty.
     pub id: Option<Uuid>,
+    /// Sequence number of the consistent cut that has its records. None: they come from the origin's manifests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<u64>,
+    /// The partitions that were never written to, in ascending order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub empty: Vec<i32>,
 }
 
 impl Claim {

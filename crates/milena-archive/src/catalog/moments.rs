@@ -34,6 +34,8 @@ pub struct Summary {
     pub groups: usize,
     /// Users with rights or quotas.
     pub users: usize,
+    /// See [`Catalog::sequence`].
+    pub sequence: Option<u64>,
     format: u32,
 }
 
@@ -42,11 +44,11 @@ pub fn show_time(time_ms: i64) -> String {
     format!("{:.3}", Timestamp::from_millisecond(time_ms).unwrap_or_default())
 }
 
-fn name_of(time_ms: i64) -> String {
+pub(super) fn name_of(time_ms: i64) -> String {
     Timestamp::from_millisecond(time_ms).unwrap_or_default().strftime(NAME).to_string()
 }
 
-fn time_of(name: &str) -> Option<i64> {
+pub(super) fn time_of(name: &str) -> Option<i64> {
     let time = TimeZone::UTC.to_timestamp(DateTime::strptime(NAME, name).ok()?).ok()?;
     Some(time.as_millisecond())
 }
@@ -71,6 +73,7 @@ impl Catalog {
             partitions: self.topics.values().map(|topic| i64::from(topic.partitions)).sum(),
             groups: self.groups.len(),
             users: self.users.len(),
+            sequence: self.sequence,
             format: FORMAT,
         };
         let lines =
@@ -101,6 +104,13 @@ impl Catalog {
 /// See [`BucketError`].
 pub async fn read_summary(bucket: &Bucket, time_ms: i64) -> Result<Summary, BucketError> {
     parse_line(&bucket.get_range(&name_of(time_ms), 0..MAX_SUMMARY).await?, 0, time_ms)
+}
+
+/// Reads the sequence number of a restore point. Returns None if it has none, or is too damaged to be restored.
+pub(super) async fn read_sequence(bucket: &Bucket, time_ms: i64) -> Result<Option<u64>, BucketError> {
+    // The whole object, because a bucket rejects a range of an empty one.
+    let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
+    Ok(parse_line::<Summary>(&bytes, 0, time_ms).ok().and_then(|summary| summary.sequence))
 }
 
 /// The times of all moments, the oldest first.
@@ -139,13 +149,14 @@ pub async fn delete_old_moments(bucket: &Bucket, now_ms: i64, retention_ms: i64)
     Ok(())
 }
 
-/// All of the last hour stay, the first of each hour within the retention, and the newest whatever the clock says.
+/// Returns the expired restore points. Within the retention, all of the last hour and the first of each earlier hour are kept.
+/// The newest is always kept.
 pub(super) fn old_moments(sorted: &[i64], now_ms: i64, retention_ms: i64) -> Vec<i64> {
     let Some((_, earlier)) = sorted.split_last() else { return Vec::new() };
     let mut hours = BTreeSet::new();
     let mut stays = |time_ms: i64| {
         let age_ms = now_ms.saturating_sub(time_ms);
-        age_ms <= HOUR_MS || age_ms <= retention_ms && hours.insert(time_ms.div_euclid(HOUR_MS))
+        age_ms <= retention_ms && (age_ms <= HOUR_MS || hours.insert(time_ms.div_euclid(HOUR_MS)))
     };
     earlier.iter().copied().filter(|time_ms| !stays(*time_ms)).collect()
 }

@@ -73,7 +73,7 @@ impl Catalog {
             origin_id: topic.id,
             partitions: topic.partitions,
             tiered: topic.tiered,
-            id: None,
+            ..Borrowed::default()
         };
         let chosen = self.topics.iter().filter(|(name, _)| is_chosen(name));
         Ok(chosen.map(|(name, topic)| (name.clone(), borrow(topic))).collect())

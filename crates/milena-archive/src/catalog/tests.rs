@@ -57,6 +57,7 @@ fn moments_thin_out_and_the_newest_stays() {
     assert_eq!(kept[..3], [2 * HOUR, 3 * HOUR, 4 * HOUR]);
     assert_eq!(kept.len(), 2 + 61);
     assert_eq!(old_moments(&[1, 2], 1000 * HOUR, HOUR), [1]);
+    assert_eq!(old_moments(&[1, 2, 3, 4], 5, 2), [1, 2], "a short retention applies to the last hour, too");
 }
 
 #[test]

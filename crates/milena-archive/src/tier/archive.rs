@@ -106,6 +106,8 @@ pub struct Archive {
     requires_claim: AtomicBool,
     /// Signaled when a keeper proposes a remote state.
     pub(super) proposals: Notify,
+    /// Sorted sequence numbers of the retained restore points; empty until they are known.
+    pub(super) retained: Mutex<Arc<[u64]>>,
     /// What is counted.
     pub counters: Counters,
 }
@@ -136,6 +138,7 @@ impl Archive {
             chunks: Slots::new(0, MOST_CHUNKS),
             requires_claim: AtomicBool::new(false),
             proposals: Notify::new(),
+            retained: Mutex::default(),
             counters: Counters::default(),
             limits,
         })

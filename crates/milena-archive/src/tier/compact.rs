@@ -114,7 +114,7 @@ impl Keeper {
     }
 
     /// One object with these, or with what a cleaning leaves of them. None where nothing would change; an upload begins with the first change.
-    async fn rewrite_group(
+    pub(super) async fn rewrite_group(
         &self,
         mut compaction: Option<&mut Compaction>,
         manifest: &Manifest,
@@ -123,7 +123,7 @@ impl Keeper {
         let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(None) };
         let (log, archive) = (&*self.log, &self.log.archive);
         let begin = || Writer::new(log, first.start, self.leader_epoch);
-        let (mut writer, mut aborted) = ((group.len() > 1).then(begin), Vec::new());
+        let (mut writer, mut aborted) = ((group.len() > 1 || compaction.is_none()).then(begin), Vec::new());
         for segment in group {
             let (object, index) = log.open(manifest, segment).await?;
             // A cleaning leaves no aborted record.

@@ -64,12 +64,14 @@ pub struct Keeper {
     pub(super) leader_epoch: i32,
     held: Option<Held>,
     /// When leftovers are looked for next.
-    sweep_at_ms: i64,
+    pub(super) sweep_at_ms: i64,
     has_swept: bool,
     /// Number of manifest writes that lost a race since the last one that succeeded.
     lost_races: u32,
     /// No objects are rewritten before.
     pub(super) clean_at_ms: i64,
+    /// An origin's objects at or above this offset are copied, or failed to be.
+    pub(super) borrowed_below: i64,
 }
 
 /// The manifest as it is known to be in the bucket.
@@ -93,6 +95,7 @@ impl Keeper {
             has_swept: false,
             lost_races: 0,
             clean_at_ms: 0,
+            borrowed_below: i64::MAX,
         }
     }
 
@@ -123,10 +126,11 @@ impl Keeper {
         self.propose_remote_state(policy)?;
         self.drop_local(policy)?;
         let copied = self.copy_next(policy).await?;
+        self.release_pins(policy).await?;
         self.sweep(policy).await?;
         let deleted = self.delete_retired(policy).await?;
         self.follow_origins().await?;
-        let cleaned = self.rewrite(policy).await?;
+        let cleaned = self.copy_borrowed(policy).await? || self.rewrite(policy).await?;
         Ok(copied || deleted || cleaned)
     }
 
@@ -271,6 +275,9 @@ impl Keeper {
         if let Some(origin) = origin.get().filter(|_| reader.log_end_offset() == 0) {
             let place = Place { url: archive.add_origin(&origin.bucket), topic_id: origin.topic_id };
             let theirs = PartitionFolder { topic_id: origin.topic_id, ..*folder };
+            if let Some(sequence) = origin.sequence {
+                return Ok((super::restored::first_manifest(origin, theirs, &place, sequence).await?, None));
+            }
             if let Some((theirs, _)) = Manifest::read(&origin.bucket, theirs).await? {
                 let end = theirs.end_at(origin.moment_ms.unwrap_or(i64::MAX));
                 return Ok((Manifest::borrowed(&theirs, &place, end), None));
@@ -372,7 +379,7 @@ impl Keeper {
     /// Lets disks go of what the manifest names and the topic no longer wants there (rule 18).
     fn drop_local(&self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, reader) = (self.manifest()?, self.local.reader());
-        if manifest.end() <= reader.log_start_offset() {
+        if manifest.end() <= reader.log_start_offset() || self.log.waits_for_mark() {
             return Ok(());
         }
         let may_tier = self.local.remote().allows_tiering(self.leader_epoch);
@@ -483,7 +490,8 @@ impl Keeper {
             let _turn = self.log.archive.manifests.acquire().await;
             self.log.archive.bucket.list(&self.log.folder.to_string()).await?
         };
-        let (known, folder) = (self.manifest()?.known_objects(), self.log.folder);
+        let Some(known) = self.sweep_tails(&listed).await? else { return Ok(()) };
+        let folder = self.log.folder;
         let left =
             listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
         // What lies below the first manifests was named by one that is lost.
@@ -510,14 +518,17 @@ impl Keeper {
         let manifest = self.manifest()?;
         let due = manifest.retired.iter().filter(|(_, delete_at_ms)| *delete_at_ms <= policy.now_ms);
         let due: Vec<_> = due.map(|(id, _)| *id).take(DELETES).collect();
-        for id in &due {
+        if due.is_empty() {
+            return Ok(false);
+        }
+        // A pinned object is retired again when its last restore point expires (rule 23).
+        let Some(pinned) = self.pinned_objects().await? else { return Ok(false) };
+        for id in due.iter().filter(|id| !pinned.contains(id)) {
             let _turn = self.log.archive.manifests.acquire().await;
             self.log.archive.delete(&self.log.folder.segment(*id)).await?;
         }
-        if !due.is_empty() {
-            self.change(|next| next.retired.retain(|(id, _)| !due.contains(id))).await?;
-        }
-        Ok(!due.is_empty())
+        self.change(|next| next.retired.retain(|(id, _)| !due.contains(id))).await?;
+        Ok(true)
     }
 
     /// Where a reader has missed a borrowed segment, takes what its owner has of those offsets now.
@@ -525,6 +536,7 @@ impl Keeper {
         if !self.log.misses_borrowed.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
+        warn!(partition = %self.log.folder, "the origin deleted an object that this partition reads; serving what the origin still has");
         for place in &self.manifest()?.origins {
             let folder = PartitionFolder { topic_id: place.topic_id, ..self.log.folder };
             match Manifest::read(&self.log.archive.bucket_at(place)?, folder).await? {

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use super::{Archive, TierError};
+use super::{Archive, TierError, pins::Pins};
 use crate::{bucket::Bucket, layout::PartitionFolder, manifest::Manifest};
 
 /// The partition of another cluster that one here begins with.
@@ -22,6 +22,8 @@ pub struct Origin {
     pub topic_id: Uuid,
     /// What it had at this time is taken, ms; none: all that it has.
     pub moment_ms: Option<i64>,
+    /// Sequence number of the consistent cut to take instead, if there is one.
+    pub sequence: Option<u64>,
 }
 
 /// The part of one replica's log that is in the bucket.
@@ -36,6 +38,7 @@ pub struct ArchivedLog {
     /// A reader has missed an object of an origin.
     pub(super) misses_borrowed: AtomicBool,
     pub(super) work: Notify,
+    pub(super) pins: Pins,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
     trouble: Mutex<Option<Box<TierError>>>,
 }
@@ -51,6 +54,7 @@ impl ArchivedLog {
             wanted_start: AtomicI64::new(0),
             misses_borrowed: AtomicBool::new(false),
             work: Notify::new(),
+            pins: Pins::default(),
             listener: OnceLock::new(),
             trouble: Mutex::default(),
         })

@@ -25,6 +25,8 @@ pub struct Policy {
     pub delete_delay_ms: i64,
     /// How far back the cluster can be restored: so long each segment tells when it was copied.
     pub moments_ms: i64,
+    /// Whether all of an origin's objects are copied to this cluster's prefix: true for a restore, false for a copy.
+    pub copies_borrowed: bool,
     /// What a cleaning may use; none where the cleaner is off.
     pub cleaner: Option<CleanerLimits>,
     /// The time, ms.

@@ -5,4 +5,5 @@
 mod cases;
 mod mistakes;
 mod node;
+mod restores;
 mod simulation;

@@ -26,7 +26,15 @@ pub(super) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(super) fn new(log: &'a ArchivedLog, first_offset: i64, leader_epoch: i32) -> Writer<'a> {
-        let id = ObjectId { first_offset, leader_epoch, random: rand::random() };
+        Writer::with_id(log, ObjectId { first_offset, leader_epoch, random: rand::random(), is_tail: false })
+    }
+
+    /// Starts an object that only restore points will name.
+    pub(super) fn for_tail(log: &'a ArchivedLog, first_offset: i64, leader_epoch: i32) -> Writer<'a> {
+        Writer::with_id(log, ObjectId { first_offset, leader_epoch, random: rand::random(), is_tail: true })
+    }
+
+    fn with_id(log: &'a ArchivedLog, id: ObjectId) -> Writer<'a> {
         Writer {
             log,
             id,

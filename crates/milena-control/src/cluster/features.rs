@@ -23,6 +23,7 @@ pub const STREAMS_VERSION: &str = "streams.version";
 pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 
 /// The feature of a broker that reads its cluster's bucket. Records leave the disks only once every broker has it.
+/// From level 2 on, the broker takes part in consistent restore points and keeps their objects (rule 23).
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 
@@ -33,7 +34,7 @@ pub struct Features(Vec<(String, i16)>);
 impl Features {
     /// What this broker has.
     pub fn own() -> Features {
-        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 1));
+        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 2));
         Features(OWN.iter().chain(bucket).map(|(name, level)| ((*name).to_owned(), *level)).collect())
     }
 

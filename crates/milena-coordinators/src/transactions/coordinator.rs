@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use super::pause::Pause;
 use super::requests::Held;
 use super::transaction::{NO_TIMEOUT, Producer, State, Topics, Transaction};
 use super::{Error, Replay, record};
@@ -83,6 +84,8 @@ pub struct Coordinator<R> {
     pub(super) slots: HashMap<Arc<str>, Slot>,
     /// Ids whose transaction has ended, and that have partitions to tell.
     pub(super) ending: BTreeSet<Arc<str>>,
+    /// Set while a restore point is taken.
+    pub(super) pause: Option<Pause>,
     /// When ongoing transactions time out.
     pub(super) timers: BTreeSet<(i64, Arc<str>)>,
     changes: HashMap<WriteId, Change<R>>,
@@ -105,6 +108,7 @@ impl<R> Coordinator<R> {
             config,
             slots: HashMap::new(),
             ending: BTreeSet::new(),
+            pause: None,
             timers: BTreeSet::new(),
             changes: HashMap::new(),
             held: HashMap::new(),
@@ -151,6 +155,9 @@ impl<R> Coordinator<R> {
         let untold = if next.state.is_ending() { next.partitions.clone() } else { Topics::new() };
         if untold.is_empty() {
             self.ending.remove(id);
+            if let Some(pause) = &mut self.pause {
+                pause.draining.remove(id);
+            }
         } else {
             self.ending.insert(id.clone());
         }
@@ -287,13 +294,17 @@ impl<R> Machine for Coordinator<R> {
         let timeout = self.timers.first().map_or(i64::MAX, |(at_ms, _)| *at_ms);
         let write = self.deadlines.front().map_or(i64::MAX, |(at_ms, _)| *at_ms);
         let held = self.held_until.front().map_or(i64::MAX, |(until_ms, _)| *until_ms);
-        timeout.min(write).min(held).min(self.expiry_at_ms)
+        let pause = self.pause.as_ref().map_or(i64::MAX, |pause| pause.until_ms);
+        timeout.min(write).min(held).min(pause).min(self.expiry_at_ms)
     }
 
     fn tick(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         self.give_up_waiting(now_ms, effects);
         self.let_go(now_ms, effects);
         self.abort_timed_out(now_ms, effects);
+        if self.pause.as_ref().is_some_and(|pause| pause.until_ms <= now_ms) {
+            self.end_pause(effects);
+        }
         if now_ms >= self.expiry_at_ms {
             self.expiry_at_ms = now_ms.saturating_add(EXPIRY_INTERVAL_MS);
             self.forget_unused(now_ms, effects);

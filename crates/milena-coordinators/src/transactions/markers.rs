@@ -48,7 +48,7 @@ impl<R> Coordinator<R> {
     /// The markers that are to be sent: all of them, until [`Coordinator::told`] has heard of each partition.
     pub fn markers(&self) -> impl Iterator<Item = Untold> {
         self.ending.iter().filter_map(|id| {
-            let slot = self.slots.get(id).filter(|slot| !slot.is_changing)?;
+            let slot = self.slots.get(id).filter(|slot| !slot.is_changing && !self.holds_back(id, slot))?;
             let marker = self.marker(slot);
             Some(Untold { id: id.clone(), marker, partitions: slot.untold.clone() })
         })

@@ -33,7 +33,7 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List the moments that a cluster can be restored at
+    /// List a cluster's restore points
     List(Place),
     /// Delete what a copy has written; the prefix of any other cluster is refused
     Delete {
@@ -125,14 +125,22 @@ async fn list(bucket: &Bucket, out: &mut Out) -> Done {
         return Err(Stop::because(format!("no moment in {url} can be read")));
     }
     let table = |moments: &[Summary], _| {
-        let mut table =
-            Table::new(&["MOMENT", ">TOPICS", ">WITH RECORDS", ">PARTITIONS", ">GROUPS", ">USERS"]);
+        let mut table = Table::new(&[
+            "MOMENT",
+            ">TOPICS",
+            ">WITH RECORDS",
+            ">PARTITIONS",
+            ">GROUPS",
+            ">USERS",
+            "CONSISTENT",
+        ]);
         for one in moments {
             let counts = [one.topics.to_string(), one.tiered_topics.to_string(), one.partitions.to_string()];
             let cells = [one.moment.clone()]
                 .into_iter()
                 .chain(counts)
-                .chain([one.groups.to_string(), one.users.to_string()]);
+                .chain([one.groups.to_string(), one.users.to_string()])
+                .chain([if one.sequence.is_some() { "yes" } else { "no" }.to_owned()]);
             table.row(cells.map(Into::into));
         }
         table

@@ -38,7 +38,8 @@ async fn offsets(node: &Node) -> Vec<i64> {
 }
 
 async fn names(bucket: &Bucket) -> Vec<String> {
-    bucket.list("").await.unwrap().into_iter().map(|entry| entry.name).collect()
+    let names = bucket.list("").await.unwrap().into_iter().map(|entry| entry.name);
+    names.filter(|name| *name != FOLDER.history()).collect()
 }
 
 #[tokio::test]
@@ -120,6 +121,7 @@ async fn a_copy_reads_in_place_and_follows_what_its_origin_compacts() {
         bucket: theirs.read_only(),
         topic_id: FOLDER.topic_id,
         moment_ms: None,
+        sequence: None,
     });
     let mut keeper = copy.lead(0);
     settle(&mut keeper, &policy()).await;

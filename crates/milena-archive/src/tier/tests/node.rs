@@ -42,6 +42,7 @@ pub fn policy() -> Policy {
         all_read_bucket: true,
         delete_delay_ms: 0,
         moments_ms: 0,
+        copies_borrowed: false,
         cleaner: Some(CleanerLimits::default()),
         now_ms: 1_000,
     }

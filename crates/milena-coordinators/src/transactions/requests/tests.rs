@@ -177,3 +177,37 @@ fn a_transaction_that_the_source_is_ending_does_not_time_out() {
     server.time_out();
     assert!(!server.coordinator.postpone_timeout(ID, i64::MAX));
 }
+
+#[test]
+fn a_pause_drains_earlier_commits_and_holds_back_later_ones() {
+    let (mut server, producer) = Server::with(0);
+    let pause = |server: &mut Server, sequence| {
+        server.call(|coordinator, now_ms, effects| coordinator.pause_commits(sequence, now_ms + 10, effects));
+    };
+    server.add(producer);
+    let producer = server.end(producer, true).unwrap();
+    assert_eq!(server.coordinator.slow_commit(1).as_deref(), Some(ID));
+    pause(&mut server, 1);
+    assert!(!server.coordinator.is_paused(1), "the earlier commit lacks its marker");
+    server.tell_partitions();
+    assert!(server.coordinator.is_paused(1));
+
+    server.add(producer);
+    let producer = server.end(producer, false).unwrap();
+    assert_eq!(server.coordinator.markers().count(), 1, "aborts continue");
+    server.tell_partitions();
+    server.add(producer);
+    server.end(producer, true).unwrap();
+    assert_eq!(server.coordinator.markers().count(), 0);
+    let mut effects = Effects::default();
+    assert!(!server.coordinator.resume_commits(2, &mut effects));
+    assert!(server.coordinator.resume_commits(1, &mut effects));
+    assert_eq!(effects.events, [crate::transactions::Event::MarkersDue]);
+    assert_eq!(server.coordinator.markers().count(), 1);
+    server.tell_partitions();
+
+    pause(&mut server, 3);
+    assert_eq!(server.coordinator.next_deadline(), 10);
+    server.time_out();
+    assert!(!server.coordinator.resume_commits(3, &mut effects), "the pause expired");
+}

@@ -1,0 +1,148 @@
+//! Takes a consistent cut of a cluster (rule 23).
+//!
+//! While commits are paused, every transaction has either all of its commit markers or none. Group offsets are read before the
+//! end offsets, so no group is ahead of the records that it consumed or produced. The cut is discarded unless every partition
+//! had exactly one leader and every coordinator stayed paused throughout.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use milena_internal::restore_points::{Answer, LedPartition, Question};
+use uuid::Uuid;
+
+use super::{Catalog, GroupOffsets};
+use crate::bucket::BucketError;
+
+/// The cluster as seen by the broker that takes the restore point.
+pub trait Cluster {
+    /// Returns the current metadata.
+    ///
+    /// # Errors
+    /// A partition that the cut needs has no leader.
+    fn metadata(&self) -> Result<ClusterMetadata, String>;
+    /// Sends one step to a broker.
+    fn ask(&self, broker: i32, question: &Question) -> impl Future<Output = Answer>;
+    /// Reads the committed offsets of all groups.
+    fn group_offsets(&self) -> impl Future<Output = Result<BTreeMap<String, GroupOffsets>, String>>;
+    /// Returns the time in milliseconds since the Unix epoch.
+    fn now_ms(&self) -> i64;
+}
+
+/// The metadata that a cut is checked against.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterMetadata {
+    /// Ids of the live brokers.
+    pub brokers: Vec<i32>,
+    /// Topics, configuration and users.
+    pub catalog: Catalog,
+    /// The partitions of the group and transaction coordinators, by topic id and number.
+    pub coordinators: BTreeSet<(Uuid, i32)>,
+    /// Partitions that have no replicas yet, and therefore no records.
+    pub unplaced: BTreeSet<(Uuid, i32)>,
+}
+
+/// The reason why no restore point was written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CutError {
+    /// Another attempt has used this sequence number.
+    #[error("another broker is taking a restore point")]
+    Superseded(u64),
+    /// A broker or the bucket failed, or the cluster changed.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<BucketError> for CutError {
+    fn from(error: BucketError) -> CutError {
+        CutError::Failed(error.to_string())
+    }
+}
+
+/// Takes a cut and saves its records. Returns its catalog and a time that is later than all of its records.
+pub(super) async fn take(cluster: &impl Cluster, sequence: u64) -> Result<(Catalog, i64), CutError> {
+    let before = cluster.metadata().map_err(CutError::Failed)?;
+    ask_all(cluster, &before.brokers, Question::Prepare).await?;
+    let taken = mark_and_save(cluster, sequence, &before).await;
+    if taken.is_err() {
+        // Marks expire by themselves on a broker that does not get this request.
+        let _ = ask_all(cluster, &before.brokers, Question::Cancel(sequence)).await;
+    }
+    taken
+}
+
+async fn mark_and_save(
+    cluster: &impl Cluster,
+    sequence: u64,
+    before: &ClusterMetadata,
+) -> Result<(Catalog, i64), CutError> {
+    let brokers = &before.brokers;
+    let while_paused = async {
+        let paused = ask_all(cluster, brokers, Question::Pause(sequence)).await?;
+        let groups = cluster.group_offsets().await.map_err(CutError::Failed)?;
+        Ok::<_, CutError>((paused, groups, ask_all(cluster, brokers, Question::Mark(sequence)).await?))
+    };
+    let outcome = while_paused.await;
+    let resumed = ask_all(cluster, brokers, Question::Resume(sequence)).await;
+    let ((paused, groups, marked), resumed) = (outcome?, resumed?);
+    let (time_ms, after) = (cluster.now_ms(), cluster.metadata().map_err(CutError::Failed)?);
+
+    let covers = |wanted: &BTreeSet<(Uuid, i32)>| paused.iter().map(key).eq(wanted.iter().copied());
+    if paused != resumed || !covers(&before.coordinators) || !covers(&after.coordinators) {
+        return Err(CutError::Failed("a group or transaction coordinator is moving".to_owned()));
+    }
+    let mut catalog = Catalog { groups, sequence: Some(sequence), ..after.catalog };
+    set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
+    ask_all(cluster, brokers, Question::Save(sequence)).await?;
+    Ok((catalog, time_ms))
+}
+
+fn key(led: &LedPartition) -> (Uuid, i32) {
+    (led.topic_id, led.partition)
+}
+
+/// Fills in the end offsets of the tiered topics. Fails unless the brokers and the catalog agree on the partitions.
+fn set_ends(
+    catalog: &mut Catalog,
+    marked: &[LedPartition],
+    unplaced: &BTreeSet<(Uuid, i32)>,
+) -> Result<(), String> {
+    let mut remaining: BTreeMap<_, _> = marked.iter().map(|led| (key(led), led)).collect();
+    if remaining.len() < marked.len() {
+        return Err("a partition is changing its leader".to_owned());
+    }
+    for (name, topic) in &mut catalog.topics {
+        for partition in 0..topic.partitions {
+            match remaining.remove(&(topic.id, partition)) {
+                _ if !topic.tiered => {}
+                Some(led) => {
+                    topic.ends.push(led.end);
+                    topic.inconsistent |= !led.is_consistent;
+                }
+                None if unplaced.contains(&(topic.id, partition)) => topic.ends.push(0),
+                None => return Err(format!("no broker leads {name}-{partition} with tiering enabled")),
+            }
+        }
+    }
+    // A transaction may have written to a partition that the catalog does not have.
+    if remaining.is_empty() { Ok(()) } else { Err("a topic is being created or deleted".to_owned()) }
+}
+
+/// Sends a step to all brokers at once, and returns the partitions of all responses in sorted order.
+pub(super) async fn ask_all(
+    cluster: &impl Cluster,
+    brokers: &[i32],
+    question: Question,
+) -> Result<Vec<LedPartition>, CutError> {
+    let requests: Vec<_> = brokers.iter().map(|broker| cluster.ask(*broker, &question)).collect();
+    let answers = join_all(requests).await;
+    let mut all = Vec::new();
+    for (broker, answer) in brokers.iter().zip(answers) {
+        match answer {
+            Answer::Done(partitions) => all.extend(partitions),
+            Answer::Failed(reason) => return Err(CutError::Failed(format!("broker {broker}: {reason}"))),
+            Answer::Superseded(sequence) => return Err(CutError::Superseded(sequence)),
+        }
+    }
+    all.sort_unstable();
+    Ok(all)
+}

@@ -1,0 +1,188 @@
+//! `restore-points.json` of a partition: which objects hold its records at each restore point (rule 23).
+//!
+//! Consecutive restore points share most objects, so each entry applies to a range of sequence numbers. Only the partition's
+//! leader writes the file, by compare-and-swap. It deletes no object that the file names.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    bucket::{Bucket, BucketError, Version},
+    layout::{ObjectId, PartitionFolder},
+    manifest::{Manifest, Place, Segment},
+    tier::TierError,
+};
+
+/// A file of a higher format is neither read nor replaced.
+const FORMAT: u32 = 1;
+
+/// The contents of one partition at every retained restore point.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct History {
+    format: u32,
+    /// Leader epoch of the last writer. It fences earlier leaders.
+    pub(crate) leader_epoch: i32,
+    /// Number of writes. Buckets tell versions apart by content, so no two may be equal.
+    pub(crate) revision: u64,
+    /// Sequence number of the last change.
+    changed_at: u64,
+    /// One entry for each change. If an entry is present, so are all segments of its restore points.
+    states: Vec<Entry<State>>,
+    segments: Vec<Entry<Segment>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    origins: Vec<Place>,
+}
+
+/// A value that applies to the restore points from `since` up to, but not including, `until`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Entry<T> {
+    since: u64,
+    /// None while the value is current.
+    until: Option<u64>,
+    value: T,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct State {
+    start: i64,
+    cleaned_to: i64,
+}
+
+impl<T> Entry<T> {
+    fn applies_to(&self, sequence: u64) -> bool {
+        self.since <= sequence && self.until.is_none_or(|until| sequence < until)
+    }
+
+    fn is_needed(&self, retained: &[u64]) -> bool {
+        self.until.is_none_or(|until| is_needed((self.since, until), retained))
+    }
+}
+
+/// Returns whether a range of sequence numbers contains a retained restore point, or one that may still be in progress.
+/// `retained` is sorted.
+pub(crate) fn is_needed((since, until): (u64, u64), retained: &[u64]) -> bool {
+    let next = retained.get(retained.partition_point(|sequence| *sequence < since));
+    next.is_none_or(|next| *next < until)
+}
+
+impl History {
+    /// Reads the history of a partition. A partition without the file has an empty history and no version.
+    ///
+    /// # Errors
+    /// The bucket does not respond, or the file is damaged.
+    pub async fn read(
+        bucket: &Bucket,
+        folder: PartitionFolder,
+    ) -> Result<(History, Option<Version>), TierError> {
+        let name = folder.history();
+        match bucket.get(&name).await {
+            Ok((bytes, version)) => match History::decode(&bytes) {
+                Ok(history) => Ok((history, Some(version))),
+                Err(reason) => Err(TierError::Damaged { name, reason }),
+            },
+            Err(BucketError::NotFound) => Ok((History::default(), None)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Parses the output of [`History::encode`].
+    ///
+    /// # Errors
+    /// The reason why the bytes are not a valid history.
+    pub fn decode(bytes: &[u8]) -> Result<History, String> {
+        let history: History = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+        if history.format > FORMAT {
+            return Err(format!("it has format {}, which needs a later release", history.format));
+        }
+        Ok(history)
+    }
+
+    /// Serializes the history as it is stored in the bucket.
+    pub fn encode(&self) -> Vec<u8> {
+        // Serializing numbers, strings and lists cannot fail.
+        serde_json::to_vec(&History { format: FORMAT, ..self.clone() }).unwrap_or_default()
+    }
+
+    /// Returns the partition's contents at a restore point, or None if they are unknown or invalid.
+    pub fn at(&self, sequence: u64) -> Option<Manifest> {
+        let state = self.states.iter().find(|entry| entry.applies_to(sequence))?.value;
+        let segments = self.segments.iter().filter(|entry| entry.applies_to(sequence));
+        let mut manifest = Manifest::empty(state.start);
+        manifest.cleaned_to = state.cleaned_to;
+        manifest.origins.clone_from(&self.origins);
+        manifest.segments = segments.map(|entry| entry.value).collect();
+        manifest.segments.sort_by_key(|segment| segment.start);
+        // The file comes from the bucket, so it gets the same validation as a manifest.
+        Manifest::decode(&manifest.encode()).ok()
+    }
+
+    /// Records the partition's contents from `sequence` on; None if it has no records in restore points.
+    ///
+    /// # Errors
+    /// The sequence number of a change that is at least as new.
+    pub fn record(&mut self, sequence: u64, contents: Option<&Manifest>) -> Result<(), u64> {
+        if sequence <= self.changed_at {
+            return Err(self.changed_at);
+        }
+        let key = |segment: &Segment| (segment.id, segment.start, segment.end);
+        let state = contents.map(|contents| State { start: contents.start, cleaned_to: contents.cleaned_to });
+        let wanted: BTreeSet<_> = contents.iter().flat_map(|contents| &contents.segments).map(key).collect();
+        let current: BTreeSet<_> = self.current_segments().map(key).collect();
+        let current_state = self.states.last_mut().filter(|entry| entry.until.is_none());
+        if wanted == current && state == current_state.as_ref().map(|entry| entry.value) {
+            return Ok(());
+        }
+        self.changed_at = sequence;
+        if let Some(entry) = current_state {
+            entry.until = Some(sequence);
+        }
+        self.states.extend(state.map(|value| Entry { since: sequence, until: None, value }));
+        for entry in &mut self.segments {
+            if entry.until.is_none() && !wanted.contains(&key(&entry.value)) {
+                entry.until = Some(sequence);
+            }
+        }
+        let Some(contents) = contents else { return Ok(()) };
+        for segment in contents.segments.iter().filter(|segment| !current.contains(&key(segment))) {
+            let place = segment.origin.and_then(|index| contents.origins.get(usize::from(index)));
+            let value = Segment { origin: place.map(|place| self.origin_index(place)), ..*segment };
+            self.segments.push(Entry { since: sequence, until: None, value });
+        }
+        Ok(())
+    }
+
+    fn origin_index(&mut self, place: &Place) -> u16 {
+        let index = self.origins.iter().position(|known| known == place).unwrap_or_else(|| {
+            self.origins.push(place.clone());
+            self.origins.len() - 1
+        });
+        u16::try_from(index).unwrap_or(u16::MAX)
+    }
+
+    /// Returns the segments of the newest restore point.
+    pub(crate) fn current_segments(&self) -> impl Iterator<Item = &Segment> {
+        self.segments.iter().filter(|entry| entry.until.is_none()).map(|entry| &entry.value)
+    }
+
+    /// Returns this cluster's objects that the history names.
+    pub(crate) fn pinned_objects(&self) -> BTreeSet<ObjectId> {
+        let own = self.segments.iter().filter(|entry| entry.value.origin.is_none());
+        own.map(|entry| entry.value.id).collect()
+    }
+
+    /// Returns the ranges of sequence numbers for which objects are kept that the newest restore point no longer needs.
+    pub(crate) fn past_ranges(&self) -> BTreeSet<(u64, u64)> {
+        self.segments.iter().filter_map(|entry| Some((entry.since, entry.until?))).collect()
+    }
+
+    /// Removes the entries that no retained restore point needs, and returns the objects that are no longer pinned.
+    pub fn prune(&mut self, retained: &[u64]) -> Vec<ObjectId> {
+        let before = self.pinned_objects();
+        self.states.retain(|entry| entry.is_needed(retained));
+        self.segments.retain(|entry| entry.is_needed(retained));
+        before.difference(&self.pinned_objects()).copied().collect()
+    }
+}

@@ -1,0 +1,154 @@
+//! Adds restore points to the bucket, expires them, and works out what they still need (rule 23).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use milena_internal::restore_points::Question;
+use uuid::Uuid;
+
+use super::{
+    Catalog,
+    cut::{self, Cluster, CutError},
+    moments::{self, FOLDER},
+};
+use crate::bucket::{Bucket, BucketError};
+
+/// Has an empty object for each deleted topic whose objects are still in the bucket. The control plane's record of a deletion
+/// does not last as long as restore points do.
+const DELETED_TOPICS: &str = "catalog/deleted-topics/";
+
+/// The restore points of one cluster, as known to the broker that takes them.
+pub struct RestorePoints {
+    bucket: Bucket,
+    /// By time. Restore points are immutable, so each is read once.
+    points: BTreeMap<i64, Point>,
+    deleted_topics: Vec<Uuid>,
+    /// The highest sequence number known to be used.
+    last_sequence: u64,
+}
+
+struct Point {
+    /// None if the restore point is not a consistent cut.
+    sequence: Option<u64>,
+    /// Ids of its tiered topics, loaded when a topic is deleted.
+    topics: Option<Arc<BTreeSet<Uuid>>>,
+}
+
+/// Records that a topic's objects are to be deleted once no restore point has the topic.
+///
+/// # Errors
+/// See [`BucketError`].
+pub async fn record_topic_deletion(bucket: &Bucket, topic_id: Uuid) -> Result<(), BucketError> {
+    bucket.put(&format!("{DELETED_TOPICS}{topic_id}"), Bytes::new()).await.map(drop)
+}
+
+/// Removes the record that [`record_topic_deletion`] wrote.
+///
+/// # Errors
+/// See [`BucketError`].
+pub async fn forget_topic_deletion(bucket: &Bucket, topic_id: Uuid) -> Result<(), BucketError> {
+    bucket.delete(&format!("{DELETED_TOPICS}{topic_id}")).await
+}
+
+impl RestorePoints {
+    /// Creates an empty index. It sends no request yet.
+    pub fn new(bucket: Bucket) -> RestorePoints {
+        RestorePoints { bucket, points: BTreeMap::new(), deleted_topics: Vec::new(), last_sequence: 0 }
+    }
+
+    async fn refresh(&mut self) -> Result<(), BucketError> {
+        let entries = self.bucket.list(FOLDER).await?;
+        let times: BTreeSet<i64> = entries.iter().filter_map(|entry| moments::time_of(&entry.name)).collect();
+        self.deleted_topics = entries
+            .iter()
+            .filter_map(|entry| entry.name.strip_prefix(DELETED_TOPICS)?.parse().ok())
+            .collect();
+        self.points.retain(|time_ms, _| times.contains(time_ms));
+        for time_ms in times {
+            if self.points.contains_key(&time_ms) {
+                continue;
+            }
+            let sequence = moments::read_sequence(&self.bucket, time_ms).await?;
+            self.last_sequence = self.last_sequence.max(sequence.unwrap_or(0));
+            self.points.insert(time_ms, Point { sequence, topics: None });
+        }
+        Ok(())
+    }
+
+    /// Takes a consistent cut and writes it as a restore point. Returns its catalog.
+    ///
+    /// # Errors
+    /// The reason why there is no new restore point. Earlier ones are not affected.
+    pub async fn take(&mut self, cluster: &impl Cluster) -> Result<Catalog, CutError> {
+        self.refresh().await?;
+        // The clock only saves a rejected attempt after another broker has used numbers without writing a restore point.
+        let sequence = self.last_sequence.saturating_add(1).max(u64::try_from(cluster.now_ms()).unwrap_or(0));
+        self.last_sequence = sequence;
+        let taken = cut::take(cluster, sequence).await;
+        if let Err(CutError::Superseded(newer)) = &taken {
+            self.last_sequence = sequence.max(*newer);
+        }
+        let (catalog, time_ms) = taken?;
+        catalog.write(&self.bucket, time_ms).await?;
+        self.points.insert(time_ms, Point { sequence: Some(sequence), topics: None });
+        self.refresh().await?;
+        // Leaders release the objects of unfinished restore points once they learn of a later one.
+        if self.last_sequence > sequence {
+            self.bucket.delete(&moments::name_of(time_ms)).await?;
+            return Err(CutError::Superseded(self.last_sequence));
+        }
+        Ok(catalog)
+    }
+
+    /// Deletes expired restore points, and tells the brokers which ones remain.
+    ///
+    /// # Errors
+    /// The bucket or a broker failed. The next call finishes the work.
+    pub async fn expire(
+        &mut self,
+        cluster: &impl Cluster,
+        brokers: &[i32],
+        now_ms: i64,
+        retention_ms: i64,
+    ) -> Result<(), CutError> {
+        self.refresh().await?;
+        let times: Vec<i64> = self.points.keys().copied().collect();
+        for time_ms in moments::old_moments(&times, now_ms, retention_ms) {
+            self.bucket.delete(&moments::name_of(time_ms)).await?;
+            self.points.remove(&time_ms);
+        }
+        let mut retained: Vec<u64> = self.points.values().filter_map(|point| point.sequence).collect();
+        retained.sort_unstable();
+        cut::ask_all(cluster, brokers, Question::Retain(retained)).await.map(drop)
+    }
+
+    /// Returns the deleted topics that no restore point has, as of the last call to [`RestorePoints::expire`].
+    ///
+    /// # Errors
+    /// A restore point cannot be read, so it may have any topic.
+    pub async fn unreferenced_topics(&mut self) -> Result<Vec<Uuid>, BucketError> {
+        let (mut unreferenced, mut previous) =
+            (self.deleted_topics.clone(), Arc::<BTreeSet<Uuid>>::default());
+        for (time_ms, point) in &mut self.points {
+            if unreferenced.is_empty() {
+                break;
+            }
+            let topics = match &point.topics {
+                Some(topics) => topics.clone(),
+                None => {
+                    let topics = Catalog::read(&self.bucket, *time_ms).await?.topics.into_values();
+                    let ids: BTreeSet<Uuid> =
+                        topics.filter(|topic| topic.tiered).map(|topic| topic.id).collect();
+                    // Most restore points have the same topics as the previous one.
+                    point.topics.insert(if ids == *previous { previous } else { Arc::new(ids) }).clone()
+                }
+            };
+            unreferenced.retain(|id| !topics.contains(id));
+            previous = topics;
+        }
+        Ok(unreferenced)
+    }
+}

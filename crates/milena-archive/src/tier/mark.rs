@@ -1,0 +1,284 @@
+//! A partition's part of a restore point (rule 23): its leader marks the end, then saves the records up to there.
+//!
+//! The records that the manifest does not have yet are uploaded as *tail* objects. Batches of transactions that were open at the
+//! mark are emptied on the way, so a restored partition has no open transaction. Later restore points reuse the tails.
+
+use std::{
+    collections::BTreeSet,
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+};
+
+use bytes::Bytes;
+use milena_records::Batches;
+use milena_storage::{AbortedTransaction, Log};
+
+use super::{ArchivedLog, LocalLog, TierError, aside, upload::Writer};
+use crate::{
+    catalog::{CutError, History},
+    manifest::{Manifest, Segment},
+};
+
+/// Maximum bytes read from the log at a time.
+const READ_BYTES: usize = 512 << 10;
+/// Attempts to write the history, which the keeper may be pruning at the same time.
+const WRITE_ATTEMPTS: usize = 4;
+
+/// The committed part of a leader's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Bounds {
+    /// From the start of the partition, which may be in the bucket, to the high watermark.
+    offsets: Range<i64>,
+    /// Producer id and first offset of each open transaction.
+    open: BTreeSet<(i64, i64)>,
+}
+
+impl Bounds {
+    /// Reads the open transactions of `log`. The caller reads the high watermark while it has the log locked.
+    pub fn of(log: &Log, offsets: Range<i64>) -> Bounds {
+        let mut open = BTreeSet::new();
+        if log.producers().first_undecided_offset().is_some() {
+            let active = log.producers().active();
+            let begun = active.filter_map(|one| Some((one.producer_id, one.current_txn_first_offset?)));
+            open.extend(begun.filter(|(_, first)| *first < offsets.end));
+        }
+        Bounds { offsets, open }
+    }
+}
+
+/// The records of a partition that go into restore points.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// All committed records.
+    Committed,
+    /// The records in the manifest, because copying is disabled.
+    Copied,
+    /// None, because the topic is not tiered.
+    Nothing,
+}
+
+/// Everything that determines a partition's contents at a restore point.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Position {
+    leader_epoch: i32,
+    truncations: u64,
+    manifest_sequence: u64,
+    scope: Scope,
+    bounds: Bounds,
+}
+
+/// The last mark that was saved.
+pub(super) struct Saved {
+    position: Position,
+    /// The transactions whose batches are emptied in `tails`.
+    emptied: BTreeSet<(i64, i64)>,
+    tails: Vec<Segment>,
+}
+
+/// Keeps compaction and deletion away from the marked records while it exists.
+struct Hold {
+    log: Arc<ArchivedLog>,
+    /// Whether a tail may be in the bucket without the history naming it.
+    may_leave_orphan: bool,
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        let pins = &self.log.pins;
+        pins.has_orphans.fetch_or(self.may_leave_orphan, Ordering::SeqCst);
+        pins.holds.fetch_sub(1, Ordering::SeqCst);
+        if pins.keeper_waits.swap(false, Ordering::SeqCst) || self.may_leave_orphan {
+            self.log.wake_keeper();
+        }
+    }
+}
+
+/// The state of a partition at a cut.
+pub struct Mark {
+    hold: Hold,
+    local: Arc<dyn LocalLog>,
+    manifest: Arc<Manifest>,
+    position: Position,
+    /// The offsets that have to come from the local log.
+    tail: Range<i64>,
+}
+
+impl Mark {
+    /// Marks a partition without any I/O. Returns None unless this broker leads it and has read its manifest.
+    pub fn new(
+        log: &Arc<ArchivedLog>,
+        local: Arc<dyn LocalLog>,
+        scope: Scope,
+        bounds: impl FnOnce() -> Option<Bounds>,
+    ) -> Option<Mark> {
+        // The order matters. Nothing that is read after the hold can be deleted, and the manifest is neither behind the local
+        // start nor compacted with records beyond the high watermark.
+        log.pins.holds.fetch_add(1, Ordering::SeqCst);
+        let hold = Hold { log: log.clone(), may_leave_orphan: false };
+        let reader = local.reader();
+        let (truncations, local_start) = (reader.truncations(), reader.log_start_offset());
+        let (leader_epoch, manifest) = log.manifest()?;
+        let mut bounds = bounds().filter(|_| local.leads_in(leader_epoch))?;
+        bounds.offsets.start = bounds.offsets.start.max(manifest.start);
+        let from = manifest.end().max(local_start).max(bounds.offsets.start);
+        let tail = from..if scope == Scope::Committed { bounds.offsets.end } else { from };
+        let position =
+            Position { leader_epoch, truncations, manifest_sequence: manifest.sequence, scope, bounds };
+        Some(Mark { hold, local, manifest, position, tail })
+    }
+
+    /// Returns the leader epoch in which the partition was marked.
+    pub fn leader_epoch(&self) -> i32 {
+        self.position.leader_epoch
+    }
+
+    /// Returns the partition's end offset in the restore point.
+    pub fn end(&self) -> i64 {
+        let start = self.position.bounds.offsets.start;
+        if self.tail.is_empty() { self.manifest.end().max(start) } else { self.tail.end }
+    }
+
+    /// Returns whether the restore point has all committed records.
+    pub fn is_complete(&self) -> bool {
+        self.end() >= self.position.bounds.offsets.end
+    }
+
+    /// Returns whether the partition is unchanged since the last restore point. An idle partition costs no request.
+    pub fn is_saved(&self) -> bool {
+        self.hold.log.pins.saved.lock().as_ref().is_some_and(|saved| saved.position == self.position)
+    }
+
+    /// Uploads the tail and records the partition's contents for the restore point `sequence`.
+    ///
+    /// # Errors
+    /// The bucket failed, or the partition changed in a way that invalidates the mark.
+    pub async fn save(mut self, sequence: u64, now_ms: i64) -> Result<(), CutError> {
+        let log = self.hold.log.clone();
+        let failed = |error: TierError| CutError::Failed(error.to_string());
+        // If this save fails, the history may or may not have changed, so the next one must not rely on the previous one.
+        let previous = log.pins.saved.lock().take();
+        let (aborted, emptied) = self.transactions().map_err(failed)?;
+        let reused = previous.map(|saved| self.reusable_tails(&saved, &emptied)).unwrap_or_default();
+        let mut tails = reused.clone();
+        let from = tails.last().map_or(self.tail.start, |last| last.end);
+        if from < self.tail.end {
+            self.hold.may_leave_orphan = true;
+            tails.push(self.upload_tail(from, aborted, &emptied, now_ms).await.map_err(failed)?);
+        }
+        let (contents, leader_epoch) = (self.contents(&tails), self.position.leader_epoch);
+        for _ in 0..WRITE_ATTEMPTS {
+            let (found, version) = log.read_history(leader_epoch).await.map_err(failed)?;
+            if !self.is_valid(&found, &reused) {
+                break;
+            }
+            let mut history = found.clone();
+            history.record(sequence, contents.as_ref()).map_err(CutError::Superseded)?;
+            if history != found || (version.is_some() && found.leader_epoch < leader_epoch) {
+                match log.write_history(history, version.as_ref(), leader_epoch).await {
+                    Err(TierError::Changed) => continue,
+                    written => written.map_err(failed)?,
+                }
+            }
+            self.hold.may_leave_orphan = false;
+            *log.pins.saved.lock() =
+                Some(Box::new(Saved { position: self.position.clone(), emptied, tails }));
+            return Ok(());
+        }
+        Err(failed(TierError::Changed))
+    }
+
+    /// Returns whether the log is still the one that was marked, and the reused tails are still pinned.
+    fn is_valid(&self, history: &History, reused: &[Segment]) -> bool {
+        let current: BTreeSet<_> = history.current_segments().map(|segment| segment.id).collect();
+        self.local.leads_in(self.position.leader_epoch)
+            && self.local.reader().truncations() == self.position.truncations
+            && reused.iter().all(|tail| current.contains(&tail.id))
+    }
+
+    /// Returns the transactions in the tail that were aborted before the mark, and those that were open at the mark.
+    fn transactions(&self) -> Result<(Vec<AbortedTransaction>, OpenTransactions), TierError> {
+        let mut open = self.position.bounds.open.clone();
+        if self.tail.is_empty() {
+            return Ok((Vec::new(), open));
+        }
+        let all = aside(|| self.local.reader().aborted(self.tail.start, self.tail.end))?;
+        let (aborted, later): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|one| one.last_offset < self.tail.end);
+        // An abort marker that was written but not yet committed had already closed its transaction in the producer state.
+        open.extend(later.iter().map(|one| (one.producer_id, one.first_offset)));
+        Ok((aborted, open))
+    }
+
+    /// Returns the parts of earlier tails that are still correct: those before the first transaction that has ended since.
+    fn reusable_tails(&self, saved: &Saved, open: &OpenTransactions) -> Vec<Segment> {
+        let (before, now) = (&saved.position, &self.position);
+        let is_same_log = (before.leader_epoch, before.truncations) == (now.leader_epoch, now.truncations);
+        if !is_same_log || saved.tails.first().is_none_or(|first| first.start > self.tail.start) {
+            return Vec::new();
+        }
+        let end = saved.emptied.difference(open).map(|(_, first)| *first).fold(self.tail.end, i64::min);
+        let clip = |tail: &Segment| Segment {
+            start: tail.start.max(self.tail.start),
+            end: tail.end.min(end),
+            ..*tail
+        };
+        saved.tails.iter().map(clip).filter(|tail| tail.start < tail.end).collect()
+    }
+
+    async fn upload_tail(
+        &self,
+        from: i64,
+        mut aborted: Vec<AbortedTransaction>,
+        open: &OpenTransactions,
+        now_ms: i64,
+    ) -> Result<Segment, TierError> {
+        let (log, reader, end) = (&*self.hold.log, self.local.reader(), self.tail.end);
+        let _turn = log.archive.copiers.acquire().await;
+        let mut writer = Writer::for_tail(log, from, self.position.leader_epoch);
+        let mut offset = open.iter().map(|(_, first)| *first).fold(end, i64::min).max(from);
+        writer.add_from(&reader, from..offset).await?;
+        while offset < end {
+            let read = aside(|| reader.read(offset, READ_BYTES, end, true))?;
+            let Some((batches, next)) = empty_open_batches(&read.bytes, open)? else { break };
+            writer.add(batches).await?;
+            offset = next;
+        }
+        aborted.retain(|one| one.last_offset >= from);
+        writer.index.aborted = aborted;
+        writer.finish(end, &[], now_ms).await
+    }
+
+    /// Returns the partition's contents in the restore point, or None if there is nothing to restore.
+    fn contents(&self, tails: &[Segment]) -> Option<Manifest> {
+        if self.position.scope == Scope::Nothing || self.end() == 0 {
+            return None;
+        }
+        let start = self.position.bounds.offsets.start;
+        let mut contents = Manifest::empty(start);
+        contents.cleaned_to = self.manifest.cleaned_to;
+        contents.origins.clone_from(&self.manifest.origins);
+        contents.segments = [self.manifest.segments_from(start), tails].concat();
+        Some(contents)
+    }
+}
+
+/// Producer id and first offset of each transaction.
+type OpenTransactions = BTreeSet<(i64, i64)>;
+
+/// Replaces each batch of an open transaction with its header, as compaction does, so that consumers advance past its offsets.
+/// Returns the batches and the next offset, or None if there are no batches.
+fn empty_open_batches(batches: &[u8], open: &OpenTransactions) -> Result<Option<(Bytes, i64)>, TierError> {
+    let (mut kept, mut next) = (Vec::with_capacity(batches.len()), None);
+    for batch in Batches::new(batches) {
+        let batch = batch.map_err(|error| TierError::Local(format!("the log is damaged: {error}")))?;
+        let header = &batch.header;
+        let begun = (header.producer_id, i64::MIN)..=(header.producer_id, header.last_offset());
+        if header.is_transactional() && open.range(begun).next().is_some() {
+            kept.extend_from_slice(&header.emptied().to_bytes());
+        } else {
+            kept.extend_from_slice(batch.bytes);
+        }
+        next = Some(header.next_offset());
+    }
+    Ok(next.map(|next| (kept.into(), next)))
+}

@@ -1,0 +1,181 @@
+//! Keeps a partition's objects for as long as a retained restore point needs them (rule 23).
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+};
+
+use parking_lot::Mutex;
+
+use super::{Archive, ArchivedLog, Keeper, Policy, TierError, keeper::delete_at_ms, mark::Saved};
+use crate::{
+    bucket::{BucketError, Entry, Version},
+    catalog::{History, is_needed},
+    layout::ObjectId,
+};
+
+/// The state that a partition's marks share with its keeper.
+#[derive(Default)]
+pub(super) struct Pins {
+    /// Number of marks that are not saved yet.
+    pub(super) holds: AtomicUsize,
+    /// Whether the keeper postponed work because of a mark.
+    pub(super) keeper_waits: AtomicBool,
+    /// Whether a failed save may have left a tail behind.
+    pub(super) has_orphans: AtomicBool,
+    pub(super) saved: Mutex<Option<Box<Saved>>>,
+    seen: Mutex<Option<Box<SeenHistory>>>,
+}
+
+/// Enough of the history to tell without a request whether it can be pruned.
+struct SeenHistory {
+    /// The leader epoch in which it was read, and its revision.
+    version: (i32, u64),
+    past_ranges: BTreeSet<(u64, u64)>,
+}
+
+impl Archive {
+    /// Sets the sorted sequence numbers of the retained restore points. Keepers release the objects of all earlier others.
+    pub fn set_retained(&self, sequences: &[u64]) {
+        *self.retained.lock() = sequences.into();
+    }
+}
+
+impl ArchivedLog {
+    /// Returns whether a restore point has marked records that it has not saved yet. They must not be compacted meanwhile.
+    pub fn is_marked(&self) -> bool {
+        self.pins.holds.load(Ordering::SeqCst) > 0
+    }
+
+    /// Returns whether the keeper has to wait for a mark. If so, the keeper is woken when the mark is saved.
+    pub(super) fn waits_for_mark(&self) -> bool {
+        self.is_marked() && {
+            self.pins.keeper_waits.store(true, Ordering::SeqCst);
+            // The mark may have been dropped before it could see the flag.
+            self.is_marked()
+        }
+    }
+
+    /// Returns whether the history may name objects that no retained restore point needs.
+    pub fn has_expired_pins(&self, leader_epoch: i32) -> bool {
+        let retained = self.archive.retained.lock().clone();
+        let seen = self.pins.seen.lock();
+        let seen = seen.as_ref().filter(|seen| seen.version.0 == leader_epoch);
+        !retained.is_empty()
+            && seen.is_none_or(|seen| seen.past_ranges.iter().any(|range| !is_needed(*range, &retained)))
+    }
+
+    pub(super) async fn read_history(
+        &self,
+        leader_epoch: i32,
+    ) -> Result<(History, Option<Version>), TierError> {
+        let _turn = self.archive.manifests.acquire().await;
+        let (history, version) = History::read(&self.archive.bucket, self.folder).await?;
+        if history.leader_epoch > leader_epoch {
+            return Err(TierError::Fenced(history.leader_epoch));
+        }
+        self.note_history(&history, leader_epoch);
+        Ok((history, version))
+    }
+
+    pub(super) async fn write_history(
+        &self,
+        mut history: History,
+        version: Option<&Version>,
+        leader_epoch: i32,
+    ) -> Result<(), TierError> {
+        (history.leader_epoch, history.revision) = (leader_epoch, history.revision.saturating_add(1));
+        let _turn = self.archive.manifests.acquire().await;
+        match self.archive.bucket.put_if(&self.folder.history(), history.encode().into(), version).await {
+            Ok(_) => {
+                self.note_history(&history, leader_epoch);
+                Ok(())
+            }
+            Err(BucketError::LostRace | BucketError::NotFound) => Err(TierError::Changed),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn note_history(&self, history: &History, leader_epoch: i32) {
+        let (version, past_ranges) = ((leader_epoch, history.revision), history.past_ranges());
+        let mut seen = self.pins.seen.lock();
+        if seen.as_ref().is_none_or(|seen| seen.version <= version) {
+            *seen = Some(Box::new(SeenHistory { version, past_ranges }));
+        }
+    }
+}
+
+impl Keeper {
+    /// Returns the objects that restore points need, or None while a mark may add more. An object that had left the manifest
+    /// before this call and is not in the result will never be needed.
+    pub(super) async fn pinned_objects(&self) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
+        if self.log.waits_for_mark() {
+            return Ok(None);
+        }
+        let (history, version) = self.log.read_history(self.leader_epoch).await?;
+        let pinned = history.pinned_objects();
+        // This write fences an earlier leader that is still saving a mark.
+        if version.is_none() || history.leader_epoch < self.leader_epoch {
+            self.log.write_history(history, version.as_ref(), self.leader_epoch).await?;
+        }
+        Ok(Some(pinned))
+    }
+
+    /// Deletes the listed tails that no restore point needs. Returns the listed objects that the manifest or a restore point
+    /// names, or None while a mark may add more.
+    pub(super) async fn sweep_tails(
+        &self,
+        listed: &[Entry],
+    ) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
+        let mut known: BTreeSet<ObjectId> = self.manifest()?.known_objects().into_iter().collect();
+        let mut unknown: Vec<ObjectId> =
+            listed.iter().filter_map(|entry| self.log.folder.object_of(&entry.name)).collect();
+        unknown.retain(|id| !known.contains(id));
+        if unknown.is_empty() {
+            return Ok(Some(known));
+        }
+        let Some(pinned) = self.pinned_objects().await? else { return Ok(None) };
+        // A later leader may be about to name its own tails.
+        unknown.retain(|id| id.is_tail && id.leader_epoch <= self.leader_epoch && !pinned.contains(id));
+        self.delete_objects(unknown).await?;
+        known.extend(pinned);
+        Ok(Some(known))
+    }
+
+    /// Releases the objects that only expired restore points needed. If this is interrupted, the next sweep finds them.
+    pub(super) async fn release_pins(&mut self, policy: &Policy) -> Result<(), TierError> {
+        let log = Arc::clone(&self.log);
+        if log.pins.has_orphans.swap(false, Ordering::SeqCst) {
+            self.sweep_at_ms = self.sweep_at_ms.min(delete_at_ms(policy));
+        }
+        if !log.has_expired_pins(self.leader_epoch) || log.waits_for_mark() {
+            return Ok(());
+        }
+        let retained = log.archive.retained.lock().clone();
+        let (found, version) = log.read_history(self.leader_epoch).await?;
+        let mut history = found.clone();
+        let (tails, mut segments): (Vec<_>, Vec<_>) =
+            history.prune(&retained).into_iter().partition(|id| id.is_tail);
+        if history == found {
+            return Ok(());
+        }
+        log.write_history(history, version.as_ref(), self.leader_epoch).await?;
+        let known = self.manifest()?.known_objects();
+        segments.retain(|id| !known.contains(id));
+        self.change(|next| next.retired.extend(segments.iter().map(|id| (*id, delete_at_ms(policy)))))
+            .await?;
+        // Tails are never in this cluster's manifest, so they have no readers here.
+        self.delete_objects(tails).await
+    }
+
+    async fn delete_objects(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
+        for id in objects {
+            let _turn = self.log.archive.manifests.acquire().await;
+            self.log.archive.delete(&self.log.folder.segment(id)).await?;
+        }
+        Ok(())
+    }
+}

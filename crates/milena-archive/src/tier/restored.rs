@@ -1,0 +1,66 @@
+//! Partitions that begin with another cluster's restore point. They serve its objects in place at once, and copy them to their
+//! own prefix in the background, because the other cluster deletes them when the restore point expires.
+
+use tracing::{error, info};
+
+use super::{Keeper, Origin, Policy, TierError, keeper::delete_at_ms};
+use crate::{
+    catalog::History,
+    layout::PartitionFolder,
+    manifest::{Manifest, Place, Segment},
+};
+
+/// Returns the first manifest of a partition that begins with the restore point `sequence` of `origin`.
+pub(super) async fn first_manifest(
+    origin: &Origin,
+    folder: PartitionFolder,
+    place: &Place,
+    sequence: u64,
+) -> Result<Manifest, TierError> {
+    let (history, _) = History::read(&origin.bucket, folder).await?;
+    let contents = history.at(sequence).ok_or_else(|| {
+        TierError::Local(format!(
+            "{}/{} no longer has the restore point; restore again from one that `milena backup list` shows",
+            place.url,
+            folder.history()
+        ))
+    })?;
+    Ok(Manifest::borrowed(&contents, place, contents.end()))
+}
+
+impl Keeper {
+    /// Copies one of the origin's objects to this cluster's prefix. Returns whether there may be more.
+    pub(super) async fn copy_borrowed(&mut self, policy: &Policy) -> Result<bool, TierError> {
+        let manifest = self.manifest()?;
+        // A copy of a cluster takes only the objects whose records the origin's manifest will not have in the same form.
+        let is_due = |segment: &&Segment| {
+            segment.origin.is_some()
+                && segment.start < self.borrowed_below
+                && (policy.copies_borrowed || policy.log.cleanup_compact || segment.id.is_tail)
+        };
+        // The newest objects come first because the fewest restore points name them.
+        let due = manifest.segments.iter().rfind(is_due).copied();
+        let Some(segment) = due.filter(|_| policy.tier.copies()) else { return Ok(false) };
+        let log = self.log.clone();
+        let copied = {
+            let _turn = log.archive.copiers.acquire().await;
+            self.rewrite_group(None, &manifest, &[segment]).await
+        };
+        match copied {
+            Ok(Some(own)) => self.change(|next| next.replace(own, delete_at_ms(policy))).await?,
+            Ok(None) => return Ok(false),
+            Err(error @ (TierError::Missing(_) | TierError::Damaged { .. })) => {
+                error!(
+                    partition = %log.folder, from = segment.start, to = segment.end, %error,
+                    "failed to copy restored records from the origin; continuing with earlier offsets"
+                );
+                self.borrowed_below = segment.start;
+            }
+            Err(error) => return Err(error),
+        }
+        if self.manifest()?.segments.iter().all(|segment| segment.origin.is_none()) {
+            info!(partition = %log.folder, "all restored records are copied to this cluster's prefix");
+        }
+        Ok(true)
+    }
+}

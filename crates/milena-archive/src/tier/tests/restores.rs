@@ -1,0 +1,595 @@
+//! Simulates restore points under load (rule 23). Three exactly-once pipelines read one topic and write three others, while
+//! leaders and coordinators move, the bucket fails, logs are compacted, and records and topics are deleted. All of that also
+//! happens between the steps of a cut. Restores to any retained restore point are events, too.
+//!
+//! Logs, keepers, marks and the cut protocol are the real code; the coordinators are a model. `MILENA_SEEDS=17..18` repeats a run.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::SeqCst},
+    },
+};
+
+use milena_internal::restore_points::{Answer, LedPartition, Question};
+use milena_storage::Pace;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
+use tokio::sync::Mutex;
+use uuid::Uuid;
+
+use super::node::{FOLLOWS, Node, Record, batch, marker, policy, settle};
+use crate::{
+    bucket::{Bucket, Faults},
+    catalog::{
+        Beginning, Catalog, CatalogTopic, Cluster, ClusterMetadata, Committed, CutError, Filter,
+        GroupOffsets, History, RestorePoints, forget_topic_deletion, list_moments, record_topic_deletion,
+    },
+    layout::{PartitionFolder, topic_folder},
+    tier::{ArchivedLog, Bounds, Keeper, LocalLog as _, Mark, Origin, Policy, Scope, plan::DAY_MS},
+};
+
+const ROUNDS: usize = 40;
+const FAILING_PERCENT: u32 = 30;
+/// Each topic has one partition. `state` is compacted, and `doomed` may be deleted.
+const TOPICS: [&str; 4] = ["input", "output", "state", "doomed"];
+const INPUT: usize = 0;
+const STATE: usize = 2;
+const DOOMED: usize = 3;
+/// Stands for `__consumer_offsets` among the partitions of a transaction.
+const OFFSETS: usize = 4;
+const PIPELINES: usize = 3;
+const COORDINATOR_TOPIC: Uuid = Uuid::from_u128(99);
+
+fn folder(topic: usize) -> PartitionFolder {
+    PartitionFolder { topic_id: Uuid::from_u128(topic as u128 + 1), partition: 0 }
+}
+
+fn topic_policy(topic: usize, now_ms: i64) -> Policy {
+    let mut policy = Policy { now_ms, ..policy() };
+    (policy.log.cleanup_compact, policy.log.cleanup_delete) = (topic == STATE, topic != STATE);
+    (policy.log.min_cleanable_dirty_millionths, policy.log.delete_retention_ms) = (0, 5);
+    policy.log.segment_bytes = 1500;
+    policy
+}
+
+fn new_node(bucket: &Bucket, topic: usize) -> Arc<Node> {
+    let mut node = Node::new(bucket, &topic_policy(topic, 0).log);
+    let archived = ArchivedLog::new(node.archived.archive.clone(), folder(topic));
+    Arc::get_mut(&mut node).unwrap().archived = archived;
+    node
+}
+
+/// The record that a pipeline writes to `state` for an input. Every fourth one is a tombstone.
+fn state_record(pipeline: usize, input: i64) -> (Vec<u8>, Option<Vec<u8>>) {
+    (vec![pipeline as u8, (input % 3) as u8], (input % 4 != 3).then(|| input.to_string().into_bytes()))
+}
+
+struct Unthrottled;
+
+impl Pace for Unthrottled {
+    fn charge(&self, _: u64) -> bool {
+        true
+    }
+}
+
+struct Leader {
+    node: Arc<Node>,
+    keeper: Keeper,
+    broker: i32,
+}
+
+#[derive(Default)]
+struct Pipeline {
+    /// The group's committed offset, and the input that the open transaction has reached.
+    committed: i64,
+    position: i64,
+    /// Whether the transaction commits, and the partitions that lack its marker.
+    ending: Option<(bool, Vec<usize>)>,
+    /// Whether the transaction committed during a pause.
+    is_held: bool,
+}
+
+/// The least that a restore point must have: the state of the cluster before its cut began.
+struct Floor {
+    input_end: i64,
+    committed: Vec<i64>,
+    /// The offset below which input had been deleted when the cut ended.
+    input_start: i64,
+}
+
+struct World {
+    random: StdRng,
+    bucket: Bucket,
+    faults: Faults,
+    clock: Arc<AtomicI64>,
+    leaders: BTreeMap<usize, Leader>,
+    /// Deposed leaders whose keepers still run.
+    zombies: Vec<(usize, Leader)>,
+    pipelines: [Pipeline; PIPELINES],
+    coordinator_epoch: i32,
+    pause: Option<u64>,
+    marks: Vec<(i32, Mark)>,
+    /// The time at which each input was written.
+    inputs: Vec<i64>,
+    input_start: i64,
+    /// How often the events occurred without which a run shows nothing.
+    counts: BTreeMap<&'static str, usize>,
+}
+
+impl World {
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    fn append(&self, topic: usize, batch: &[u8]) {
+        if let Some(leader) = self.leaders.get(&topic) {
+            leader.node.append(batch);
+            leader.node.commit();
+        }
+    }
+
+    fn run_pipeline(&mut self, number: usize, now_ms: i64) {
+        let Pipeline { committed, position, ref ending, is_held } = self.pipelines[number];
+        if ending.is_some() {
+            if !is_held {
+                self.write_marker(number, now_ms);
+            }
+        } else if position > committed && self.random.random_ratio(1, 3) {
+            let (commits, mut partitions) = (self.random.random_ratio(4, 5), vec![1, STATE, DOOMED, OFFSETS]);
+            partitions.shuffle(&mut self.random);
+            self.pipelines[number].ending = Some((commits, partitions));
+            self.pipelines[number].is_held = commits && self.pause.is_some();
+        } else if position < self.inputs.len() as i64 {
+            let (producer, value) = (Some(number as i64), position.to_string().into_bytes());
+            for topic in [1, DOOMED] {
+                self.append(topic, &batch(now_ms, &[number as u8], Some(&value), producer));
+            }
+            let (key, value) = state_record(number, position);
+            self.append(STATE, &batch(now_ms, &key, value.as_deref(), producer));
+            self.pipelines[number].position += 1;
+        }
+    }
+
+    fn write_marker(&mut self, number: usize, now_ms: i64) {
+        let pipeline = &mut self.pipelines[number];
+        let (commits, partitions) = pipeline.ending.as_mut().unwrap();
+        let (commits, partition) = (*commits, partitions.pop().unwrap());
+        if partitions.is_empty() {
+            pipeline.ending = None;
+        }
+        match partition {
+            OFFSETS if commits => pipeline.committed = pipeline.position,
+            OFFSETS => pipeline.position = pipeline.committed,
+            topic => self.append(topic, &marker(now_ms, number as i64, commits)),
+        }
+    }
+
+    fn end_pause(&mut self) {
+        self.pause = None;
+        self.pipelines.iter_mut().for_each(|pipeline| pipeline.is_held = false);
+    }
+
+    /// Elects a replica on the other broker. The old leader does not learn of it at once.
+    fn move_leader(&mut self, topic: usize) {
+        let Some(old) = self.leaders.remove(&topic) else { return };
+        let node = new_node(&self.bucket, topic);
+        node.follow(&old.node);
+        *node.remote.lock() = old.node.remote();
+        let keeper = node.lead(old.node.epoch.load(SeqCst) + 1);
+        self.leaders.insert(topic, Leader { node, keeper, broker: 1 - old.broker });
+        self.zombies.push((topic, old));
+    }
+
+    /// Compacts the local log as the broker's cleaner does.
+    fn compact_on_disk(&mut self, now_ms: i64) {
+        let node = self.leaders[&STATE].node.clone();
+        let task = node.log.lock().clean_task(now_ms, node.high_watermark.load(SeqCst)).unwrap();
+        let Some(task) = task.filter(|_| !node.archived.is_marked()) else { return };
+        let cleaned = task.keeping_tombstones(true).run(&Default::default(), &Unthrottled).unwrap();
+        for part in cleaned.parts() {
+            node.log.lock().install(part).unwrap().remove().unwrap();
+        }
+        self.count("a log was compacted on disk");
+    }
+
+    fn delete_input(&mut self) {
+        let consumed = self.pipelines.iter().map(|pipeline| pipeline.committed).min().unwrap();
+        self.input_start = self.random.random_range(self.input_start..=consumed);
+        self.leaders[&INPUT].node.delete_records(self.input_start);
+    }
+
+    async fn delete_topic(&mut self) {
+        if self.leaders.remove(&DOOMED).is_some() {
+            self.zombies.retain(|(topic, _)| *topic != DOOMED);
+            while record_topic_deletion(&self.bucket, folder(DOOMED).topic_id).await.is_err() {}
+        }
+    }
+
+    async fn step(&mut self) {
+        let now_ms = self.clock.fetch_add(1, SeqCst) + 1;
+        let topic = self.random.random_range(0..TOPICS.len());
+        match self.random.random_range(0..1000) {
+            0..100 => {
+                self.append(INPUT, &batch(now_ms, b"", Some(b"input"), None));
+                self.inputs.push(now_ms);
+            }
+            100..700 => {
+                let number = self.random.random_range(0..PIPELINES);
+                self.run_pipeline(number, now_ms);
+            }
+            700..770 => self.leaders.get(&topic).into_iter().for_each(|leader| leader.node.roll()),
+            770..778 => self.move_leader(topic),
+            778..784 => {
+                self.coordinator_epoch += 1;
+                self.end_pause();
+            }
+            784..790 => self.end_pause(),
+            790..810 => self.compact_on_disk(now_ms),
+            810..820 => self.delete_input(),
+            820 => self.delete_topic().await,
+            821..850 => {
+                self.zombies
+                    .pop()
+                    .into_iter()
+                    .for_each(|(_, zombie)| zombie.node.epoch.store(FOLLOWS, SeqCst));
+            }
+            850..870 => {
+                for (topic, zombie) in &mut self.zombies {
+                    let _ = zombie.keeper.run_round(&topic_policy(*topic, now_ms)).await;
+                }
+            }
+            _ => {
+                if let Some(leader) = self.leaders.get_mut(&topic) {
+                    let _ = leader.keeper.run_round(&topic_policy(topic, now_ms)).await;
+                }
+            }
+        }
+    }
+
+    async fn run(&mut self, most_steps: usize) {
+        for _ in 0..self.random.random_range(0..=most_steps) {
+            self.step().await;
+        }
+    }
+
+    fn coordinators(&self, broker: i32) -> Answer {
+        let leader_epoch = self.coordinator_epoch;
+        let led = LedPartition {
+            topic_id: COORDINATOR_TOPIC,
+            partition: 0,
+            leader_epoch,
+            end: 0,
+            is_consistent: true,
+        };
+        Answer::Done((broker == 0).then_some(led).into_iter().collect())
+    }
+
+    fn mark(&mut self, broker: i32) -> Answer {
+        let mut led = Vec::new();
+        let zombies = self.zombies.iter().map(|(topic, zombie)| (topic, zombie));
+        for (topic, Leader { node, .. }) in
+            self.leaders.iter().chain(zombies).filter(|(_, one)| one.broker == broker)
+        {
+            let bounds = || {
+                let offsets = node.start()..node.high_watermark.load(SeqCst);
+                Some(Bounds::of(&node.log.lock(), offsets))
+            };
+            let Some(mark) = Mark::new(&node.archived, node.clone(), Scope::Committed, bounds) else {
+                return Answer::Failed("a leader has no manifest".to_owned());
+            };
+            let (topic_id, leader_epoch) = (folder(*topic).topic_id, mark.leader_epoch());
+            led.push(LedPartition {
+                topic_id,
+                partition: 0,
+                leader_epoch,
+                end: mark.end(),
+                is_consistent: mark.is_complete(),
+            });
+            if !mark.is_saved() {
+                self.marks.push((broker, mark));
+            }
+        }
+        Answer::Done(led)
+    }
+
+    async fn answer(&mut self, broker: i32, question: &Question) -> Answer {
+        match question {
+            Question::Prepare => {}
+            Question::Pause(sequence) if broker == 0 => {
+                self.end_pause();
+                self.pause = Some(*sequence);
+                let answer = self.coordinators(broker);
+                while self.pipelines.iter().any(|one| !one.is_held && matches!(one.ending, Some((true, _)))) {
+                    self.step().await;
+                }
+                return answer;
+            }
+            Question::Resume(sequence) if broker == 0 => {
+                if self.pause != Some(*sequence) {
+                    self.count("a pause was interrupted");
+                    return Answer::Failed("the pause was interrupted".to_owned());
+                }
+                self.end_pause();
+                return self.coordinators(broker);
+            }
+            Question::Pause(_) | Question::Resume(_) => {}
+            Question::Mark(_) => return self.mark(broker),
+            Question::Save(sequence) => {
+                let marks: Vec<_> = self.marks.extract_if(.., |(of, _)| *of == broker).collect();
+                for (_, mark) in marks {
+                    let now_ms = self.clock.load(SeqCst);
+                    match tokio::join!(mark.save(*sequence, now_ms), self.run(8)).0 {
+                        Ok(()) => {}
+                        Err(CutError::Failed(reason)) => return Answer::Failed(reason),
+                        Err(CutError::Superseded(sequence)) => return Answer::Superseded(sequence),
+                    }
+                }
+            }
+            Question::Cancel(_) => self.marks.retain(|(of, _)| *of != broker),
+            Question::Retain(sequences) => {
+                let all = self.leaders.values().chain(self.zombies.iter().map(|(_, zombie)| zombie));
+                all.for_each(|leader| leader.node.archived.archive.set_retained(sequences));
+            }
+        }
+        Answer::Done(Vec::new())
+    }
+}
+
+struct Simulation {
+    world: Mutex<World>,
+    clock: Arc<AtomicI64>,
+}
+
+impl Cluster for Simulation {
+    fn metadata(&self) -> Result<ClusterMetadata, String> {
+        let describe = |topic: &usize| {
+            let id = folder(*topic).topic_id;
+            (
+                TOPICS[*topic].to_owned(),
+                CatalogTopic { id, partitions: 1, tiered: true, ..Default::default() },
+            )
+        };
+        let topics = self.world.try_lock().unwrap().leaders.keys().map(describe).collect();
+        Ok(ClusterMetadata {
+            brokers: vec![0, 1],
+            catalog: Catalog { topics, ..Catalog::default() },
+            coordinators: [(COORDINATOR_TOPIC, 0)].into(),
+            unplaced: BTreeSet::new(),
+        })
+    }
+
+    async fn ask(&self, broker: i32, question: &Question) -> Answer {
+        let mut world = self.world.lock().await;
+        world.run(6).await;
+        world.answer(broker, question).await
+    }
+
+    async fn group_offsets(&self) -> Result<BTreeMap<String, GroupOffsets>, String> {
+        let (mut world, mut groups) = (self.world.lock().await, BTreeMap::new());
+        for number in 0..PIPELINES {
+            world.run(3).await;
+            let committed = Committed { offset: world.pipelines[number].committed, metadata: String::new() };
+            groups.insert(number.to_string(), [("input".to_owned(), [(0, committed)].into())].into());
+        }
+        Ok(groups)
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.clock.load(SeqCst)
+    }
+}
+
+/// A cluster that was restored, with one node for each topic.
+struct Restored {
+    time_ms: i64,
+    catalog: Catalog,
+    nodes: BTreeMap<usize, Arc<Node>>,
+}
+
+impl Restored {
+    async fn new(origin: &Bucket, time_ms: i64, copies_borrowed: bool) -> Restored {
+        let catalog = Catalog::read(origin, time_ms).await.unwrap();
+        let topics = catalog.choose(Filter::default()).unwrap();
+        let mut beginning = Beginning { catalog_ms: time_ms, topics, ..Beginning::default() };
+        beginning.verify(&catalog, origin).await.unwrap();
+        assert_eq!(beginning.warnings, Vec::<String>::new());
+        let own = origin.at(&format!("s3://memory/restored-{}", Uuid::new_v4()).parse().unwrap()).unwrap();
+        let mut nodes = BTreeMap::new();
+        for (topic, name) in TOPICS.iter().enumerate() {
+            let Some(borrowed) = beginning.topics.get(*name) else { continue };
+            let node = new_node(&own, topic);
+            if borrowed.empty.is_empty() {
+                let (bucket, topic_id, sequence) =
+                    (origin.read_only(), borrowed.origin_id, borrowed.sequence);
+                node.archived.set_origin(Origin {
+                    bucket,
+                    topic_id,
+                    moment_ms: beginning.until_ms,
+                    sequence,
+                });
+            }
+            settle(&mut node.lead(0), &Policy { copies_borrowed, ..topic_policy(topic, time_ms) }).await;
+            nodes.insert(topic, node);
+        }
+        Restored { time_ms, catalog, nodes }
+    }
+
+    async fn check(&self, floor: &Floor, inputs: &[i64]) {
+        let offset_of = |number: usize| self.catalog.groups[&number.to_string()]["input"][&0].offset;
+        for (topic, node) in &self.nodes {
+            let (records, end) = (node.consume(700).await, node.reader().log_end_offset());
+            let context = format!("{} at {}", TOPICS[*topic], self.time_ms);
+            assert_eq!([end], *self.catalog.topics[TOPICS[*topic]].ends, "{context}");
+            match *topic {
+                INPUT => {
+                    let written_by_then = inputs.partition_point(|time_ms| *time_ms <= self.time_ms) as i64;
+                    assert!((floor.input_end..=written_by_then).contains(&end), "{context}: ends at {end}");
+                    assert!(node.start() <= floor.input_start, "{context}: a later deletion took records");
+                    assert!(records.iter().map(|(offset, ..)| *offset).eq(node.start()..end), "{context}");
+                    for number in 0..PIPELINES {
+                        assert!((floor.committed[number]..=end).contains(&offset_of(number)), "{context}");
+                    }
+                }
+                STATE => {
+                    let written = (0..PIPELINES)
+                        .flat_map(|number| (0..offset_of(number)).map(move |input| (number, input)));
+                    let mut expected: BTreeMap<_, _> = BTreeMap::new();
+                    expected.extend(written.map(|(number, input)| state_record(number, input)));
+                    let mut found: BTreeMap<_, _> = BTreeMap::new();
+                    found.extend(records.into_iter().map(|(_, key, value)| (key, value)));
+                    expected.retain(|_, value| value.is_some());
+                    found.retain(|_, value| value.is_some());
+                    assert_eq!(found, expected, "{context}");
+                }
+                _ => {
+                    for number in 0..PIPELINES {
+                        let own = records.iter().filter(|(_, key, _): &&Record| *key == [number as u8]);
+                        let found: Vec<_> = own.map(|(.., value)| value.clone().unwrap()).collect();
+                        let expected: Vec<_> =
+                            (0..offset_of(number)).map(|input| input.to_string().into_bytes()).collect();
+                        assert_eq!(found, expected, "{context}: pipeline {number}");
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Simulation {
+    fn new(seed: u64) -> Simulation {
+        let (root, faults) = Bucket::faulty(seed, FAILING_PERCENT);
+        let (bucket, clock) =
+            (root.at(&"s3://memory/main".parse().unwrap()).unwrap(), Arc::new(AtomicI64::new(1000)));
+        let lead = |topic: usize| {
+            let node = new_node(&bucket, topic);
+            (topic, Leader { keeper: node.lead(0), node, broker: topic as i32 % 2 })
+        };
+        let world = World {
+            random: StdRng::seed_from_u64(seed),
+            leaders: (0..TOPICS.len()).map(lead).collect(),
+            bucket,
+            faults,
+            clock: clock.clone(),
+            zombies: Vec::new(),
+            pipelines: Default::default(),
+            coordinator_epoch: 0,
+            pause: None,
+            marks: Vec::new(),
+            inputs: Vec::new(),
+            input_start: 0,
+            counts: BTreeMap::new(),
+        };
+        Simulation { world: world.into(), clock }
+    }
+
+    async fn expire(&self, points: &mut RestorePoints, retention_ms: i64) -> Result<(), CutError> {
+        points.expire(self, &[0, 1], self.now_ms(), retention_ms).await?;
+        for topic_id in points.unreferenced_topics().await? {
+            let mut world = self.world.lock().await;
+            if world.leaders[&INPUT].node.archived.archive.delete_topic(topic_id).await.is_ok() {
+                world.count("a deleted topic left the bucket");
+                forget_topic_deletion(&world.bucket, topic_id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn run(&self, retention_ms: i64) {
+        let bucket = self.world.lock().await.bucket.clone();
+        let (mut points, mut floors) = (RestorePoints::new(bucket.clone()), BTreeMap::new());
+        let mut survivor = None;
+        for round in 0..ROUNDS {
+            let mut world = self.world.lock().await;
+            world.faults.set_percent(FAILING_PERCENT);
+            world.run(40).await;
+            let committed = world.pipelines.iter().map(|pipeline| pipeline.committed).collect();
+            let (input_end, began_ms) = (world.inputs.len() as i64, self.now_ms());
+            if world.random.random_ratio(1, 10) {
+                // Another broker has the turn.
+                points = RestorePoints::new(bucket.clone());
+            }
+            drop(world);
+            // An attempt that fails may still have written its restore point.
+            let _ = points.take(self).await;
+            let input_start = self.world.lock().await.input_start;
+            floors.insert(began_ms, Floor { input_end, committed, input_start });
+            self.clock.fetch_add(1, SeqCst);
+            let _ = self.expire(&mut points, retention_ms).await;
+
+            let mut world = self.world.lock().await;
+            world.faults.set_percent(0);
+            let times = list_moments(&bucket).await.unwrap();
+            if times.is_empty() || round % 2 == 0 {
+                continue;
+            }
+            let time_ms = times[world.random.random_range(0..times.len())];
+            let restored = Restored::new(&bucket, time_ms, survivor.is_none()).await;
+            restored.check(floors.range(..=time_ms).next_back().unwrap().1, &world.inputs).await;
+            world.count("a restore");
+            if restored.nodes.len() > world.leaders.len() {
+                world.count("a deleted topic was restored");
+            }
+            survivor.get_or_insert(restored);
+        }
+        self.erase(&mut points).await;
+        if let Some(mut restored) = survivor {
+            // New nodes have nothing in their caches.
+            for (topic, node) in &mut restored.nodes {
+                *node = new_node(&node.archived.archive.bucket, *topic);
+                settle(&mut node.lead(1), &topic_policy(*topic, restored.time_ms)).await;
+            }
+            let floor = floors.range(..=restored.time_ms).next_back().unwrap().1;
+            restored.check(floor, &self.world.lock().await.inputs).await;
+        }
+    }
+
+    /// Checks that with a retention of 0, the bucket ends up with only the objects of the manifests and the last restore point.
+    async fn erase(&self, points: &mut RestorePoints) {
+        while points.take(self).await.is_err() {}
+        self.clock.fetch_add(1, SeqCst);
+        self.expire(points, 0).await.unwrap();
+        let mut world = self.world.lock().await;
+        let bucket = world.bucket.clone();
+        let [time_ms] = list_moments(&bucket).await.unwrap()[..] else { panic!("restore points remain") };
+        let last = Catalog::read(&bucket, time_ms).await.unwrap();
+        if !last.topics.contains_key("doomed") {
+            assert_eq!(bucket.list(&topic_folder(folder(DOOMED).topic_id)).await.unwrap(), []);
+        }
+        for (topic, leader) in &mut world.leaders {
+            let (history, _) = History::read(&bucket, folder(*topic)).await.unwrap();
+            let (kept, pinned) = (history.at(last.sequence.unwrap()), history.pinned_objects());
+            // Pinned objects go at once. The uploads of deposed leaders may wait for the daily sweep.
+            for later_ms in [10, DAY_MS + 20] {
+                settle(&mut leader.keeper, &topic_policy(*topic, self.now_ms() + later_ms)).await;
+                let manifest = leader.node.manifest().unwrap();
+                let needed = kept.iter().chain([&*manifest]).flat_map(|manifest| &manifest.segments);
+                let needed: BTreeSet<_> = needed.map(|segment| segment.id).collect();
+                let listed = bucket.list(&folder(*topic).to_string()).await.unwrap();
+                let found = listed.iter().filter_map(|entry| folder(*topic).object_of(&entry.name));
+                let found: BTreeSet<_> = found
+                    .filter(|id| later_ms > DAY_MS || pinned.contains(id) || needed.contains(id))
+                    .collect();
+                let wrong: Vec<_> = found.symmetric_difference(&needed).collect();
+                assert!(wrong.is_empty(), "{}: {wrong:?}", TOPICS[*topic]);
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_retained_restore_point_is_a_consistent_cut() {
+    let seeds = std::env::var("MILENA_SEEDS").unwrap_or_else(|_| "0..6".to_owned());
+    let (first, end) = seeds.split_once("..").unwrap();
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for seed in first.parse().unwrap()..end.parse().unwrap() {
+        println!("seed {seed}");
+        let simulation = Simulation::new(seed);
+        simulation.run([300, 1000, 100_000][seed as usize % 3]).await;
+        for (what, count) in simulation.world.into_inner().counts {
+            *counts.entry(what).or_default() += count;
+        }
+    }
+    println!("{counts:#?}");
+    assert!(counts.len() == 5 || std::env::var_os("MILENA_SEEDS").is_some(), "some events never occurred");
+}

@@ -1,0 +1,69 @@
+//! Holds back commit markers while a restore point is taken, so that no transaction is committed in only some of its
+//! partitions (rule 23). Aborts continue, because a restore point leaves out open transactions anyway.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::coordinator::{Coordinator, Effects, Event, Slot};
+use super::transaction::State;
+
+/// A pause in progress.
+#[derive(Debug)]
+pub(super) struct Pause {
+    /// The attempt that asked for it.
+    sequence: u64,
+    /// Deadline, in case the broker that takes the restore point fails.
+    pub(super) until_ms: i64,
+    /// Transactional ids that committed before the pause. Some of their markers may be written, so the rest must follow.
+    pub(super) draining: BTreeSet<Arc<str>>,
+}
+
+impl<R> Coordinator<R> {
+    /// Holds back the markers of transactions that commit from now on. Replaces an earlier pause.
+    pub fn pause_commits(&mut self, sequence: u64, until_ms: i64, effects: &mut Effects<R>) {
+        self.end_pause(effects);
+        let draining = self.committing().map(|(id, _)| id.clone()).collect();
+        self.pause = Some(Pause { sequence, until_ms, draining });
+    }
+
+    /// Returns whether commits are paused for `sequence` and every earlier commit has all its markers.
+    #[must_use]
+    pub fn is_paused(&self, sequence: u64) -> bool {
+        self.pause.as_ref().is_some_and(|pause| {
+            pause.sequence == sequence && !pause.draining.iter().any(|id| self.ending.contains(id))
+        })
+    }
+
+    /// Ends the pause of `sequence`. Returns false if it had already ended or never took full effect.
+    pub fn resume_commits(&mut self, sequence: u64, effects: &mut Effects<R>) -> bool {
+        let was_paused = self.is_paused(sequence);
+        if self.pause.as_ref().is_some_and(|pause| pause.sequence == sequence) {
+            self.end_pause(effects);
+        }
+        was_paused
+    }
+
+    /// Returns a transactional id that committed before `before_ms` and still lacks markers.
+    #[must_use]
+    pub fn slow_commit(&self, before_ms: i64) -> Option<Arc<str>> {
+        let before_ms = self.time_of_day(before_ms);
+        self.committing().find(|(_, slot)| slot.now.updated_ms < before_ms).map(|(id, _)| id.clone())
+    }
+
+    /// Returns whether a pause holds back the markers of this transaction.
+    pub(super) fn holds_back(&self, id: &str, slot: &Slot) -> bool {
+        slot.now.state == State::PrepareCommit
+            && self.pause.as_ref().is_some_and(|pause| !pause.draining.contains(id))
+    }
+
+    pub(super) fn end_pause(&mut self, effects: &mut Effects<R>) {
+        if self.pause.take().is_some() && !self.ending.is_empty() {
+            effects.events.push(Event::MarkersDue);
+        }
+    }
+
+    fn committing(&self) -> impl Iterator<Item = (&Arc<str>, &Slot)> {
+        let ending = self.ending.iter().filter_map(|id| Some((id, self.slots.get(id)?)));
+        ending.filter(|(_, slot)| slot.now.state == State::PrepareCommit)
+    }
+}

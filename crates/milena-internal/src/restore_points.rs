@@ -1,0 +1,65 @@
+//! The requests with which one broker takes a restore point of the whole cluster (rule 23), in the order in which it sends them.
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::frame;
+
+/// API key of a request: far above Kafka's own.
+const KEY: i16 = 0x4d70;
+
+/// One step. `sequence` identifies the attempt, and increases with every attempt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Question {
+    /// Checks that the broker can take part, so that an attempt that must fail delays no transaction.
+    Prepare,
+    /// Holds back the markers of new commits and waits for those of earlier commits. Returns the coordinator partitions.
+    Pause(u64),
+    /// Notes the end of each tiered partition. Returns those partitions.
+    Mark(u64),
+    /// Ends the pause. Returns the coordinator partitions, or fails if the pause was interrupted.
+    Resume(u64),
+    /// Uploads the marked records that are not in the bucket yet.
+    Save(u64),
+    /// Discards the marks of an attempt that failed.
+    Cancel(u64),
+    /// Lists the sequence numbers of the retained restore points, in ascending order.
+    Retain(Vec<u64>),
+}
+
+/// A partition that the responding broker leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LedPartition {
+    /// The topic id.
+    pub topic_id: Uuid,
+    /// The partition number.
+    pub partition: i32,
+    /// The leader epoch.
+    pub leader_epoch: i32,
+    /// The end offset in the restore point; 0 for a coordinator partition.
+    pub end: i64,
+    /// Whether `end` is consistent with the other partitions.
+    pub is_consistent: bool,
+}
+
+/// The response to a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Answer {
+    /// The step succeeded.
+    Done(Vec<LedPartition>),
+    /// The step failed for this reason.
+    Failed(String),
+    /// Another attempt has used this sequence number. The next attempt needs a higher one.
+    Superseded(u64),
+}
+
+/// Returns whether a frame without its length is one of these requests.
+#[must_use]
+pub fn is_question(frame: &[u8]) -> bool {
+    frame::api_key(frame) == Some(KEY)
+}
+
+frame::plain_frames!(KEY, Question, Answer);

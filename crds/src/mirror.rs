@@ -6,6 +6,7 @@ mod patterns;
 mod plan;
 mod record;
 mod report;
+mod topics;
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,7 @@ pub use patterns::Patterns;
 pub use plan::{ClientProperties, MirrorPlan, MirrorPlans, Phase};
 pub use record::{MIRRORS_KEY, MirrorRecord, MirrorRecords, plans_of};
 pub use report::{Blocker, Lag, MirrorReport, PartReport, ReadyPartition, Trouble};
+pub use topics::{ClaimOutcome, Claims, ComparedPartition, PartitionSet, TopicsReport};
 
 use crate::ConfigValue;
 

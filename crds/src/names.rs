@@ -49,6 +49,10 @@ pub const TOPIC_ID: &str = "milena.dev/topic-id";
 pub const MIRROR: &str = "milena.dev/mirror";
 /// Annotation of a KafkaMirror: `true` lets the cut go ahead without the source, whose newest records may be missing then.
 pub const CUT_WITHOUT_SOURCE: &str = "milena.dev/cut-without-source";
+/// Annotation of a KafkaMirror: the token from its `SourceLostTopics` condition. It lets the mirror soft-delete those topics.
+pub const CONFIRM_DELETIONS: &str = "milena.dev/confirm-deletions";
+/// Annotation of a KafkaMirror: comma-separated patterns of topics that it may claim although another mirror cut them over.
+pub const RECLAIM_TOPICS: &str = "milena.dev/reclaim-topics";
 /// Annotation of a KafkaCluster: ids of deleted and missing topics whose data may go, with commas between them.
 pub const DROP_TOPICS: &str = "milena.dev/drop-topics";
 /// Annotation of a KafkaTopic: elections to hold, as [`crate::elections`] describes them. The operator takes it away.

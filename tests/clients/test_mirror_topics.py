@@ -1,20 +1,25 @@
 """Topics, settings, rights and quotas follow a source; changes that clients ask for here are made there."""
 
 import json
+import re
 import shutil
 import struct
+import subprocess
 
 import pytest
 
 from harness import wait, wire
+from harness.broker import BINARY
 from harness.driver import ClientError
-from harness.mirror import CLUSTER, EARLIEST, RELEASES, ApacheKafka, Mirroring, offset
+from harness.mirror import CLUSTER, EARLIEST, NAME, RELEASES, ApacheKafka, Mirroring, offset
 from harness.records import numbered
 
 pytestmark = pytest.mark.own_broker
 
 DELETE_RECORDS, DESCRIBE_ACLS, CREATE_ACLS, DELETE_ACLS, DESCRIBE_QUOTAS, ALTER_QUOTAS = 21, 29, 30, 31, 48, 49
+OFFSET_COMMIT, OFFSET_FETCH = 8, 9
 TOPIC_ALREADY_EXISTS = 36
+SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 GROUP = "milena.dev/v1alpha1"
 # Nobody logs in here: every client is ANONYMOUS.
 WITH_RIGHTS = {
@@ -44,6 +49,37 @@ def values(admin, topic):
 def ask(server, api, version, body):
     with wire.Connection(server.bootstrap) as connection:
         return connection.ask(api, version, body)
+
+
+def milena(server, *words):
+    command = ["milena", "-b", server.bootstrap, *words]
+    return subprocess.run(command, executable=BINARY, capture_output=True, text=True, check=False)
+
+
+def soft_deleted(server):
+    return sorted(topic["name"] for topic in json.loads(milena(server, "topics", "deleted", "-o", "json").stdout))
+
+
+def commit(server, topic, at):
+    """Commits an offset of partition 0 for the group `readers`."""
+    head = wire.string("readers") + struct.pack(">i", -1) + wire.string("") + struct.pack(">qi", -1, 1)
+    request = head + wire.string(topic) + struct.pack(">iiq", 1, 0, at) + wire.string("")
+
+    def attempt():
+        ask(server, 10, 0, wire.string("readers"))  # FindCoordinator creates the offsets topic.
+        return ask(server, OFFSET_COMMIT, 2, request)[-2:] == b"\0\0"
+
+    wait.until(attempt, "the commit")
+
+
+def committed(server, topic):
+    request = wire.string("readers") + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">ii", 1, 0)
+
+    def attempt():
+        at, _, error = struct.unpack(">qhh", ask(server, OFFSET_FETCH, 1, request)[-12:])
+        return error == 0 and [at]
+
+    return wait.until(attempt, "the committed offset")[0]
 
 
 def change_right(server, api, user, topic, version=1, operation=3, permission=3):
@@ -193,6 +229,161 @@ def test_an_empty_topic_is_taken_over_and_one_with_records_is_not(own_broker, ad
         here.has(source, "own", range(3))
         here.cut()
         assert values(ours, "from-git") == values(ours, "own") == ["r0", "r1", "r2"]
+
+
+def test_deletion_by_a_mirror_can_be_undone(own_broker, admin_of, tmp_path):
+    source, there = own_broker, admin_of(own_broker)
+    for name in ("deleted", "re-created", "stays"):
+        there.produce(there.create(name), numbered(3))
+    config = {**SMALL, "log.remote.storage.enable": "true", "milena.remote.segment.ms": 100}
+    mirroring = Mirroring(source, brokers=2, config=config)
+    mirroring.arguments += ["--object-storage", f"file://{tmp_path}"]
+    with mirroring as here:
+        segments = wait.until(lambda: len(found := set(tmp_path.rglob("*.segment"))) >= 3 and found, "uploads")
+        there.call("delete_topic", topic="deleted")
+        wait.until(lambda: soft_deleted(here) == ["deleted"], "the soft deletion")
+        there.call("delete_topic", topic="re-created")
+        there.produce(there.create("re-created"), numbered(1, "new"))
+        wait.until(lambda: offset(here, "re-created") == 1, "the new topic")
+        here.restart(kill=True)
+        assert soft_deleted(here) == ["deleted", "re-created"]
+        for words in (["deleted"], ["re-created", "--as", "earlier"]):
+            assert (said := milena(here, "topics", "restore", *words)).returncode == 0, said.stderr
+        ours = admin_of(here)
+        for name in ("deleted", "earlier"):
+            assert ours.produce(name, numbered(1, "local")) == [[0, 3]]
+            assert values(ours, name) == ["r0", "r1", "r2", "local0"]
+        assert all(path.exists() for path in segments)
+        here.cut()
+        ours.call("delete_topic", topic="deleted")
+        assert soft_deleted(here) == [], "a client's deletion is permanent"
+
+
+def test_several_vanished_topics_stop_the_mirror_until_confirmed(own_broker, admin_of):
+    source, there = own_broker, admin_of(own_broker)
+    for name in ("orders", "payments"):
+        there.produce(there.create(name), numbered(3))
+    with Mirroring(source, config=SMALL) as here:
+        for name in ("orders", "payments"):
+            here.has(source, name)
+        here.stop()
+        for name in ("orders", "payments"):
+            there.call("delete_topic", topic=name)
+        there.produce(there.create("orders"), numbered(1, "new"))
+        here.start()
+        message = here.tells("SourceLostTopics", "orders, payments")["message"]
+        assert values(admin_of(here), "orders") == values(admin_of(here), "payments") == ["r0", "r1", "r2"]
+        health = milena(here, "health")
+        assert (health.returncode, "SourceLostTopics" in health.stdout) == (1, True), health.stdout
+        here.apply({"milena.dev/confirm-deletions": re.search(r"\d+-topics-\w+", message)[0]})
+        wait.until(lambda: offset(here, "orders") == 1, "the new topic")
+        assert soft_deleted(here) == ["orders", "payments"]
+        wait.until(lambda: milena(here, "health").returncode == 0, "a healthy cluster")
+
+
+def test_source_that_lost_its_logs_moves_no_offset_and_empties_no_log(start_broker, admin_of):
+    """The source keeps its topic ids, so only the records show what happened."""
+    source = start_broker(config=SMALL)
+    admin_of(source).produce(admin_of(source).create("orders"), numbered(3))
+    commit(source, "orders", 2)
+    with Mirroring(source, config=SMALL) as here:
+        here.has(source, "orders")
+        copies = here.data_dir / "__consumer_offsets-0"
+        wait.until(lambda: any(b"readers" in path.read_bytes() for path in copies.glob("*.log")), "the offset")
+        source.stop()
+        for name in ("orders-0", "__consumer_offsets-0"):
+            shutil.rmtree(source.data_dir / name)
+        for path in source.data_dir.glob("*-checkpoint"):
+            path.unlink()
+        source.start()
+        here.tells("SourceLostRecords")
+        here.stop()
+        admin_of(source).produce("orders", numbered(9, "new"))
+        request = struct.pack(">i", 1) + wire.string("orders") + struct.pack(">iiqi", 1, 0, 8, wait.PATIENCE * 1000)
+        assert struct.unpack(">qh", ask(source, DELETE_RECORDS, 0, request)[-10:]) == (8, 0)
+        commit(source, "orders", 9)
+        admin_of(source).create("later")
+        here.start()
+        here.has(source, "later")
+        here.tells("SourceLostRecords")
+        here.cut(without_source=True)
+        assert (values(admin_of(here), "orders"), committed(here, "orders")) == (["r0", "r1", "r2"], 2)
+
+
+@pytest.mark.parametrize("brokers", [1, 3])
+def test_records_written_during_a_claim_are_kept(own_broker, admin_of, brokers):
+    source, there, names = own_broker, admin_of(own_broker), [f"orders{number}" for number in range(12)]
+    for name in names:
+        there.produce(there.create(name), numbered(4))
+        request = struct.pack(">i", 1) + wire.string(name) + struct.pack(">iiqi", 1, 0, 3, wait.PATIENCE * 1000)
+        ask(source, DELETE_RECORDS, 0, request)
+    with Mirroring(source, brokers=brokers, config=SMALL, topics=["none"]) as here:
+        ours = admin_of(here)
+        for name in names:
+            ours.create(name)
+        records = here.data_dir / "__cluster_metadata-1/mirrors/all.yaml"
+        claiming = re.compile(r'round"?: ?[1-9]')
+        here.apply(topics=["*"])
+        # One topic is written before the claim, most of them during it, and the last one after it.
+        for name in names:
+            if name == names[1]:
+                wait.until(lambda: claiming.search(records.read_text()), "the claim", every=0.001)
+            if name == names[-1]:
+                here.has(source, name)
+            ours.produce(name, numbered(1, "new"))
+        for name in names:
+            if values(there, name)[-1] != "new0":
+                here.tells("TopicExists")
+            assert values(ours, name)[-1] == "new0"
+        assert values(there, names[-1]) == ["r3", "new0"]
+
+
+@pytest.mark.parametrize("mistake", ["second mirror", "re-created mirror", "old backup"])
+def test_cut_over_topic_stays_local(start_broker, admin_of, mistake):
+    source = start_broker(config=SMALL)
+    there = admin_of(source)
+    there.produce(there.create("orders"), numbered(3))
+    commit(source, "orders", 1)
+    with Mirroring(source, config=SMALL, keepSourceInStep=mistake != "second mirror") as here:
+        here.has(source, "orders")
+        resources, original = here.data_dir / "__cluster_metadata-1", here.manifest.read_text()
+        backup = {path: path.read_bytes() for path in resources.glob("*mirrors/*.yaml")}
+        here.cut()
+        commit(here, "orders", 3)
+        if mistake == "second mirror":
+            there.create("other")
+            here.manifest.write_text(f"{here.manifest.read_text()}\n---\n{original.replace(NAME, 'second')}")
+            wait.until(lambda: "TopicsCutOver" in milena(here, "mirror", "describe", "second").stdout, "the condition")
+            there.call("delete_topic", topic="orders")
+            there.call("delete_topic", topic="other")
+            wait.until(lambda: soft_deleted(here) == ["other"], "the cleanup of the source")
+        else:
+            if mistake == "old backup":
+                here.stop()
+                for path, content in backup.items():
+                    path.write_bytes(content)
+                here.manifest.write_text(original)
+                here.start()
+            else:
+                here.manifest.write_text("")
+                wait.until(lambda: not here.status(), "the mirror to go")
+                here.manifest.write_text(original)
+            here.tells("AlreadyCutOver")
+        assert admin_of(here).produce("orders", numbered(1, "local")) == [[0, 3]]
+        assert (values(admin_of(here), "orders"), committed(here, "orders")) == (["r0", "r1", "r2", "local0"], 3)
+
+
+def test_cut_over_topic_is_mirrored_again_on_request(own_broker, admin_of):
+    source, there = own_broker, admin_of(own_broker)
+    there.produce(there.create("orders"), numbered(3))
+    with Mirroring(source, config=SMALL) as here:
+        here.has(source, "orders")
+        second = json.loads(here.manifest.read_text())
+        here.cut()
+        there.produce("orders", numbered(1, "later"))
+        second["metadata"] = {"name": "second", "annotations": {"milena.dev/reclaim-topics": "ord*"}}
+        here.manifest.write_text(json.dumps(second))
+        here.has(source, "orders")
 
 
 def rights_follow(source, here, version=1):

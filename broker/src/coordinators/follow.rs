@@ -94,7 +94,9 @@ impl Follower {
         let mut deleted = Vec::new();
         self.missing.retain(|id, name| {
             let is_deleted = image.deleted.contains(id);
-            if is_deleted {
+            // Mirrored offsets carry no topic id, so by now they belong to the mirrored topic that has taken the name.
+            let is_replaced = image.topic(name).is_some_and(|topic| topic.origin.is_some());
+            if is_deleted && !is_replaced {
                 deleted.push(DeletedTopic { name: name.to_string(), topic_id: Some(*id) });
             }
             !is_deleted

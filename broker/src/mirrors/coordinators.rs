@@ -18,6 +18,7 @@ mod return_offsets;
 mod share_groups;
 mod streams;
 mod transactions;
+mod verify_offsets;
 
 use std::{
     collections::BTreeMap,

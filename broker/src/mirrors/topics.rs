@@ -2,6 +2,7 @@
 //! every broker compares once more, after what it has passed on is answered.
 
 pub(super) mod ask;
+mod claims;
 pub(super) mod follow;
 pub(super) mod logs;
 pub mod pass_on;
@@ -29,6 +30,7 @@ const PAUSE_IN_CUT: Duration = Duration::from_millis(20);
 pub(super) fn start(mirror: &Arc<Mirror>, peers: &Arc<Peers>, tasks: &mut JoinSet<()>) {
     mirror.expect_part(PART);
     tasks.spawn(run(mirror.clone(), peers.clone()));
+    tasks.spawn(claims::run(mirror.clone()));
     way_back::start(mirror, tasks);
 }
 

@@ -47,8 +47,7 @@ impl Wanted {
     /// That there is no such topic: what a client is told, too, that may not know of it.
     pub fn missing(&self) -> Refusal {
         let message = format!(
-            "There is no deleted topic of id {} that can be brought back: its time is up, or it was deleted by a Kafka client, \
-             or on a cluster without Kubernetes.",
+            "There is no deleted topic of id {} that can be brought back: its time is up, or it was deleted by a Kafka client.",
             self.id
         );
         Refusal::new(ResponseError::UnknownTopicId, message)

@@ -455,6 +455,15 @@ impl ControlPlane for Kubernetes {
         !self.forgetful.load(Ordering::Acquire)
     }
 
+    fn soft_delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
+        let known = self.check_objects_known();
+        async move {
+            known?;
+            self.topics.delete(id).await.map(drop)
+        }
+        .boxed()
+    }
+
     fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
         let known = self.check_objects_known();
         async move {

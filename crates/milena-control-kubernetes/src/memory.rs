@@ -303,8 +303,18 @@ impl Memory {
             }
         }
         let mut remembered = seen.clone();
-        for (old, new) in topics {
-            let newest = Arc::new(self.newest(old.as_deref(), &new));
+        for (old, mut new) in topics {
+            let mut newest = self.newest(old.as_deref(), &new);
+            // A cutover stays known if the KafkaTopic is replaced or restored without its annotations (rule 15).
+            if let Some(old) = old.as_ref().filter(|old| old.is_cut_over() && new.origin.is_none())
+                && newest.partitions.iter().flatten().all(|state| state.mirror.is_none())
+            {
+                newest.origin.clone_from(&old.origin);
+                Arc::make_mut(&mut new).origin.clone_from(&old.origin);
+                shown.put_topic(new.clone());
+                remembered.put_topic(new.clone());
+            }
+            let newest = Arc::new(newest);
             if newest.partitions == new.partitions {
                 self.refused.retain(|(id, _)| *id != new.id);
             } else {

@@ -7,7 +7,7 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions},
 };
-use milena_control::{ConfigChanges, Earlier, Mirrored, NewTopic, Refusal, wanted};
+use milena_control::{ConfigChanges, Earlier, Mirrored, NewTopic, Refusal, mirrored::MIRROR_OF, wanted};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, moves::Moves, names};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -111,7 +111,10 @@ impl Topics {
             config.extend(topic.config.iter().map(|(name, value)| (name, Some(value.as_str()))));
             let spec =
                 json!({ "partitions": topic.partitions, "replicas": topic.replicas, "config": config });
-            Ok(Some(Merge::Both { annotations: json!(earlier.annotations), spec }))
+            // The restored topic must not inherit the mirror of the topic that it replaces.
+            let mut annotations = BTreeMap::from([(names::MIRROR, None), (MIRROR_OF, None)]);
+            annotations.extend(earlier.annotations.iter().map(|(key, value)| (key.as_str(), Some(value))));
+            Ok(Some(Merge::Both { annotations: json!(annotations), spec }))
         })
         .await?;
         Ok(earlier.id)

@@ -135,7 +135,7 @@ impl Embedded {
             older: Default::default(),
             lists_topics: false,
             node: None,
-            keeps_deleted: false,
+            keeps_deleted: true,
             tells_usage: false,
             follows_mirrors: true,
             deleted_for_good: Default::default(),
@@ -492,6 +492,20 @@ impl ControlPlane for Embedded {
 
     fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
         Box::pin(async move { self.change(|store| store.delete(id)) })
+    }
+
+    fn soft_delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move { self.change(|store| store.soft_delete(id)) })
+    }
+
+    fn delete_for_good(&self, topic: Uuid, uid: Uuid) {
+        let decided = self.change(|store| {
+            store.purge(topic, uid);
+            Ok(())
+        });
+        if let Err(error) = decided {
+            warn!(topic_id = %topic, %error, "cannot purge a soft-deleted topic; retrying at the next change");
+        }
     }
 }
 

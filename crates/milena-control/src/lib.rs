@@ -183,6 +183,13 @@ pub trait ControlPlane: Send + Sync {
 
     /// Deletes the KafkaTopic object of that topic, and no other that took its name since.
     fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Deletes the KafkaTopic like [`ControlPlane::delete_topic`], but keeps the topic restorable for
+    /// `milena.deleted.topics.retention.ms` (rule 12).
+    fn soft_delete_topic(&self, _id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
+        let refusal = Refusal::new(ResponseError::PolicyViolation, "This cluster cannot soft-delete topics.");
+        Box::pin(std::future::ready(Err(refusal)))
+    }
 }
 
 /// The part of the metadata that [`ControlPlane::catch_up`] brings up to date.

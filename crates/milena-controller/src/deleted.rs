@@ -193,7 +193,7 @@ impl Controller {
             let message = "the topic is brought back once the newest state of all partitions is put back";
             return Some(BroughtBack::Waits(Standing::not_ready("Restoring", message.to_owned())));
         }
-        writes.take_back(id);
+        writes.take_back(id, object.mirror().is_some());
         Some(BroughtBack::Now)
     }
 
@@ -255,11 +255,12 @@ impl Writes<'_> {
         !chunks.is_empty() && chunks.into_iter().all(|chunk| put_away(self.object(chunk), id, record.clone()))
     }
 
-    /// Puts the states of a deleted topic's partitions back, without leaders.
-    fn take_back(&mut self, id: Uuid) {
+    /// Puts the states of a deleted topic's partitions back, without leaders. Unless `is_mirrored`, they become local: the
+    /// source of a topic that a mirror deleted no longer has it.
+    fn take_back(&mut self, id: Uuid, is_mirrored: bool) {
         let chunks: Vec<u32> = self.deleted(id).iter().flat_map(|away| away.chunks.keys().copied()).collect();
         for chunk in chunks {
-            take_back(self.object(chunk), id);
+            take_back(self.object(chunk), id, is_mirrored);
         }
     }
 }
@@ -278,7 +279,7 @@ fn put_away(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic
     true
 }
 
-fn take_back(object: &mut KafkaPartitionsSpec, id: Uuid) {
+fn take_back(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool) {
     let Some(record) = object.restorable.remove(&id.to_string()).and_then(|text| DeletedTopic::read(&text))
     else {
         return;
@@ -292,6 +293,8 @@ fn take_back(object: &mut KafkaPartitionsSpec, id: Uuid) {
             continue;
         }
         let state = text.parse::<PartitionState>().ok().and_then(|state| state.put_back([]).ok());
+        let state =
+            state.map(|state| PartitionState { mirror: state.mirror.filter(|_| is_mirrored), ..state });
         object.partitions.insert(key, state.map_or(text, |state| state.to_string()));
     }
 }

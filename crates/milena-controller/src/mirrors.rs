@@ -5,7 +5,9 @@
 
 mod admission;
 mod blockers;
+mod claims;
 mod missing;
+mod ownership;
 mod partitions;
 mod rounds;
 mod scene;
@@ -21,6 +23,7 @@ use milena_crds::mirror::{ClientProperties, MirrorRecord, MirrorRecords, MirrorR
 use milena_crds::{KafkaMirror, KafkaMirrorStatus, names};
 
 use crate::controller::Controller;
+use claims::Claimer;
 use rounds::{Progress, Round};
 use scene::Scene;
 
@@ -100,6 +103,7 @@ impl Obstacle {
 #[derive(Debug, Default)]
 pub struct Mirrors {
     progress: BTreeMap<String, Progress>,
+    claimers: BTreeMap<String, Claimer>,
 }
 
 impl Mirrors {
@@ -115,6 +119,7 @@ impl Mirrors {
         let mut step = MirrorStep { records: records.clone(), next_look: CALM_LOOK, ..MirrorStep::default() };
         let is_wanted = |name: &str| wanted.iter().any(|mirror| name_of(&mirror.object) == name);
         self.progress.retain(|name, _| is_wanted(name));
+        self.claimers.retain(|name, _| is_wanted(name));
         for (name, record) in records.iter().filter(|(name, _)| !is_wanted(name)) {
             end_deleted(record, &Scene::of(controller, name, records, reports), &mut step);
         }
@@ -156,6 +161,7 @@ impl Mirrors {
         let (mut record, refused) = admission::admit(mirror, scene, &step.records);
         let mut obstacle = refused;
         if let Some(record) = &mut record {
+            step.notes.extend(ownership::reconcile(record, &object.spec, scene));
             blockers::store_topic_blockers(record, scene);
             let progress = self.progress.entry(name.to_owned()).or_default();
             let outcome = Round { object, scene, record, progress, now, notes: &mut step.notes }.advance();
@@ -163,6 +169,10 @@ impl Mirrors {
             step.next_look = step.next_look.min(outcome.next_look);
             step.is_hurried |= outcome.is_hurried;
             obstacle = obstacle.or(outcome.obstacle);
+            let claimer = self.claimers.entry(name.to_owned()).or_default();
+            step.switches.extend(claimer.advance(&mut record.plan, scene, now.monotonic));
+            let next_look = claimer.next_look(&record.plan.claims, now.monotonic);
+            step.next_look = step.next_look.min(next_look.unwrap_or(CALM_LOOK));
             step.records.insert(name.to_owned(), record.clone());
         }
         let shared = admission::shared_groups(name, &step.records);

@@ -6,6 +6,8 @@ pub mod first_acls;
 pub mod rights;
 pub mod settings;
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 mod tests;
 mod vendors;
 
@@ -17,7 +19,7 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
-    mirror::{MirrorPlan, Phase, Trouble},
+    mirror::{MirrorPlan, PartReport, Phase, TopicsReport, Trouble},
     names,
 };
 use uuid::Uuid;
@@ -122,6 +124,8 @@ pub enum Difference<'a> {
     Unclaimed(&'a Topic, &'a SourceTopic),
     /// Another mirror follows a topic of that name.
     Taken(&'a Topic),
+    /// It was cut over, and stays local.
+    CutOver(&'a Topic),
     /// The source does not list it, or lists another topic of its name. That alone deletes nothing.
     Unlisted(&'a Topic),
     /// It is on its way, there or here.
@@ -143,6 +147,40 @@ pub fn is_taken_by(plan: &MirrorPlan, name: &str) -> bool {
 pub fn belongs_to(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.mirror.as_deref() == Some(&plan.name)
         && topic.origin.as_ref().is_some_and(|origin| *origin.mirror_uid == *plan.uid)
+}
+
+/// Returns whether a topic was cut over and nobody asked this mirror to claim it. A mirror gets its own topics back only by
+/// failback, so a forgotten annotation has no effect after the next cutover.
+#[must_use]
+pub fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
+    topic.is_cut_over() && (topic.mirror.as_deref() == Some(&plan.name) || !plan.reclaim.matches(&topic.name))
+}
+
+/// Returns the condition for topics that a mirror skips because they were cut over.
+#[must_use]
+pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<Trouble> {
+    let skipped = differences.iter().filter(|one| matches!(one, Difference::CutOver(_)));
+    let names = Some(first_few(skipped.map(Difference::name))).filter(|names| !names.is_empty())?;
+    let message = format!(
+        "these topics were already cut over and stay local: {names}. Exclude them from spec.topics. To mirror a topic of \
+         another mirror again, list it in the annotation {}",
+        names::RECLAIM_TOPICS
+    );
+    Some(told("TopicsCutOver", message))
+}
+
+/// Returns the report for a mirror that has topics, none of which is known to follow it. Its plan may come from a backup
+/// that predates the cutover, so the mirror must not create or change anything.
+#[must_use]
+pub fn outdated_plan(plan: &MirrorPlan, image: &ClusterImage) -> Option<PartReport> {
+    let own = || image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(&plan.name));
+    let is_following =
+        own().flat_map(|topic| topic.partitions.iter().flatten()).any(|it| it.mirror.is_some());
+    (!is_following && own().any(|topic| topic.origin.is_some())).then(|| PartReport {
+        waits_for: vec!["a partition that follows the source".to_owned()],
+        topics: TopicsReport { all_cut_over: own().any(|topic| topic.is_cut_over()), ..Default::default() },
+        ..PartReport::default()
+    })
 }
 
 /// The mirror that reads a topic from its source or writes it there.
@@ -191,12 +229,18 @@ pub fn compare<'a>(
 ) -> Result<Vec<Difference<'a>>, Trouble> {
     check_source(plan, image, listing)?;
     let listed = listing.topics.keys().filter_map(|name| compare_listed(plan, image, listing, name));
-    let is_unlisted = |topic: &&Arc<Topic>| {
-        belongs_to(plan, topic)
-            && is_taken_by(plan, &topic.name)
-            && !listing.topics.contains_key(&*topic.name)
-    };
-    Ok(listed.chain(image.topics.values().filter(is_unlisted).map(|it| Difference::Unlisted(it))).collect())
+    let unlisted = image.topics.values().filter_map(|topic| {
+        let is_taken = is_taken_by(plan, &topic.name);
+        if !topic.follows(&plan.name) || is_taken && listing.topics.contains_key(&*topic.name) {
+            return None;
+        }
+        match topic.origin {
+            // Its claim cannot be completed, so it fetches nothing.
+            None => topic.mirror.is_some().then_some(Difference::Unsettled(&topic.name)),
+            Some(_) => (is_taken && belongs_to(plan, topic)).then_some(Difference::Unlisted(topic)),
+        }
+    });
+    Ok(listed.chain(unlisted).collect())
 }
 
 /// How a topic that the source lists differs from ours.
@@ -211,20 +255,20 @@ pub fn compare_listed<'a>(
         return None;
     }
     let Some(there) = listing.topic(name) else { return Some(Difference::Unsettled(name)) };
-    let is_followed = |topic: &Topic| {
-        topic.partitions.iter().all(|state| state.as_ref().is_some_and(|state| state.mirror.is_some()))
-    };
     Some(match image.topic(name) {
         _ if there.is_internal => return None,
         None => Difference::Missing(name, there),
         Some(here) if active_mirror(image, here).is_some_and(|other| other.name != plan.name) => {
             Difference::Taken(here)
         }
-        Some(here) if !belongs_to(plan, here) => Difference::Unclaimed(here, there),
+        Some(here) if stays_local(plan, here) => Difference::CutOver(here),
+        Some(here) if here.partitions.contains(&None) => Difference::Unsettled(name),
+        Some(here) if !belongs_to(plan, here) || !here.follows(&plan.name) => {
+            Difference::Unclaimed(here, there)
+        }
         Some(here) if listing.origin_of(here).is_none() => Difference::Unlisted(here),
         Some(here) if here.partition_count() < there.partitions() => Difference::Grown(here, there),
         Some(here) if here.partition_count() > there.partitions() => Difference::Shrunk(here, there),
-        Some(here) if !is_followed(here) => Difference::Unsettled(name),
         Some(_) => return None,
     })
 }
@@ -239,6 +283,7 @@ impl Difference<'_> {
             | Difference::Shrunk(topic, _)
             | Difference::Unclaimed(topic, _)
             | Difference::Taken(topic)
+            | Difference::CutOver(topic)
             | Difference::Unlisted(topic) => &topic.name,
         }
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Patterns;
+use super::{Claims, PartitionSet, Patterns};
 
 /// The mirrors of a cluster, by name.
 pub type MirrorPlans = BTreeMap<String, MirrorPlan>;
@@ -26,6 +26,14 @@ pub struct MirrorPlan {
     pub groups: Patterns,
     /// Which transactional ids.
     pub transactional_ids: Patterns,
+    /// Topics that the mirror may claim although another mirror cut them over.
+    pub reclaim: Patterns,
+    /// Existing topics that are being claimed.
+    pub claims: Claims,
+    /// Partitions with records that the source no longer has. The list outlives the leaders that noticed the divergence.
+    pub diverged: PartitionSet,
+    /// The token with which the user confirmed the deletion of topics that vanished at the source.
+    pub confirmed_deletions: String,
     /// How far a cut, or the way back, has come.
     pub phase: Phase,
     /// Rises with each attempt at one: what was ready in an earlier round does not count.

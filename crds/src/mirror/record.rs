@@ -20,6 +20,9 @@ pub struct MirrorRecord {
     pub plan: MirrorPlan,
     /// The round can no longer be given up: partitions change sides.
     pub decided: bool,
+    /// Whether `serving: Source` dates from before the cutover and is therefore no request for failback.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_stale_spec: bool,
     /// What a cut without the source may have left there.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_be_missing: Vec<MissingRecords>,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::Phase;
+use super::{Phase, TopicsReport};
 
 /// One broker's view of one mirror.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +31,8 @@ pub struct PartReport {
     pub ready: Vec<ReadyPartition>,
     /// What the next phase waits for, in words. It does not begin while any broker names something here.
     pub waits_for: Vec<String>,
+    /// Findings about which cluster owns the topics.
+    pub topics: TopicsReport,
     /// By topic, of the partitions that this broker leads.
     pub lag: BTreeMap<String, Lag>,
     /// What people have to know.
@@ -107,6 +109,7 @@ impl PartReport {
     /// Takes in what another part or broker has found.
     pub fn merge(&mut self, other: &PartReport) {
         self.ready.extend(&other.ready);
+        self.topics.merge(&other.topics);
         self.waits_for.extend(other.waits_for.iter().cloned());
         for (topic, lag) in &other.lag {
             self.lag.entry(topic.clone()).or_default().add(*lag);

@@ -736,8 +736,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.deleted.topics.retention.ms",
         long(0),
         "86400000",
-        "How long a topic that was deleted through Kubernetes can be brought back; 0: it goes at once. Its logs go earlier \
-         where a disk needs the room. What Kafka clients delete goes at once.",
+        "How long a topic that was deleted through Kubernetes or by a mirror can be brought back; 0: it goes at once. \
+         Its logs go earlier where a disk needs the room. What Kafka clients delete goes at once.",
     ),
     setting(
         "milena.fetch.session.cache.partitions",

@@ -273,9 +273,10 @@ impl Link {
             Some(_) => log_ends(&self.relay.coordinators, places.iter()).await,
             None => HashMap::new(),
         };
+        changed.iter_mut().for_each(|(_, changes)| changes.retain(|change| same.contains(&*change.topic)));
+        keep_first(&mut outcome, self.verify_offsets(&mut changed).await);
         let mut writes = Vec::new();
         for (group, mut changes) in changed {
-            changes.retain(|change| same.contains(&*change.topic));
             if let Some(follower) = &mut follower {
                 follower
                     .keep_safe(&group.id, &group.offsets, &mut changes, &|place| ends.get(place).copied());

@@ -15,7 +15,7 @@ use kafka_protocol::{
 use milena_admin::{Connection, Error, Kafka};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::groups::{self, Response};
-use milena_crds::mirror::Trouble;
+use milena_crds::mirror::{Phase, Trouble};
 use milena_mirror::coordinators::Stage;
 use parking_lot::Mutex;
 use tokio::{
@@ -125,9 +125,12 @@ impl Link {
         }
     }
 
-    /// The topic, if it is this mirror's.
+    /// The topic, if it is this mirror's. While the source serves, topics that an earlier cutover made local are excluded.
     pub fn topic<'a>(&self, image: &'a ClusterImage, name: &str) -> Option<&'a Arc<Topic>> {
-        image.topic(name).filter(|topic| topic.mirror.as_ref() == Some(&self.mirror.name))
+        let plan = image.mirrors.get(&*self.mirror.name);
+        let source_serves = plan.is_some_and(|plan| matches!(plan.phase, Phase::Following | Phase::Draining));
+        let topic = image.topic(name).filter(|topic| topic.mirror.as_ref() == Some(&self.mirror.name))?;
+        (!source_serves || !topic.is_cut_over()).then_some(topic)
     }
 
     /// The source's broker that coordinates a group or a transactional id.

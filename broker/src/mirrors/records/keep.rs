@@ -7,7 +7,10 @@ use std::{
 };
 
 use milena_crds::mirror::{Lag, MirrorPlan, PartReport, Phase, ReadyPartition};
-use milena_mirror::records::{Ends, Fault, Faults, Readiness};
+use milena_mirror::{
+    records::{Ends, Fault, Faults, Readiness},
+    topics::claims::may_fetch,
+};
 use milena_replicas::{Hold, Partition, View};
 use tokio::time::sleep;
 use tracing::warn;
@@ -65,7 +68,7 @@ pub(super) async fn keep_slots(mirror: Arc<Mirror>) {
         views.mark_unchanged();
         let view = keeper.mirror.node.view();
         keeper.share_rate(&plan, &view);
-        keeper.follow_leaders(&view);
+        keeper.follow_leaders(&plan, &view);
         keeper.hold_writes(&plan, &view);
         keeper.report(&plan);
         drop(view);
@@ -97,10 +100,13 @@ impl Drop for Keeper {
 }
 
 impl Keeper {
-    fn follow_leaders(&self, view: &View) {
+    fn follow_leaders(&self, plan: &MirrorPlan, view: &View) {
         let (records, name) = (&self.mirror.records, &self.mirror.name);
         let follows = |replica: &Partition| {
-            replica.is_mirrored() && replica.is_leader() && replica.state().mirror.as_ref() == Some(name)
+            replica.is_mirrored()
+                && replica.is_leader()
+                && replica.state().mirror.as_ref() == Some(name)
+                && view.image.topic_by_id(replica.topic_id).is_some_and(|topic| may_fetch(name, topic))
         };
         let mut slots = records.slots.write();
         slots.retain(|_, slot| {
@@ -113,7 +119,11 @@ impl Keeper {
         for replica in view.hosted.replicas().filter(|replica| follows(replica)) {
             slots.entry(replica.key()).or_insert_with(|| {
                 records.unrouted.notify_one();
-                Arc::new(Slot::new(replica.clone()))
+                let slot = Slot::new(replica.clone());
+                if plan.diverged.contains(replica.topic_id, replica.index) {
+                    slot.assume_diverged();
+                }
+                Arc::new(slot)
             });
         }
     }
@@ -168,6 +178,12 @@ impl Keeper {
             let (replica, mut status) = (&slot.replica, slot.status.lock());
             note_undecided(replica, &mut status, now);
             let mut fault = fault_of(slot, &status, now);
+            if status.loss.is_some() || fault.as_ref().is_some_and(Fault::is_loss) {
+                report.topics.diverged.insert(replica.topic_id, replica.index);
+            } else if status.sure_route().is_some() && plan.diverged.contains(replica.topic_id, replica.index)
+            {
+                report.topics.recovered.insert(replica.topic_id, replica.index);
+            }
             has_silent_link |=
                 status.route.as_ref().is_some_and(|route| route.link.waits_for(now) > GRACE_MS);
             match readiness(slot, &status, plan, now) {

@@ -93,6 +93,14 @@ impl Slot {
         Slot { leader_epoch: replica.state().leader_epoch, replica, status: Mutex::new(status) }
     }
 
+    /// Takes over an earlier leader's finding that the source lacks records of this log. Only equal records clear it.
+    pub fn assume_diverged(&self) {
+        let log = LogOf(&self.replica);
+        if log.start() < log.end() {
+            self.status.lock().loss = Some(Fault::Differs { offset: log.end() - 1 });
+        }
+    }
+
     /// Whether no other broker has led since it was made.
     pub fn is_current(&self) -> bool {
         self.replica.committed_end(self.leader_epoch).is_some()

@@ -1,8 +1,8 @@
 //! One comparison with the source while it serves, and what is done about each difference.
 
 use std::{
-    collections::{BTreeMap, HashMap},
-    ops::Bound,
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::{Bound, ControlFlow},
     sync::Arc,
     time::Duration,
 };
@@ -16,18 +16,19 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
+    deleted::kept_for,
     mirror::{MirrorPlan, PartReport, Phase, Trouble},
     moves::Moves,
     settings::Config,
 };
 use milena_mirror::topics::{
     Difference, Listing, SourceTopic, belongs_to,
-    claims::{Logs, check_claim},
+    claims::check_topic,
     compare,
-    deletions::{Deletions, Fate, fate_of},
-    first_few, free_id, is_taken_by, replicas_here,
+    deletions::{DeletionGuard, Deletions, Fate, Review, fate_of},
+    first_few, free_id, is_taken_by, outdated_plan, replicas_here,
     settings::{Defaults, SourceSettings, cautious},
-    stopping, told,
+    skipped_after_cutover, stopping, told,
 };
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -55,6 +56,7 @@ pub struct Follower {
     /// Since when topics differ.
     differing: BTreeMap<String, Instant>,
     deletions: Deletions,
+    guard: DeletionGuard,
     made_anew: BTreeMap<Arc<str>, Instant>,
     /// Why topics could not be claimed, by our id.
     refused: HashMap<Uuid, (Instant, Trouble)>,
@@ -92,10 +94,14 @@ pub async fn side_by_side<F: Future>(jobs: Vec<F>) -> Vec<F::Output> {
     stream::iter(jobs).buffer_unordered(CHANGES_AT_ONCE).collect().await
 }
 
+/// Returns the names of the topics that a cutover has to wait for.
+fn unresolved<'a>(differences: &'a [Difference<'_>]) -> impl Iterator<Item = &'a str> {
+    differences.iter().filter(|one| !matches!(one, Difference::CutOver(_))).map(Difference::name)
+}
+
 fn report(differences: &[Difference<'_>], troubles: Vec<Trouble>) -> PartReport {
-    let names = first_few(differences.iter().map(Difference::name));
-    let waits_for =
-        (!differences.is_empty()).then(|| format!("topics that differ from the source's: {names}"));
+    let names = first_few(unresolved(differences));
+    let waits_for = (!names.is_empty()).then(|| format!("topics that differ from the source's: {names}"));
     PartReport { waits_for: waits_for.into_iter().collect(), troubles, ..PartReport::default() }
 }
 
@@ -116,6 +122,7 @@ impl Follower {
             begun: Instant::now(),
             differing: BTreeMap::new(),
             deletions: Deletions::default(),
+            guard: DeletionGuard::default(),
             made_anew: BTreeMap::new(),
             refused: HashMap::new(),
             settings: Rotation::default(),
@@ -133,6 +140,9 @@ impl Follower {
 
     /// Compares, and acts.
     pub async fn follow(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
+        if let Some(report) = outdated_plan(plan, &self.mirror.node.view().image) {
+            return Ok(report);
+        }
         let (node, source) = (self.mirror.node.clone(), self.mirror.source().await?);
         let listing = ask::list_topics(&source).await?;
         let image = node.view().image.clone();
@@ -141,10 +151,7 @@ impl Follower {
             Err(trouble) => return Ok(stopped_by(trouble)),
         };
         let pass = Pass { node: &node, plan, source: &source, listing: &listing };
-        let mut troubles = Vec::new();
-        for some in differences.chunks(SETTINGS_AT_ONCE) {
-            troubles.extend(pass.add_missing(some).await?);
-        }
+        let mut troubles = Vec::from_iter(skipped_after_cutover(&differences));
         let (mut unlisted, mut unclaimed) = (Vec::new(), Vec::new());
         for difference in &differences {
             match difference {
@@ -152,24 +159,36 @@ impl Follower {
                 Difference::Unclaimed(here, there) => unclaimed.push((*here, *there)),
                 Difference::Shrunk(here, there) => troubles.push(shrunk(here, there)),
                 Difference::Taken(here) => troubles.push(taken(here)),
-                Difference::Missing(..) | Difference::Grown(..) | Difference::Unsettled(_) => {}
+                Difference::Missing(..)
+                | Difference::Grown(..)
+                | Difference::Unsettled(_)
+                | Difference::CutOver(_) => {}
             }
         }
-        troubles.extend(self.claim(&pass, &unclaimed).await);
-        troubles.extend(self.delete(&pass, &unlisted).await?);
+        // First, because a wiped source must not change topics, configs or ACLs either.
+        if self.delete(&pass, &unlisted, &mut troubles).await?.is_break() {
+            return Ok(report(&differences, troubles));
+        }
+        for some in differences.chunks(SETTINGS_AT_ONCE) {
+            troubles.extend(pass.add_missing(some).await?);
+        }
+        let candidates = self.claim(&pass, &unclaimed).await;
+        troubles.extend(self.refused.values().map(|(_, trouble)| trouble.clone()));
         troubles.extend(self.follow_settings(&pass, &image).await?);
         troubles.extend(self.rights.follow(&node, plan, &source).await);
         let overdue = self.note_differences(&differences);
         if troubles.iter().all(|trouble| !trouble.stops_cut) {
             troubles.extend(overdue);
         }
-        Ok(report(&differences, troubles))
+        let mut report = report(&differences, troubles);
+        report.topics.candidates = candidates;
+        Ok(report)
     }
 
     /// Tells of differences that stay although nothing was refused.
     fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<Trouble> {
         let since = |name: &str| self.differing.get(name).copied().unwrap_or_else(Instant::now);
-        self.differing = differences.iter().map(|one| (one.name().to_owned(), since(one.name()))).collect();
+        self.differing = unresolved(differences).map(|name| (name.to_owned(), since(name))).collect();
         let overdue = self.differing.iter().filter(|(_, since)| since.elapsed() >= OVERDUE);
         let names = Some(first_few(overdue.map(|(name, _)| name))).filter(|names| !names.is_empty())?;
         let message = format!(
@@ -179,38 +198,59 @@ impl Follower {
         Some(stopping("TopicNotFollowed", message))
     }
 
-    async fn claim(&mut self, pass: &Pass<'_>, unclaimed: &[(&Topic, &SourceTopic)]) -> Vec<Trouble> {
-        let before = std::mem::take(&mut self.refused);
-        let mut jobs = Vec::new();
-        for (here, there) in unclaimed {
-            let (known, peers) = (before.get(&here.id).cloned(), &*self.peers);
-            jobs.push(async move {
-                if let Some(recent) = known.as_ref().filter(|(since, _)| since.elapsed() < CLAIM_AGAIN) {
-                    return Some((here.id, recent.clone()));
-                }
-                match pass.claim(peers, here, there).await {
-                    Ok(claimed) => Some((here.id, (Instant::now(), claimed.err()?))),
-                    Err(error) => {
-                        debug!(topic = &*here.name, %error, "logs cannot be compared just now");
-                        Some((here.id, known?))
-                    }
-                }
-            });
+    /// Compares the logs of existing topics with the source's, and returns the topics that the controller should claim.
+    async fn claim(&mut self, pass: &Pass<'_>, unclaimed: &[(&Topic, &SourceTopic)]) -> BTreeSet<Uuid> {
+        let (mut refused, mut jobs) = (HashMap::new(), Vec::new());
+        // While the plan lists a topic, its leaders compare it.
+        for (here, there) in unclaimed.iter().filter(|(here, _)| !pass.plan.claims.topics.contains(&here.id))
+        {
+            let known = self.refused.get(&here.id);
+            refused.extend(known.map(|known| (here.id, known.clone())));
+            if known.is_none_or(|(since, _)| since.elapsed() >= CLAIM_AGAIN) {
+                let peers = &*self.peers;
+                jobs.push(async move { (*here, pass.claim(peers, here, there).await) });
+            }
         }
-        self.refused = side_by_side(jobs).await.into_iter().flatten().collect();
-        self.refused.values().map(|(_, trouble)| trouble.clone()).collect()
+        let mut candidates = BTreeSet::new();
+        for (here, outcome) in side_by_side(jobs).await {
+            match outcome {
+                Ok(Ok(())) => {
+                    refused.remove(&here.id);
+                    candidates.extend((!here.follows(&pass.plan.name)).then_some(here.id));
+                }
+                Ok(Err(trouble)) => drop(refused.insert(here.id, (Instant::now(), trouble))),
+                Err(error) => debug!(topic = &*here.name, %error, "logs cannot be compared just now"),
+            }
+        }
+        self.refused = refused;
+        candidates
     }
 
-    async fn delete(&mut self, pass: &Pass<'_>, unlisted: &[&Topic]) -> Result<Vec<Trouble>> {
-        let (mut fates, mut troubles) = (Vec::new(), Vec::new());
+    /// Soft-deletes the topics that the source deleted. Breaks if the mirror has to stop instead.
+    async fn delete(
+        &mut self,
+        pass: &Pass<'_>,
+        unlisted: &[&Topic],
+        troubles: &mut Vec<Trouble>,
+    ) -> Result<ControlFlow<()>> {
+        let mut fates = Vec::new();
         for some in unlisted.chunks(SETTINGS_AT_ONCE) {
             let request = ask::metadata_of(some.iter().map(|topic| &*topic.name), false);
             let answers = pass.source.ask_all(&request, i16::MAX).await?;
             let answers: Vec<_> = answers.into_iter().map(|(_, answer)| answer.ok()).collect();
-            fates.extend(some.iter().map(|topic| (topic.id, fate_of(topic, &answers))));
+            fates.extend(some.iter().map(|topic| (*topic, fate_of(topic, &answers))));
         }
-        let due = self.deletions.decide(&fates, pass.listing, self.begun.elapsed());
-        for (topic, (id, fate)) in unlisted.iter().zip(fates) {
+        let by_id: Vec<_> = fates.iter().map(|(topic, fate)| (topic.id, *fate)).collect();
+        let due = self.deletions.decide(&by_id, pass.listing, self.begun.elapsed());
+        let is_restorable = kept_for(pass.node.config().values.all()).is_positive();
+        let due = match self.guard.review(pass.plan, &fates, due, is_restorable) {
+            Review::Proceed(due) => due,
+            Review::Stop(trouble) => {
+                troubles.extend(trouble);
+                return Ok(ControlFlow::Break(()));
+            }
+        };
+        for (topic, fate) in fates {
             let name = &*topic.name;
             if fate == Fate::Hidden {
                 let message = format!(
@@ -219,16 +259,16 @@ impl Follower {
                 );
                 troubles.push(stopping("TopicHidden", message));
             }
-            if !due.contains(&id) {
+            if !due.contains(&topic.id) {
                 continue;
             }
             warn!(
                 mirror = pass.plan.name,
                 topic = name,
                 ?fate,
-                "a topic is deleted, as it was at the source"
+                "soft-deleting a topic that was deleted at the source; `milena topics restore` undoes this"
             );
-            if let Err(refusal) = pass.node.control.delete_topic(id).await {
+            if let Err(refusal) = pass.node.control.soft_delete_topic(topic.id).await {
                 troubles.push(not_followed(name, &refusal));
             } else if fate == Fate::MadeAnew {
                 self.made_anew.insert(topic.name.clone(), Instant::now());
@@ -239,15 +279,19 @@ impl Follower {
             let names = first_few(self.made_anew.keys());
             troubles.push(told(
                 "TopicMadeAnew",
-                format!("deleted and made anew at the source, and so here: {names}"),
+                format!(
+                    "re-created at the source; `milena topics deleted` lists the earlier copies: {names}"
+                ),
             ));
         }
-        Ok(troubles)
+        Ok(ControlFlow::Continue(()))
     }
 
     async fn follow_settings(&mut self, pass: &Pass<'_>, image: &ClusterImage) -> Result<Vec<Trouble>> {
         let is_followed = |topic: &Topic| {
             belongs_to(pass.plan, topic)
+                && topic.follows(&pass.plan.name)
+                && !pass.plan.diverged.0.contains_key(&topic.id)
                 && is_taken_by(pass.plan, &topic.name)
                 && pass.listing.origin_of(topic).is_some()
         };
@@ -377,7 +421,8 @@ impl Pass<'_> {
         })
     }
 
-    /// Makes a topic that exists here the mirror's, if its logs are prefixes of the source's.
+    /// Checks that the logs of an existing topic are prefixes of the source's. If its partitions follow the mirror already, no
+    /// client can have written since, and this completes the claim by recording the topic's origin.
     async fn claim(
         &self,
         peers: &Peers,
@@ -397,15 +442,11 @@ impl Pass<'_> {
             let own = view.hosted.partition(here.id, index).map(|own| &**own);
             let (ours, theirs) =
                 (Log::here(peers, here, index, own)?, Log::there(self.source, name, there, index)?);
-            let (our_end, their_end) = (ours.end().await?, theirs.end().await?);
-            logs.push(Logs {
-                our_end,
-                their_end,
-                likeness: ours.compare_before(theirs, our_end.min(their_end)).await?,
-            });
+            logs.push(ours.compare_with(theirs).await?);
         }
-        if let Err(trouble) = check_claim(here, there, &logs) {
-            return Ok(Err(trouble));
+        let checked = check_topic(here, there, &logs);
+        if checked.is_err() || !here.follows(&self.plan.name) {
+            return Ok(checked);
         }
         info!(
             mirror = self.plan.name,

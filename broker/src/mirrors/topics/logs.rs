@@ -14,7 +14,10 @@ use kafka_protocol::{
 use milena_admin::{Cluster, Error, Result};
 use milena_control::cluster::Topic;
 use milena_mirror::{
-    topics::SourceTopic,
+    topics::{
+        SourceTopic,
+        claims::{Comparison, Logs},
+    },
     way_back::{Likeness, compare_records},
 };
 use milena_records::Batches;
@@ -162,6 +165,18 @@ impl<'a> Log<'a> {
             offsets.start = last.filter(|next| *next > offsets.start).unwrap_or(offsets.end);
         }
         Ok(())
+    }
+
+    /// Compares this log with the source's. It reads this log's end first, because the source is ahead of a log that follows.
+    pub async fn compare_with(self, theirs: Log<'_>) -> Result<Comparison> {
+        let (our_end, their_end) = (self.end().await?, theirs.end().await?);
+        if our_end == 0 {
+            let logs = Logs { our_end, their_end, likeness: Likeness::Unknown };
+            return Ok(Comparison { logs, our_start: 0, their_start: 0 });
+        }
+        let logs =
+            Logs { our_end, their_end, likeness: self.compare_before(theirs, our_end.min(their_end)).await? };
+        Ok(Comparison { logs, our_start: self.start().await?, their_start: theirs.start().await? })
     }
 
     /// Compares the last records before an offset that both logs have reached.

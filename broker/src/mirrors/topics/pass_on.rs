@@ -58,8 +58,11 @@ pub struct TopicPassage {
 
 /// The mirror whose source decides on the topic of that name, or will.
 fn deciding<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a MirrorPlan> {
-    let is_its =
-        |plan: &MirrorPlan| image.topic(name).is_none_or(|it| it.mirror.as_deref() == Some(&plan.name));
+    let is_its = |plan: &MirrorPlan| {
+        image.topic(name).is_none_or(|it| {
+            it.mirror.as_deref() == Some(&plan.name) && (plan.phase == Phase::Returning || !it.is_cut_over())
+        })
+    };
     image.mirrors.values().find(|plan| plan.phase != Phase::Here && is_taken_by(plan, name) && is_its(plan))
 }
 

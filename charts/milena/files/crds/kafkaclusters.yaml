@@ -1140,7 +1140,7 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.deleted.topics.retention.ms:
-                    description: 'How long a topic that was deleted through Kubernetes can be brought back; 0: it goes at once. Its logs go earlier where a disk needs the room. What Kafka clients delete goes at once. Default: 86400000.'
+                    description: 'How long a topic that was deleted through Kubernetes or by a mirror can be brought back; 0: it goes at once. Its logs go earlier where a disk needs the room. What Kafka clients delete goes at once. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

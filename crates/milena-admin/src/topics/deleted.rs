@@ -92,9 +92,7 @@ impl Cluster {
 }
 
 fn unknown() -> Error {
-    Error::Setting(
-        "this cluster keeps no deleted topics: Milena does in Kubernetes, Apache Kafka does not".to_owned(),
-    )
+    Error::Setting("this cluster keeps no deleted topics: Milena does, Apache Kafka does not".to_owned())
 }
 
 /// Each topic once, with its bytes on all brokers.

@@ -394,3 +394,17 @@ proptest! {
         prop_assert!(cut < stated || known.topics == second.topics);
     }
 }
+
+#[test]
+fn cutover_stays_known_without_the_annotations() {
+    let dir = tempfile::tempdir().unwrap();
+    let plain = topic(1, "a", &[Some(state(1, 1))]);
+    let origin = milena_control::Origin::read("source//uid");
+    open(&dir).remember(&image(&[Arc::new(Topic { origin, ..plain.as_ref().clone() })]));
+    for _restart in 0..2 {
+        let shown = open(&dir).remember(&image(std::slice::from_ref(&plain)));
+        assert!(shown.topic("a").unwrap().is_cut_over());
+    }
+    let reclaimed = topic(1, "a", &[Some(state(1, 1).with_mirror(Some("new".into())).unwrap())]);
+    assert_eq!(open(&dir).remember(&image(&[reclaimed])).topic("a").unwrap().origin, None);
+}

@@ -183,6 +183,18 @@ impl Topic {
         self.origin.as_ref().and_then(|origin| origin.id).unwrap_or(self.id)
     }
 
+    /// Returns whether the topic once followed a mirror's source, and this cluster now serves any of its partitions.
+    pub fn is_cut_over(&self) -> bool {
+        self.origin.is_some() && self.partitions.iter().flatten().any(|state| state.mirror.is_none())
+    }
+
+    /// Returns whether all partitions are known to follow the mirror with this name.
+    pub fn follows(&self, mirror: &str) -> bool {
+        self.partitions
+            .iter()
+            .all(|state| state.as_ref().is_some_and(|it| it.mirror.as_deref() == Some(mirror)))
+    }
+
     /// Whether a broker leads any of its partitions.
     pub fn is_led_by(&self, broker: i32) -> bool {
         self.partitions.iter().flatten().any(|state| state.leader == Some(broker))

@@ -17,6 +17,7 @@ use milena_crds::{
     KafkaCluster, KafkaClusterSpec, KafkaPartitions, KafkaTopic, KafkaUser,
     cluster::Storage,
     credentials::UserCredentials,
+    deleted::{ForGood, kept_for},
     elections::Wish,
     names,
     partition::{Offline, PartitionKey, RemoteChange},
@@ -90,6 +91,8 @@ pub struct Store {
     /// What passwords are checked against, by Kafka's name of the user.
     credentials: BTreeMap<String, UserCredentials>,
     mirrors: mirrors::StoredMirrors,
+    /// Permanent deletions that are not recorded yet. In Kubernetes, brokers list them in their Leases.
+    purged: ForGood,
     controller: Controller,
     assembler: Assembler,
 }
@@ -118,6 +121,7 @@ impl Store {
             users: BTreeMap::new(),
             credentials: BTreeMap::new(),
             mirrors: Default::default(),
+            purged: ForGood::default(),
             files,
             cluster,
         };
@@ -240,7 +244,7 @@ impl Store {
     pub fn set_broker(&mut self, id: i32, info: BrokerInfo, broker: Broker) {
         self.brokers.insert(id, (info.clone(), broker.clone()));
         self.assembler.set_broker(id, info);
-        self.controller.apply_broker(id, Some(broker));
+        self.controller.apply_broker(id, Some(Broker { deleted_for_good: self.purged.clone(), ..broker }));
     }
 
     /// A broker that runs is to be rid of what it leads, or does not run any more.
@@ -277,6 +281,7 @@ impl Store {
             let plan = self.controller.plan(Timestamp::now());
             self.keep_settled();
             if plan == Plan::default() {
+                self.forget_purged();
                 return Ok(());
             }
             self.carry_out(plan)?;
@@ -423,6 +428,7 @@ impl Store {
         let first_broker = others.pop_first().unwrap_or(0);
         // Objects and logs lie in one directory: there is no older copy of the one beside the other.
         let mut cluster = Cluster {
+            deleted_kept: kept_for(&config),
             config,
             first_broker,
             restored: None,

@@ -1,6 +1,7 @@
 //! Whether a KafkaMirror may begin, and what of its spec reaches the brokers.
 
-use milena_crds::mirror::{MirrorPlan, MirrorRecord, MirrorRecords, Phase};
+use milena_crds::mirror::{MirrorPlan, MirrorRecord, MirrorRecords, Patterns, Phase};
+use milena_crds::names;
 
 use super::scene::Scene;
 use super::{Obstacle, WantedMirror, name_of};
@@ -45,10 +46,18 @@ pub(super) fn admit(
         }
     }
     let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, scene));
+    let uid = mirror.object.metadata.uid.clone().unwrap_or_default();
+    // A re-created KafkaMirror inherits the record, which may be past the decision to cut over.
+    record.has_stale_spec |= record.plan.uid != uid && (record.decided || record.plan.phase == Phase::Here);
+    let annotations = mirror.object.metadata.annotations.as_ref();
+    let annotation = |key: &str| annotations.and_then(|all| all.get(key)).map_or("", |value| value.trim());
+    let reclaim = annotation(names::RECLAIM_TOPICS).split(',').map(str::trim).filter(|one| !one.is_empty());
     record.plan = MirrorPlan {
         name: name.to_owned(),
-        uid: mirror.object.metadata.uid.clone().unwrap_or_default(),
+        uid,
         client,
+        reclaim: Patterns(reclaim.map(str::to_owned).collect()),
+        confirmed_deletions: annotation(names::CONFIRM_DELETIONS).to_owned(),
         topics: spec.topics.clone(),
         groups: spec.groups.clone(),
         transactional_ids: spec.transactional_ids.clone(),
@@ -73,7 +82,7 @@ fn first_record(mirror: &WantedMirror, scene: &Scene<'_>) -> MirrorRecord {
     let (phase, without_source) =
         (if was_cut { Phase::Here } else { Phase::Following }, !may_be_missing.is_empty());
     let plan = MirrorPlan { phase, round, without_source, ..MirrorPlan::default() };
-    MirrorRecord { plan, may_be_missing, ..MirrorRecord::default() }
+    MirrorRecord { plan, has_stale_spec: was_cut, may_be_missing, ..MirrorRecord::default() }
 }
 
 /// Where another mirror takes the same groups or transactional ids. That is only told: most have `*` for both.

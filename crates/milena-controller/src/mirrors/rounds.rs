@@ -134,7 +134,6 @@ impl Round<'_> {
             }
             // A broker of an earlier release could not read the state.
             _ if !scene.too_old.is_empty() => Vec::new(),
-            (Phase::Returning, false) => Vec::new(),
             // A leader that is new since the decision may have taken records before it saw the plan.
             (Phase::Returning, true) => {
                 let ready = scene.ready(plan);
@@ -144,7 +143,8 @@ impl Round<'_> {
                     .map(|one| one.switch(Some(&name)))
                     .collect()
             }
-            _ => scene.not_following().map(|one| one.switch(Some(&name))).collect(),
+            // Otherwise only a claim sets the mark.
+            _ => Vec::new(),
         }
     }
 
@@ -204,10 +204,7 @@ impl Round<'_> {
             return self.continue_cut_without_source();
         }
         let plan = &self.record.plan;
-        let unflagged = || {
-            self.scene.not_following().next().map(|one| format!("topic {} does not follow yet", one.topic))
-        };
-        let unfinished = self.scene.unfinished(plan).or_else(unflagged);
+        let unfinished = self.scene.unfinished(plan);
         match (self.why_give_up(unfinished.as_deref()), unfinished) {
             (Some(_), _) if self.may_do_without_source() => self.begin_cut_without_source(),
             (Some(why), _) => {
@@ -243,13 +240,19 @@ impl Round<'_> {
     }
 
     fn begin_return(&mut self) -> Option<Obstacle> {
-        if !self.record.plan.keep_source_in_step {
-            if self.scene.partitions.is_empty() {
-                return self.enter(Phase::Following);
-            }
+        let keeps_source_in_step = self.record.plan.keep_source_in_step;
+        if self.scene.partitions.is_empty() && (!keeps_source_in_step || self.record.has_stale_spec) {
+            return self.enter(Phase::Following);
+        }
+        if !keeps_source_in_step {
             let message = "this cluster serves the mirror's topics, and the source lacks what was written here: set \
                            keepSourceInStep: true to bring it there first. To mirror anew, delete the topics here";
             return Some(Obstacle::new("SourceNotInStep", message));
+        }
+        if self.record.has_stale_spec {
+            let message = "the mirror's topics were cut over before this KafkaMirror was re-created or restored, so this \
+                           cluster keeps serving them. Set spec.serving: Here. To fail back, set it to Source after that";
+            return Some(Obstacle::new("AlreadyCutOver", message));
         }
         self.why_no_round(false).or_else(|| self.blocker()).or_else(|| self.begin_round(Phase::Returning))
     }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_crds::mirror::{
-    Blocker, Lag, MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Trouble,
+    Blocker, ComparedPartition, Lag, MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Trouble,
 };
 use milena_crds::partition::{PartitionKey, PartitionState};
+use uuid::Uuid;
 
 use super::{Obstacle, Reports, Switch};
 use crate::broker::Liveness;
@@ -16,6 +17,7 @@ const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// A partition, as far as a round depends on it.
+#[derive(Clone, Copy)]
 pub(super) struct Partition<'a> {
     pub(super) key: PartitionKey,
     pub(super) topic: &'a str,
@@ -24,12 +26,17 @@ pub(super) struct Partition<'a> {
     leader_epoch: i32,
     partition_epoch: i32,
     /// Whether its state names this mirror.
-    follows: bool,
+    pub(super) follows: bool,
 }
 
 impl Partition<'_> {
     pub(super) fn switch(&self, mirror: Option<&Arc<str>>) -> Switch {
         Switch { key: self.key, partition_epoch: self.partition_epoch, mirror: mirror.cloned() }
+    }
+
+    /// Returns the leader, and the key under which it reports a comparison of the current state.
+    pub(super) fn leadership(&self) -> Option<(i32, ComparedPartition)> {
+        Some((self.leader?, ComparedPartition(self.key.topic_id, self.key.partition, self.partition_epoch)))
     }
 
     fn name(&self) -> String {
@@ -41,6 +48,10 @@ impl Partition<'_> {
 pub(super) struct Scene<'a> {
     /// Those of the mirror's topics.
     pub(super) partitions: Vec<Partition<'a>>,
+    /// Partitions of the topics that the mirror is claiming.
+    pub(super) claimed: Vec<Partition<'a>>,
+    /// Topics with a partition that does not follow the mirror.
+    local_topics: BTreeSet<Uuid>,
     /// Those of the coordinators' topics.
     coordinators: Vec<Partition<'a>>,
     /// Brokers that are not known to be dead, with what they report.
@@ -77,6 +88,8 @@ impl<'a> Scene<'a> {
             controller.brokers.iter().filter(|(id, broker)| !broker.follows_mirrors && counts(**id));
         let mut scene = Self {
             partitions: Vec::new(),
+            claimed: Vec::new(),
+            local_topics: BTreeSet::new(),
             coordinators: Vec::new(),
             brokers: live.map(|(id, _)| (*id, report(id))).collect(),
             too_old: too_old.map(|(id, _)| *id).collect(),
@@ -90,6 +103,7 @@ impl<'a> Scene<'a> {
     /// loses its annotation stays in the cut.
     fn find_partitions(&mut self, controller: &'a Controller, name: &str, records: &MirrorRecords) {
         let flag = format!(" mirror={name}");
+        let claims = records.get(name).map(|record| &record.plan.claims.topics);
         let declared = controller.cluster.as_ref().and_then(|cluster| cluster.restored.as_ref());
         for object in controller.chunks.objects().values() {
             let held: BTreeSet<&String> =
@@ -98,9 +112,14 @@ impl<'a> Scene<'a> {
                 let Ok(key) = key_text.parse::<PartitionKey>() else { continue };
                 let Some(owner) = controller.object_of(key) else { continue };
                 let (topic, follows) = (owner.topic_name(), text.ends_with(&flag));
+                let is_claimed = claims.is_some_and(|topics| topics.contains(&key.topic_id));
+                if !follows {
+                    self.local_topics.insert(key.topic_id);
+                }
                 let list = match topic {
-                    OFFSETS_TOPIC | TRANSACTIONS_TOPIC => &mut self.coordinators,
-                    _ if follows || owner.mirror() == Some(name) => &mut self.partitions,
+                    OFFSETS_TOPIC | TRANSACTIONS_TOPIC => Some(&mut self.coordinators),
+                    _ if follows || owner.mirror() == Some(name) => Some(&mut self.partitions),
+                    _ if is_claimed => None,
                     _ => continue,
                 };
                 let Ok(state) = text.parse::<PartitionState>() else { continue };
@@ -109,7 +128,11 @@ impl<'a> Scene<'a> {
                 }
                 let leader = state.leader.filter(|_| !held.contains(key_text));
                 let PartitionState { leader_epoch, partition_epoch, .. } = state;
-                list.push(Partition { key, topic, leader, leader_epoch, partition_epoch, follows });
+                let partition = Partition { key, topic, leader, leader_epoch, partition_epoch, follows };
+                if let Some(list) = list {
+                    list.push(partition);
+                }
+                self.claimed.extend(is_claimed.then_some(partition));
             }
         }
     }
@@ -122,6 +145,15 @@ impl<'a> Scene<'a> {
     /// The others.
     pub(super) fn not_following(&self) -> impl Iterator<Item = &Partition<'a>> {
         self.partitions.iter().filter(|partition| !partition.follows)
+    }
+
+    /// Returns the ids of the topics whose partitions all follow the mirror.
+    pub(super) fn fully_following_topics(&self) -> BTreeSet<Uuid> {
+        self.following().map(|one| one.key.topic_id).filter(|id| !self.local_topics.contains(id)).collect()
+    }
+
+    pub(super) fn reports_by_broker(&self) -> impl Iterator<Item = (i32, &'a MirrorReport)> {
+        self.brokers.iter().filter_map(|(id, report)| Some((*id, (*report)?)))
     }
 
     pub(super) fn has_brokers(&self) -> bool {
@@ -169,7 +201,8 @@ impl<'a> Scene<'a> {
 
     /// What a broker says that the next phase has to wait for.
     pub(super) fn awaited(&self) -> Option<&'a str> {
-        self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str)
+        let claims = (!self.claimed.is_empty()).then_some("existing topics are being claimed");
+        self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str).or(claims)
     }
 
     /// A partition that no broker could report ready.
@@ -201,7 +234,12 @@ impl<'a> Scene<'a> {
             return Some(awaited.to_owned());
         }
         let ready = self.ready(plan);
-        let mirrored = self.partitions.iter().filter(|_| plan.phase != Phase::Draining);
+        // A cutover does not wait for partitions that an earlier one made local.
+        let mirrored = self.partitions.iter().filter(|partition| match plan.phase {
+            Phase::Draining => false,
+            Phase::Holding => partition.follows,
+            _ => true,
+        });
         let coordinators = self.coordinators.iter().filter(|partition| match plan.phase {
             Phase::Draining => partition.topic == TRANSACTIONS_TOPIC,
             phase => phase == Phase::Holding,

@@ -1,6 +1,7 @@
 //! The cut and the way back, step by step.
 
 mod blockers;
+mod ownership;
 mod random;
 mod scene;
 mod sources;
@@ -266,15 +267,15 @@ fn topics_that_were_cut_do_not_follow_a_mirror_that_is_made_again() {
 }
 
 #[test]
-fn an_annotation_gives_a_topic_to_the_mirror_and_its_loss_changes_nothing() {
+fn annotations_alone_change_no_partition() {
     let mut scene = Scene::new();
     scene.world.change("orders", |topic| topic.metadata.annotations = None);
     let given = [(names::MIRROR.to_owned(), NAME.to_owned())];
     scene.world.change("own", |topic| topic.metadata.annotations = Some(given.into()));
     scene.steps(1, &[]);
-    assert_eq!((scene.flags("orders"), scene.flags("own")), (vec![true; 2], vec![true]));
+    assert_eq!((scene.flags("orders"), scene.flags("own")), (vec![true; 2], vec![false]));
     scene.wish(Serving::Here, false);
-    scene.steps(4, &[]);
+    assert_eq!(scene.steps(4, &["own"])[3], Here);
     assert_eq!((scene.flags("orders"), scene.flags("own")), (vec![false; 2], vec![false]));
 }
 

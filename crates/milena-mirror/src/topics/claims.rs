@@ -1,9 +1,9 @@
 //! Whether a topic that exists here may follow the source's topic of its name: only where no record of it is lost by that.
 
-use milena_control::cluster::Topic;
-use milena_crds::mirror::Trouble;
+use milena_control::cluster::{ClusterImage, Topic};
+use milena_crds::mirror::{MirrorPlan, Trouble};
 
-use super::{SourceTopic, stopping};
+use super::{SourceTopic, active_mirror, is_taken_by, stays_local, stopping};
 use crate::way_back::Likeness;
 
 /// One partition, here and at the source.
@@ -15,6 +15,81 @@ pub struct Logs {
     pub their_end: i64,
     /// Of the last records before the lower of the two.
     pub likeness: Likeness,
+}
+
+impl Logs {
+    /// Returns whether nothing contradicts that the log here is a prefix of the source's.
+    #[must_use]
+    pub fn may_be_prefix(&self) -> bool {
+        self.our_end <= self.their_end && self.likeness != Likeness::Different
+    }
+}
+
+/// The result of comparing one partition with the source's.
+#[derive(Clone, Copy, Debug)]
+pub struct Comparison {
+    /// The log end offsets, and whether the last common records are equal.
+    pub logs: Logs,
+    /// The log start offset here.
+    pub our_start: i64,
+    /// The log start offset at the source.
+    pub their_start: i64,
+}
+
+/// Returns whether a mirror may claim a topic, provided that its logs match.
+#[must_use]
+pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool {
+    is_taken_by(plan, &topic.name)
+        && !stays_local(plan, topic)
+        && active_mirror(image, topic).is_none_or(|other| other.name == plan.name)
+}
+
+/// Returns whether a leader may fetch from the source. Fetching can delete records, so it waits for the end of a claim: the
+/// KafkaTopic gets its origin only after a last comparison of logs that no client can write to.
+#[must_use]
+pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
+    topic.mirror.as_deref() == Some(mirror) && topic.origin.is_some()
+}
+
+/// Checks that following the source drops no record of a topic. `comparisons` is in partition order.
+///
+/// # Errors
+/// Why the topic stays local, and what to do.
+pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]) -> Result<(), Trouble> {
+    let indexed = || (0..).zip(comparisons);
+    let logs: Vec<Logs> = indexed().map(|(index, found)| logs_at_risk(here, index, found)).collect();
+    check_claim(here, there, &logs)?;
+    let Some((index, _)) = indexed().find(|(index, found)| !partition_matches(here, there, *index, found))
+    else {
+        return Ok(());
+    };
+    let name = &here.name;
+    let message = format!(
+        "partition {index} of topic {name} has records that cannot be found at the source, so the topic stays local. \
+         Delete it here to mirror it, or add \"!{name}\" to spec.topics"
+    );
+    Err(stopping("RecordsOnlyHere", message))
+}
+
+/// Returns whether one partition can follow the source without dropping a record that only this cluster has.
+#[must_use]
+pub fn partition_matches(here: &Topic, there: &SourceTopic, index: i32, found: &Comparison) -> bool {
+    let logs = logs_at_risk(here, index, found);
+    // Following would empty a log that ends before the source's starts. That is right only if the source wrote all of it.
+    let would_be_emptied = logs.our_end > 0 && logs.our_end <= found.their_start;
+    let is_copy = here.origin.is_some() && is_mirrored(here, index);
+    (is_copy || !would_be_emptied) && check_claim(here, there, &[logs]).is_ok()
+}
+
+/// A mirrored log that the source's retention has emptied counts as one that never had a record.
+fn logs_at_risk(here: &Topic, index: i32, found: &Comparison) -> Logs {
+    let logs = found.logs;
+    let is_emptied = is_mirrored(here, index) && found.our_start == logs.our_end && logs.may_be_prefix();
+    if is_emptied { Logs { our_end: 0, ..logs } } else { logs }
+}
+
+fn is_mirrored(topic: &Topic, index: i32) -> bool {
+    topic.partition(index).is_some_and(|state| state.mirror.is_some())
 }
 
 /// Judges by the logs of all partitions that both have.

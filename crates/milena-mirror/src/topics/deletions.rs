@@ -1,17 +1,24 @@
-//! When a topic that the source no longer lists is deleted here.
+//! When a topic that the source no longer lists is soft-deleted here, and when the mirror stops instead.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
 
 use kafka_protocol::{ResponseError, messages::MetadataResponse};
 use milena_control::cluster::Topic;
+use milena_crds::{
+    mirror::{MirrorPlan, Trouble},
+    names,
+};
 use uuid::Uuid;
 
-use super::Listing;
+use super::{Listing, first_few, stopping};
 
 /// The source has to say twice that a topic is gone, so long apart.
 const SECOND_LOOK: Duration = Duration::from_secs(1);
-/// A broker with ZooKeeper that has just started knows brokers before it knows any topic.
-const SECOND_LOOK_AT_NOTHING: Duration = Duration::from_secs(30);
+/// The same if it lists no topic at all: a broker with ZooKeeper that has just started knows brokers before it knows topics.
+const SECOND_LOOK_AT_NOTHING: Duration = Duration::from_secs(5);
 
 /// What the source's brokers say of a topic when each is asked for it by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +31,12 @@ pub enum Fate {
     Hidden,
     /// One still has it, does not answer, or is another cluster's.
     Unclear,
+}
+
+impl Fate {
+    fn is_gone(self) -> bool {
+        matches!(self, Fate::Deleted | Fate::MadeAnew)
+    }
 }
 
 /// Judges by the answer of every broker of the source; none stands for one that gave none.
@@ -66,10 +79,75 @@ pub struct Deletions(HashMap<Uuid, Duration>);
 impl Deletions {
     /// Takes in the fates of all unlisted topics, and answers which are to be deleted. `now`: since any fixed moment.
     pub fn decide(&mut self, fates: &[(Uuid, Fate)], listing: &Listing, now: Duration) -> Vec<Uuid> {
-        let gone = fates.iter().filter(|(_, fate)| matches!(fate, Fate::Deleted | Fate::MadeAnew));
+        let gone = fates.iter().filter(|(_, fate)| fate.is_gone());
         self.0 = gone.map(|(id, _)| (*id, self.0.get(id).copied().unwrap_or(now))).collect();
-        let has_lost_all = listing.topics.is_empty() && self.0.len() > 1;
-        let wait = if has_lost_all { SECOND_LOOK_AT_NOTHING } else { SECOND_LOOK };
+        let wait = if listing.topics.is_empty() { SECOND_LOOK_AT_NOTHING } else { SECOND_LOOK };
         self.0.iter().filter(|(_, since)| now.saturating_sub(**since) >= wait).map(|(id, _)| *id).collect()
+    }
+}
+
+/// What a mirror does about the topics that its source no longer lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Review {
+    /// Soft-delete the topics with these ids, if any, and continue.
+    Proceed(Vec<Uuid>),
+    /// Change nothing. The condition is `None` until the source has confirmed that the topics are gone.
+    Stop(Option<Trouble>),
+}
+
+/// Stops a mirror whose source looks wiped, until the user confirms the deletions.
+///
+/// It needs no durable state: the topics stay, so a restarted broker finds them missing again.
+#[derive(Debug, Default)]
+pub struct DeletionGuard {
+    unconfirmed: BTreeSet<Uuid>,
+    confirmed: BTreeSet<Uuid>,
+}
+
+impl DeletionGuard {
+    /// Reviews all unlisted topics. `due` comes from [`Deletions::decide`]. `is_restorable` says whether this cluster keeps
+    /// deleted topics; if it does not, even a single deletion needs confirmation.
+    pub fn review(
+        &mut self,
+        plan: &MirrorPlan,
+        unlisted: &[(&Topic, Fate)],
+        due: Vec<Uuid>,
+        is_restorable: bool,
+    ) -> Review {
+        let ids: BTreeSet<Uuid> = unlisted.iter().map(|(topic, _)| topic.id).collect();
+        self.unconfirmed.retain(|id| ids.contains(id));
+        self.confirmed.retain(|id| ids.contains(id));
+        let gone =
+            unlisted.iter().filter(|(topic, fate)| fate.is_gone() && !self.confirmed.contains(&topic.id));
+        let gone: Vec<Uuid> = gone.map(|(topic, _)| topic.id).collect();
+        if gone.len() > 1 || !is_restorable || !self.unconfirmed.is_empty() {
+            self.unconfirmed.extend(gone);
+        }
+        let token = self.token();
+        if plan.confirmed_deletions == token {
+            self.confirmed.append(&mut self.unconfirmed);
+        }
+        if self.unconfirmed.is_empty() {
+            return Review::Proceed(due);
+        }
+        let vanished = unlisted.iter().filter(|(topic, _)| self.unconfirmed.contains(&topic.id));
+        let message = format!(
+            "these topics were deleted or re-created at the source, and this cluster may have the only copy: {}. The mirror \
+             has stopped and keeps them. To serve them here, run `milena mirror cut {} --without-source`. To {} them and \
+             continue, annotate the KafkaMirror with {}: \"{token}\"",
+            first_few(vanished.map(|(topic, _)| &topic.name)),
+            plan.name,
+            if is_restorable { "soft-delete" } else { "permanently delete" },
+            names::CONFIRM_DELETIONS,
+        );
+        let is_certain = due.iter().any(|id| self.unconfirmed.contains(id));
+        Review::Stop(is_certain.then(|| stopping("SourceLostTopics", message)))
+    }
+
+    /// The token depends on the topic ids, so an annotation that is left in place confirms no later deletion.
+    fn token(&self) -> String {
+        let sum =
+            self.unconfirmed.iter().fold(0_u128, |sum, id| sum.rotate_left(7).wrapping_add(id.as_u128()));
+        format!("{}-topics-{:08x}", self.unconfirmed.len(), sum % u128::from(u32::MAX))
     }
 }

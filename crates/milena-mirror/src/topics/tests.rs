@@ -23,8 +23,8 @@ use milena_crds::{
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use super::{
-    claims::{Logs, check_claim},
-    deletions::{Deletions, fate_of},
+    claims::{Comparison, Logs, check_claim, check_topic},
+    deletions::{DeletionGuard, Deletions, Fate, Review, fate_of},
     rights::{SourceQuotas, shared_quota_changes, user_changes},
     settings::{Defaults, SourceSetting, SourceSettings},
     *,
@@ -189,6 +189,61 @@ fn a_topic_is_claimed_where_no_record_of_it_is_lost() {
         let found = check_claim(&here, &there, &[Logs { our_end, their_end, likeness }]).err();
         assert_eq!(found.map(|trouble| trouble.reason).as_deref(), refused, "{id} {our_end} {likeness:?}");
     }
+}
+
+/// Returns the topic without `mirror=` in its partitions.
+fn served_here(topic: &Topic) -> Topic {
+    let mut topic = topic.clone();
+    topic.partitions.iter_mut().flatten().for_each(|state| state.mirror = None);
+    topic
+}
+
+#[test]
+fn claim_is_refused_if_following_would_empty_a_local_log() {
+    let id = Uuid::from_u128(1);
+    let there = SourceTopic { id: Some(id), leaders: vec![0], replicas: 1, is_internal: false };
+    let here = served_here(&topic("a", id, 1, None));
+    let logs = Logs { our_end: 5, their_end: 9, likeness: Likeness::Unknown };
+    let check = |their_start| check_topic(&here, &there, &[Comparison { logs, our_start: 0, their_start }]);
+    assert_eq!(check(4), Ok(()));
+    assert_eq!(check(5).unwrap_err().reason, "RecordsOnlyHere");
+}
+
+#[test]
+fn cut_over_topic_is_claimed_only_by_another_mirror_on_request() {
+    let listing = Listing::of(&answer("source", &[("a", (1, 1))].into(), None, None));
+    let (first, mut image) = (plan(&["*"]), ClusterImage::default());
+    let mirrored = listing.mirrored(&first, listing.topic("a").unwrap());
+    image.put_topic(Arc::new(served_here(&topic("a", Uuid::from_u128(1), 1, Some(mirrored)))));
+    for (name, reclaim, is_claimed) in
+        [("old", "", false), ("old", "*", false), ("new", "b", false), ("new", "a", true)]
+    {
+        let plan = MirrorPlan { name: name.into(), reclaim: Patterns(vec![reclaim.into()]), ..first.clone() };
+        let found = compare(&plan, &image, &listing).unwrap();
+        assert_eq!(matches!(found[..], [Difference::CutOver(_)]), !is_claimed, "{name} {reclaim}");
+    }
+    let cleaned_up = Listing { topics: BTreeMap::new(), ..listing };
+    assert_eq!(compare(&first, &image, &cleaned_up), Ok(Vec::new()));
+}
+
+#[test]
+fn confirmation_covers_only_the_topics_that_the_condition_named() {
+    let topics = [1, 2, 3, 4].map(|id| topic("a", Uuid::from_u128(id), 1, None));
+    let review = |guard: &mut DeletionGuard, token: &str, gone: &[Arc<Topic>], is_restorable| {
+        let plan = MirrorPlan { confirmed_deletions: token.to_owned(), ..plan(&["*"]) };
+        let fates: Vec<_> = gone.iter().map(|topic| (&**topic, Fate::Deleted)).collect();
+        match guard.review(&plan, &fates, gone.iter().map(|topic| topic.id).collect(), is_restorable) {
+            Review::Proceed(due) => Ok(due.len()),
+            Review::Stop(trouble) => Err(trouble.unwrap().message.rsplit('"').nth(1).unwrap().to_owned()),
+        }
+    };
+    let guard = &mut DeletionGuard::default();
+    assert_eq!(review(guard, "", &topics[..1], true), Ok(1));
+    let token = review(guard, "", &topics[..2], true).unwrap_err();
+    assert!(review(guard, "", &topics[..1], true).is_err(), "removing one by hand confirms nothing");
+    assert_eq!(review(guard, &token, &topics[..2], true), Ok(2));
+    assert!(review(guard, &token, &topics[2..], true).is_err());
+    assert!(review(&mut DeletionGuard::default(), "", &topics[..1], false).is_err());
 }
 
 fn config(all: &[(&str, &str)]) -> Config {

@@ -7,6 +7,7 @@ use super::{
     NO_TOPICS_ALLOWED,
     groups::{ListedGroup, groups_table, with_standing},
     ids,
+    mirror::problems::{MirrorProblem, find_problems},
 };
 use crate::{
     Done, Stop,
@@ -29,6 +30,8 @@ struct HealthReport {
     topics_hidden: bool,
     standing_still: Vec<ListedGroup>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    mirrors: Vec<MirrorProblem>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     conditions: Vec<BrokerCondition>,
 }
 
@@ -41,7 +44,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let mut standing_still = with_standing(groups, args.still_after, cluster).await;
     standing_still.retain(|group| group.standing.stands_still);
     let conditions = cluster.broker_conditions(&health.brokers).await;
-    let report = HealthReport { health, topics_hidden, standing_still, conditions };
+    let mirrors = find_problems(cluster).await;
+    let report = HealthReport { health, topics_hidden, standing_still, mirrors, conditions };
     let (ailing, still) = (&report.health.ailing, &report.standing_still);
     match out.format() {
         Output::Json | Output::Yaml => out.value(&report)?,
@@ -54,10 +58,15 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             lines.extend(report.conditions.iter().map(ToString::to_string));
             out.say(&(lines.join("\n") + if tables.is_empty() { "" } else { "\n" }))?;
             out.tables(&tables, usize::MAX)?;
+            report.mirrors.iter().try_for_each(|problem| out.say(&problem.to_string()))?;
         }
     }
     // Scripts wait for this before they restart a broker: an application's group is not to hold them up.
-    if ailing.is_empty() && report.conditions.is_empty() { Ok(()) } else { Err(Stop::Unwell) }
+    if ailing.is_empty() && report.mirrors.is_empty() && report.conditions.is_empty() {
+        Ok(())
+    } else {
+        Err(Stop::Unwell)
+    }
 }
 
 impl HealthReport {
@@ -74,6 +83,9 @@ impl HealthReport {
         match (health.ailing.len(), self.standing_still.len()) {
             (0, _) if !self.conditions.is_empty() => {
                 format!("Not well: brokers report {}; {running}.", count(self.conditions.len(), "problem"))
+            }
+            (0, _) if !self.mirrors.is_empty() => {
+                format!("Not well: {} not ready; {running}.", count(self.mirrors.len(), "mirror"))
             }
             _ if self.topics_hidden => format!("{NO_TOPICS_ALLOWED} {running}."),
             (0, 0) if away.is_empty() => format!("All is well: {brokers}, {partitions}."),

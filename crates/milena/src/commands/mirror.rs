@@ -2,6 +2,7 @@
 
 mod cut;
 mod describe;
+pub mod problems;
 
 use milena_admin::{Cluster, Mirror, MirrorOrder, units::duration};
 

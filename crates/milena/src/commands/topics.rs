@@ -90,7 +90,7 @@ enum Action {
         #[command(flatten)]
         leave: Leave,
     },
-    /// Show the topics that were deleted through Kubernetes and can be brought back
+    /// Show the topics that were deleted through Kubernetes or by a mirror and can be brought back
     Deleted,
     /// Bring a deleted topic back, with its records, offsets, settings and id
     Restore {

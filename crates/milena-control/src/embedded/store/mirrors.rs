@@ -98,6 +98,13 @@ impl Store {
         let mut object =
             known.map_or_else(|| new_mirror(&name, spec.clone()), |known| known.object.as_ref().clone());
         set_spec(&mut object, spec, wish.1);
+        for key in [names::CONFIRM_DELETIONS, names::RECLAIM_TOPICS] {
+            set_annotation(
+                &mut object,
+                key,
+                given.metadata.annotations.as_ref().and_then(|all| all.get(key)),
+            );
+        }
         let done = match known {
             Some(known) if *known.object == object && known.applied == applied => return Ok(None),
             Some(_) => "configured",
@@ -186,9 +193,17 @@ fn wish_of(object: &KafkaMirror) -> (Serving, bool) {
 fn set_spec(object: &mut KafkaMirror, spec: KafkaMirrorSpec, without_source: bool) {
     let is_new = spec != object.spec || without_source != wish_of(object).1;
     object.metadata.generation = object.metadata.generation.map(|generation| generation + i64::from(is_new));
-    object.metadata.annotations =
-        without_source.then(|| [(names::CUT_WITHOUT_SOURCE.to_owned(), "true".to_owned())].into());
+    set_annotation(object, names::CUT_WITHOUT_SOURCE, without_source.then_some("true"));
     object.spec = spec;
+}
+
+fn set_annotation(object: &mut KafkaMirror, key: &str, value: Option<impl ToString>) {
+    let mut all = object.metadata.annotations.take().unwrap_or_default();
+    match value {
+        Some(value) => all.insert(key.to_owned(), value.to_string()),
+        None => all.remove(key),
+    };
+    object.metadata.annotations = Some(all).filter(|all| !all.is_empty());
 }
 
 /// A KafkaMirror as the API server would make it: with a uid and the time.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kafka_protocol::ResponseError;
-use milena_controller::Removal;
+use milena_controller::{Broker, Removal};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, names};
 use uuid::Uuid;
 
@@ -14,10 +14,15 @@ use crate::{Mirrored, NewTopic, Refusal, check_spelling, embedded::files::FileEr
 impl Store {
     /// Makes a topic, its partitions included.
     pub fn create(&mut self, topic: NewTopic) -> Result<Uuid, Refusal> {
+        let is_restored = topic.earlier.is_some();
         let (id, object_name) = self.add(topic)?;
         if let Err(error) = self.decide() {
             // Nothing half done: without its partitions there is no topic.
-            self.forget(&object_name)?;
+            if is_restored {
+                self.remove(&object_name)?;
+            } else {
+                self.forget(&object_name)?;
+            }
             return Err(error.into());
         }
         Ok(id)
@@ -25,6 +30,9 @@ impl Store {
 
     /// Writes the KafkaTopic of a new topic, and answers the topic's id and the object's name. Partitions follow by [`Store::decide`].
     pub fn add(&mut self, topic: NewTopic) -> Result<(Uuid, String), Refusal> {
+        if let Some(replaced) = topic.earlier.as_ref().and_then(|earlier| earlier.replaces) {
+            self.soft_delete(replaced)?;
+        }
         let taken = |object: &KafkaTopic| object.topic_name() == topic.name;
         if self.topics.values().any(|object| taken(object)) {
             let message = format!("Topic '{}' already exists.", topic.name);
@@ -42,6 +50,7 @@ impl Store {
         let id = topic.mirrored.as_ref().and_then(|mirrored| mirrored.id).unwrap_or_else(Uuid::new_v4);
         let mut object = new_topic(&object_name, spec, id);
         object.metadata.annotations = topic.annotations();
+        let id = topic.earlier.as_ref().map_or(id, |earlier| earlier.id);
         self.put_topic(object)?;
         Ok((id, object_name))
     }
@@ -104,18 +113,59 @@ impl Store {
 
     /// Deletes the topic of that id; one that is gone is no error. Its data goes by [`Store::decide`].
     pub fn delete(&mut self, id: Uuid) -> Result<(), Refusal> {
-        let name = self.topics.iter().find(|(_, object)| object.topic_id() == Some(id));
-        let Some(name) = name.map(|(name, _)| name.clone()) else { return Ok(()) };
+        let Some(name) = self.object_name_of(id) else { return Ok(()) };
         Ok(self.forget(&name)?)
     }
 
+    /// Deletes the topic with this id, but keeps it restorable (rule 12).
+    pub fn soft_delete(&mut self, id: Uuid) -> Result<(), Refusal> {
+        let Some(name) = self.object_name_of(id) else { return Ok(()) };
+        self.remove(&name)?;
+        Ok(())
+    }
+
+    /// Makes the deletion of the KafkaTopic with this uid permanent at the next [`Store::decide`].
+    pub fn purge(&mut self, id: Uuid, uid: Uuid) {
+        self.purged.0.insert(id, uid);
+        self.show_purged();
+    }
+
+    /// Clears the permanent deletions once they are recorded.
+    pub(super) fn forget_purged(&mut self) {
+        if !std::mem::take(&mut self.purged.0).is_empty() {
+            self.show_purged();
+        }
+    }
+
+    fn show_purged(&mut self) {
+        for (id, (_, broker)) in &self.brokers {
+            let broker = Broker { deleted_for_good: self.purged.clone(), ..broker.clone() };
+            self.controller.apply_broker(*id, Some(broker));
+        }
+    }
+
+    fn object_name_of(&self, id: Uuid) -> Option<String> {
+        self.topics.iter().find(|(_, object)| object.topic_id() == Some(id)).map(|(name, _)| name.clone())
+    }
+
+    /// Deletes a topic permanently.
     pub(super) fn forget(&mut self, object_name: &str) -> Result<(), FileError> {
-        self.files.remove(TOPICS, object_name)?;
-        if let Some(object) = self.topics.remove(object_name) {
-            self.controller.remove_topic(object_name, Removal::Seen);
-            self.assembler.remove_topic(&object);
+        if let Some(object) = self.remove(object_name)?
+            && let Some((id, uid)) = object.topic_id().zip(object.own_id())
+        {
+            self.purge(id, uid);
         }
         Ok(())
+    }
+
+    fn remove(&mut self, object_name: &str) -> Result<Option<Arc<KafkaTopic>>, FileError> {
+        self.files.remove(TOPICS, object_name)?;
+        let removed = self.topics.remove(object_name);
+        if let Some(object) = &removed {
+            self.controller.remove_topic(object_name, Removal::Seen);
+            self.assembler.remove_topic(object);
+        }
+        Ok(removed)
     }
 
     pub(super) fn show_topic(&mut self, object: Arc<KafkaTopic>) {

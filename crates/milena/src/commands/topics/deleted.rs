@@ -1,4 +1,4 @@
-//! Topics that were deleted through Kubernetes, and their way back.
+//! Lists and restores soft-deleted topics.
 
 use milena_admin::{Cluster, DeletedTopic, Error};
 

@@ -1,0 +1,134 @@
+//! Claims topics that exist here for a mirror (rule 15).
+//!
+//! 1. The plan lists the topics, and brokers block writes to them.
+//! 2. Each leader compares its log with the source's.
+//! 3. Topics that match in all partitions are recorded as decided. The others leave the plan, which unblocks them.
+//! 4. The partitions get `mirror=` by compare-and-swap. A topic leaves the plan once all its leaders have applied that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_crds::mirror::{ClaimOutcome, Claims, MirrorPlan, Phase};
+use uuid::Uuid;
+
+use super::Switch;
+use super::scene::{Partition, Scene};
+
+/// Maximum number of topics per attempt. It bounds the size of the plan and the time for which writes are blocked.
+const MAX_TOPICS: usize = 200;
+/// Time after which topics with an unfinished comparison are unblocked.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay after an attempt in which a topic failed.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Bounds of the interval between reports during an attempt.
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+
+/// The partitions of each topic in a claim, with their leaders' results.
+type Outcomes<'a> = BTreeMap<Uuid, Vec<(&'a Partition<'a>, Option<ClaimOutcome>)>>;
+
+/// Drives the claims of one mirror. It holds only timers, so a new operator can start without it.
+#[derive(Debug, Default)]
+pub(super) struct Claimer {
+    /// The current attempt, and when this operator first saw it.
+    attempt: Option<(i64, Duration)>,
+    retry_at: Duration,
+}
+
+impl Claimer {
+    /// Advances the claims in the plan, and returns the partitions that are to get `mirror=`.
+    pub(super) fn advance(&mut self, plan: &mut MirrorPlan, scene: &Scene<'_>, now: Duration) -> Vec<Switch> {
+        let claims = &mut plan.claims;
+        if plan.phase != Phase::Following {
+            *claims = Claims { round: claims.round, ..Claims::default() };
+            return Vec::new();
+        }
+        if claims.topics.is_empty() {
+            self.begin(claims, scene, now);
+            return Vec::new();
+        }
+        let outcomes = outcomes(claims, scene);
+        if claims.decided {
+            claims.topics.retain(|id| outcomes.get(id).is_some_and(|all| !is_finished(all)));
+        } else {
+            self.decide(claims, &outcomes, now);
+        }
+        claims.decided &= !claims.topics.is_empty();
+        let name = Arc::from(plan.name.as_str());
+        let decided = outcomes.iter().filter(|(id, _)| claims.decided && claims.topics.contains(*id));
+        decided
+            .flat_map(|(_, all)| all)
+            .filter(|(partition, outcome)| !partition.follows && *outcome == Some(ClaimOutcome::Matches))
+            .map(|(partition, _)| partition.switch(Some(&name)))
+            .collect()
+    }
+
+    /// Returns when brokers should be asked again, or `None` if no claim is in progress.
+    pub(super) fn next_look(&mut self, claims: &Claims, now: Duration) -> Option<Duration> {
+        let is_active = !claims.topics.is_empty();
+        is_active.then(|| (self.age(claims, now) / 10).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1))
+    }
+
+    fn age(&mut self, claims: &Claims, now: Duration) -> Duration {
+        self.attempt.take_if(|(round, _)| *round != claims.round);
+        now.saturating_sub(self.attempt.get_or_insert((claims.round, now)).1)
+    }
+
+    fn begin(&self, claims: &mut Claims, scene: &Scene<'_>, now: Duration) {
+        if now < self.retry_at || !scene.too_old.is_empty() {
+            return;
+        }
+        // A report may still name topics that the previous attempt claimed.
+        let claimed: BTreeSet<Uuid> = scene.fully_following_topics();
+        let reports = || scene.reports().map(|report| &report.found.topics);
+        let candidates = reports().flat_map(|report| &report.candidates).filter(|id| !claimed.contains(*id));
+        let topics: BTreeSet<Uuid> = candidates.take(MAX_TOPICS).copied().collect();
+        if !topics.is_empty() {
+            // A re-created or restored record may be behind the brokers.
+            let last = reports().map(|report| report.claim_round).fold(claims.round, i64::max);
+            *claims = Claims { round: last.saturating_add(1), topics, decided: false };
+        }
+    }
+
+    fn decide(&mut self, claims: &mut Claims, outcomes: &Outcomes<'_>, now: Duration) {
+        let is_pending = outcomes.values().any(|all| !differs(all) && all.iter().any(|(_, it)| it.is_none()));
+        if is_pending && self.age(claims, now) < TIMEOUT {
+            return;
+        }
+        let attempted = claims.topics.len();
+        claims.topics.retain(|id| {
+            outcomes.get(id).is_some_and(|all| !differs(all) && all.iter().all(|(_, it)| it.is_some()))
+        });
+        claims.decided = true;
+        if claims.topics.len() < attempted {
+            self.retry_at = now.saturating_add(RETRY_DELAY);
+        }
+    }
+}
+
+fn outcomes<'a>(claims: &Claims, scene: &'a Scene<'a>) -> Outcomes<'a> {
+    let mut reported = BTreeMap::new();
+    for (broker, report) in scene.reports_by_broker() {
+        let report = &report.found.topics;
+        if report.claim_round == claims.round {
+            reported
+                .extend(report.outcomes.iter().map(|(partition, outcome)| ((broker, *partition), *outcome)));
+        }
+    }
+    let mut outcomes = Outcomes::new();
+    for partition in &scene.claimed {
+        let outcome = partition.leadership().and_then(|leadership| reported.get(&leadership).copied());
+        outcomes.entry(partition.key.topic_id).or_default().push((partition, outcome));
+    }
+    outcomes
+}
+
+fn differs(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
+    partitions.iter().any(|(_, outcome)| *outcome == Some(ClaimOutcome::Differs))
+}
+
+/// Plans and partition states reach a broker separately. If a topic left the plan before its leaders saw `mirror=`, they
+/// would accept writes in between.
+fn is_finished(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
+    differs(partitions) || partitions.iter().all(|(_, outcome)| *outcome == Some(ClaimOutcome::Follows))
+}

@@ -1,0 +1,76 @@
+//! Corrects a mirror's record from what its partitions say. After a restore of etcd the partitions are newer than the record
+//! (rule 13), so they decide which cluster serves (rule 15).
+
+use milena_crds::KafkaMirrorSpec;
+use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
+
+use super::MirrorNote;
+use super::scene::Scene;
+
+/// Maximum number of topics with diverged partitions in a plan. The plans of a cluster share one Secret.
+const MAX_DIVERGED_TOPICS: usize = 5_000;
+
+/// Updates the record before the next step of a round, and returns a note if the mirror turned out to be cut over.
+pub(super) fn reconcile(
+    record: &mut MirrorRecord,
+    spec: &KafkaMirrorSpec,
+    scene: &Scene<'_>,
+) -> Option<MirrorNote> {
+    let note = detect_cutover(record, scene);
+    resume_failback(record, scene);
+    track_diverged(record, scene);
+    // Any spec that does not start a failback proves that a later one that does is a new request.
+    record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
+    note
+}
+
+/// A broker has to confirm the cutover, because this operator's partition states may be older than a failback.
+fn detect_cutover(record: &mut MirrorRecord, scene: &Scene<'_>) -> Option<MirrorNote> {
+    let plan = &mut record.plan;
+    let is_before_cutover = !matches!(plan.phase, Phase::Here | Phase::Returning) && !record.decided;
+    let is_local = !scene.partitions.is_empty() && scene.following().next().is_none();
+    let is_confirmed = scene.reports().any(|it| it.round == plan.round && it.found.topics.all_cut_over);
+    if !is_before_cutover || plan.without_source || !is_local || !is_confirmed {
+        return None;
+    }
+    (plan.phase, plan.round, record.has_stale_spec) = (Phase::Here, plan.round.saturating_add(1), true);
+    let message = "the mirror's topics were already cut over, so this cluster keeps serving them. Was etcd restored from \
+                   a backup? Set spec.serving: Here";
+    let (mirror, reason) = (plan.name.clone(), "AlreadyCutOver".to_owned());
+    Some(MirrorNote { mirror, warning: true, reason, message: message.to_owned() })
+}
+
+/// A topic may have joined the mirror in the last moment of a failback. Brokers stay in that phase until it follows too.
+fn resume_failback(record: &mut MirrorRecord, scene: &Scene<'_>) {
+    let round = record.plan.round;
+    if record.plan.phase == Phase::Following
+        && scene.not_following().next().is_some()
+        && scene.following().next().is_some()
+        && scene.reports().any(|report| (report.phase, report.round) == (Some(Phase::Returning), round))
+    {
+        (record.plan.phase, record.decided) = (Phase::Returning, true);
+    }
+}
+
+/// Once the source has expired the offsets that differ, no comparison shows the divergence any more. Without this list, a
+/// new leader would mistake it for retention and empty the log.
+fn track_diverged(record: &mut MirrorRecord, scene: &Scene<'_>) {
+    let plan = &mut record.plan;
+    // A change of the plan would restart the brokers' work on a round.
+    if !matches!(plan.phase, Phase::Following | Phase::Here) {
+        return;
+    }
+    let reports: Vec<_> = scene.reports().map(|report| &report.found.topics).collect();
+    let mut diverged = PartitionSet::default();
+    for key in scene.following().map(|partition| partition.key) {
+        let (topic, index) = (key.topic_id, key.partition);
+        let is_reported = reports.iter().any(|report| report.diverged.contains(topic, index));
+        let is_listed = plan.diverged.contains(topic, index)
+            && !reports.iter().any(|report| report.recovered.contains(topic, index));
+        let fits = diverged.0.len() < MAX_DIVERGED_TOPICS || diverged.0.contains_key(&topic);
+        if (is_reported || is_listed) && fits {
+            diverged.insert(topic, index);
+        }
+    }
+    plan.diverged = diverged;
+}

@@ -1,0 +1,43 @@
+//! Mirrors that need a person's attention, for `milena health`.
+
+use std::{fmt, time::Duration};
+
+use milena_admin::{Cluster, Mirror};
+use serde::Serialize;
+use tokio::time::timeout;
+
+use crate::output::escape;
+
+/// Reasons of `Ready=False` that resolve on their own.
+const IN_PROGRESS: [&str; 4] = ["CatchingUp", "Cutting", "Returning", "WaitingForBrokers"];
+/// Brokers read mirrors from the API server, and the verdict on partitions must not wait while that is down.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The `Ready` condition of a mirror that is not ready.
+#[derive(Serialize)]
+pub struct MirrorProblem {
+    name: String,
+    reason: String,
+    message: String,
+}
+
+impl fmt::Display for MirrorProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&escape::line(&format!("mirror {}: {}: {}", self.name, self.reason, self.message)))
+    }
+}
+
+/// Returns the problems of all mirrors. Apache Kafka has none, and a user may lack the permission to list them.
+pub async fn find_problems(cluster: &Cluster) -> Vec<MirrorProblem> {
+    let mirrors = timeout(TIMEOUT, cluster.mirrors()).await.ok().and_then(Result::ok).unwrap_or_default();
+    let problem = |mirror: &Mirror| {
+        let ready =
+            mirror.ready().filter(|ready| !mirror.is_ready() && !IN_PROGRESS.contains(&&*ready.reason))?;
+        Some(MirrorProblem {
+            name: mirror.name.clone(),
+            reason: ready.reason.clone(),
+            message: ready.message.clone(),
+        })
+    };
+    mirrors.iter().filter_map(problem).collect()
+}

@@ -1,0 +1,94 @@
+//! State that the controller and the brokers exchange to protect a mirror's topics (rule 15).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// Existing topics that a mirror is claiming. Brokers block writes to them, and leaders compare their logs with the source's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Claims {
+    /// Number of the attempt. Comparisons from earlier attempts do not count.
+    pub round: i64,
+    /// Topic ids. Empty if no claim is in progress.
+    pub topics: BTreeSet<Uuid>,
+    /// Whether all logs matched, so that the partitions are getting `mirror=`.
+    pub decided: bool,
+}
+
+/// The partition state that a comparison was made in. The leader epoch would not do: a cutover keeps it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ComparedPartition(
+    /// Topic id.
+    pub Uuid,
+    /// Partition number.
+    pub i32,
+    /// Partition epoch.
+    pub i32,
+);
+
+/// A leader's result for one partition of a topic that is being claimed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClaimOutcome {
+    /// Writes are blocked, and the log is a prefix of the source's.
+    Matches,
+    /// The partition must stay local.
+    Differs,
+    /// The leader has applied the state with `mirror=`.
+    Follows,
+}
+
+/// Partition numbers by topic id.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PartitionSet(pub BTreeMap<Uuid, BTreeSet<i32>>);
+
+impl PartitionSet {
+    /// Returns whether the set has the partition.
+    #[must_use]
+    pub fn contains(&self, topic: Uuid, partition: i32) -> bool {
+        self.0.get(&topic).is_some_and(|partitions| partitions.contains(&partition))
+    }
+
+    /// Adds a partition.
+    pub fn insert(&mut self, topic: Uuid, partition: i32) {
+        self.0.entry(topic).or_default().insert(partition);
+    }
+
+    fn merge(&mut self, other: &PartitionSet) {
+        for (topic, partitions) in &other.0 {
+            self.0.entry(*topic).or_default().extend(partitions);
+        }
+    }
+}
+
+/// A broker's findings about which cluster owns a mirror's topics.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct TopicsReport {
+    /// Existing topics whose logs looked like prefixes of the source's while writes were still allowed.
+    pub candidates: BTreeSet<Uuid>,
+    /// The [`Claims::round`] that `outcomes` belongs to.
+    pub claim_round: i64,
+    /// Results for the partitions that this broker leads, each valid for one partition state.
+    pub outcomes: Vec<(ComparedPartition, ClaimOutcome)>,
+    /// Whether all topics of the mirror were cut over although its plan says that the source serves them.
+    pub all_cut_over: bool,
+    /// Partitions with records that the source no longer has.
+    pub diverged: PartitionSet,
+    /// Partitions that the plan lists as diverged and that match the source again.
+    pub recovered: PartitionSet,
+}
+
+impl TopicsReport {
+    /// Adds the findings of another task of the same broker.
+    pub fn merge(&mut self, other: &TopicsReport) {
+        self.candidates.extend(&other.candidates);
+        self.claim_round = self.claim_round.max(other.claim_round);
+        self.outcomes.extend(&other.outcomes);
+        self.all_cut_over |= other.all_cut_over;
+        self.diverged.merge(&other.diverged);
+        self.recovered.merge(&other.recovered);
+    }
+}

@@ -89,6 +89,7 @@ impl Mirrors {
 
         // Groups and transactions.
         tasks.spawn(coordinators::follow(self.relay.clone(), mirror.clone()));
+        tasks.spawn(coordinators::carry_transactions(&self.relay, mirror));
 
         // Topics, settings and rights.
         topics::start(mirror, self.coordinators.peers(), &mut tasks);

@@ -35,11 +35,12 @@ pub async fn describe(
             states.push(refused.with_transactional_id(id));
             continue;
         }
-        let found = match mirrors.relay.describe_transaction(&id).await {
-            Ok(state) => Ok(Some(state)),
-            Err(_) => {
-                coordinators.transactions.with(&id, |here, _, _| here.describe(&id).map(described)).await
-            }
+        // Brokers ask what this cluster's coordinator knows, also while the source serves.
+        let at_source =
+            if call.peer().is_broker() { None } else { mirrors.relay.describe_transaction(&id).await.ok() };
+        let found = match at_source {
+            Some(state) => Ok(Some(state)),
+            None => coordinators.transactions.with(&id, |here, _, _| here.describe(&id).map(described)).await,
         };
         let mut state = match found {
             _ if id.is_empty() => refused(Error::InvalidRequest),

@@ -7,13 +7,18 @@
 //! | `members`, `streams`, `offsets`, `transactions` | requests that are passed on |
 //! | `follow` | the task of one mirror, phase by phase |
 //! | `follow_groups`, `follow_transactions`, `return_offsets`, `share_groups` | what it compares with the source |
+//! | `commits` | commits that span both clusters |
+//! | `carry`, `open_transactions` | transactions that stay open across a cutover |
 
+mod carry;
+mod commits;
 mod follow;
 mod follow_groups;
 mod follow_transactions;
 mod link;
 mod members;
 mod offsets;
+mod open_transactions;
 mod return_offsets;
 mod share_groups;
 mod streams;
@@ -34,6 +39,7 @@ use milena_mirror::coordinators::Stage;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
+pub use carry::carry_transactions;
 pub use follow::follow;
 use link::Link;
 pub use offsets::InTransaction;

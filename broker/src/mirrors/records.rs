@@ -33,7 +33,7 @@ pub use relay::{Admission, Outgoing, Passage, Passed, Relay, Terms};
 
 use super::Mirror;
 use crate::throttle::Throttle;
-use slot::Slot;
+pub(super) use slot::Slot;
 
 /// What the tasks and the producers of one mirror share.
 #[derive(Default)]
@@ -62,7 +62,8 @@ pub fn start(mirror: &Arc<Mirror>, tasks: &mut JoinSet<()>) {
 }
 
 impl Records {
-    fn slots(&self) -> Vec<Arc<Slot>> {
+    /// Returns the mirrored partitions that this broker leads.
+    pub(super) fn slots(&self) -> Vec<Arc<Slot>> {
         self.slots.read().values().cloned().collect()
     }
 

@@ -1,5 +1,6 @@
 //! The way back: after the cut each leader writes what is decided here to the source, at the same offsets.
 
+mod carried;
 mod link;
 pub(super) mod topics;
 mod transaction;

@@ -163,6 +163,17 @@ impl Connection {
         let answered = self.0.send(request, version).await?;
         Ok(Pending { connection: self.clone(), answered, version, request: PhantomData })
     }
+
+    /// Queues a request to which the broker sends no response: Produce with `acks=0`.
+    ///
+    /// # Errors
+    /// As [`Connection::send`].
+    pub async fn send_one_way<R: Request>(&self, request: &R, newest: i16) -> Result<()> {
+        let inner = &self.0;
+        let (_, frame) = inner.next_frame(request, inner.version::<R>(newest)?)?;
+        let queued = timeout(inner.patience, inner.pipe.send_one_way(frame)).await;
+        queued.map_err(|_| inner.give_up(inner.patience))?.map_err(|reason| inner.lost(reason))
+    }
 }
 
 impl Inner {
@@ -194,11 +205,17 @@ impl Inner {
         self.receive(answered, R::Response::header_version(version), self.patience).await
     }
 
-    async fn send<R: Request>(&self, request: &R, version: i16) -> Result<oneshot::Receiver<Bytes>> {
+    /// Encodes a request with the next correlation id, and returns both.
+    fn next_frame<R: Request>(&self, request: &R, version: i16) -> Result<(i32, Bytes)> {
         let correlation_id = self.correlation_id.fetch_add(1, Ordering::Relaxed);
         let frame = self
             .frame(request, version, correlation_id)
             .map_err(|reason| Error::Malformed { what: "the request".to_owned(), reason })?;
+        Ok((correlation_id, frame))
+    }
+
+    async fn send<R: Request>(&self, request: &R, version: i16) -> Result<oneshot::Receiver<Bytes>> {
+        let (correlation_id, frame) = self.next_frame(request, version)?;
         let queued = timeout(self.patience, self.pipe.send(correlation_id, frame)).await;
         queued.map_err(|_| self.give_up(self.patience))?.map_err(|reason| self.lost(reason))
     }

@@ -30,7 +30,8 @@ pub struct Pipe {
 
 struct Request {
     frame: Bytes,
-    waiter: Waiter,
+    /// None if the broker sends no response.
+    waiter: Option<Waiter>,
 }
 
 struct Waiter {
@@ -53,11 +54,16 @@ impl Pipe {
     /// Why the connection has ended.
     pub async fn send(&self, correlation_id: i32, frame: Bytes) -> Result<oneshot::Receiver<Bytes>, String> {
         let (answer, answered) = oneshot::channel();
-        let request = Request { frame, waiter: Waiter { correlation_id, answer } };
-        if self.requests.send(request).await.is_err() {
-            return Err(self.why());
-        }
-        Ok(answered)
+        let request = Request { frame, waiter: Some(Waiter { correlation_id, answer }) };
+        self.requests.send(request).await.map(|()| answered).map_err(|_| self.why())
+    }
+
+    /// Queues a frame to which the broker sends no response.
+    ///
+    /// # Errors
+    /// The connection has ended.
+    pub async fn send_one_way(&self, frame: Bytes) -> Result<(), String> {
+        self.requests.send(Request { frame, waiter: None }).await.map_err(|_| self.why())
     }
 
     /// Ends the connection, and with it every request that waits.
@@ -100,7 +106,9 @@ async fn write_requests(
     waiters: mpsc::UnboundedSender<Waiter>,
 ) -> io::Result<()> {
     while let Some(Request { frame, waiter }) = queue.recv().await {
-        let _ = waiters.send(waiter);
+        if let Some(waiter) = waiter {
+            let _ = waiters.send(waiter);
+        }
         write.write_all(&frame).await?;
         write.flush().await?;
     }

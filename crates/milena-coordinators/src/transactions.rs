@@ -12,6 +12,7 @@
 //! | `markers` | partitions that have not heard yet how a transaction has ended |
 //! | `pause` | holding back commit markers while a restore point is taken |
 //! | `copies` | ids whose coordinator is at the source of a mirror |
+//! | `placeholder` | offsets that a cutover reserves for the source's markers |
 //! | `record` | the records of `__transaction_state`, in Kafka's format |
 //! | `coordinator` | all ids of a partition: writes under way, timeouts, expiry, loading |
 
@@ -21,6 +22,7 @@ mod error;
 mod load;
 mod markers;
 mod pause;
+mod placeholder;
 mod record;
 mod requests;
 mod transaction;
@@ -30,5 +32,6 @@ pub use copies::Adopt;
 pub use error::Error;
 pub use load::Replay;
 pub use markers::{Marker, Untold};
+pub use placeholder::{Placeholder, PlaceholderKind};
 pub use requests::{Add, End, Init};
 pub use transaction::{Generation, LAST_EPOCH, Producer, State, Topics, Transaction};

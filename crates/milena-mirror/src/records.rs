@@ -4,6 +4,7 @@ mod compare;
 mod cursor;
 mod fault;
 mod lag;
+mod open_transactions;
 mod ready;
 mod rewrite;
 #[cfg(test)]
@@ -14,6 +15,7 @@ pub use compare::{OwnLog, is_stored};
 pub use cursor::{Answer, Cursor, Step, Taken};
 pub use fault::{Fault, Faults};
 pub use lag::LagClock;
+pub use open_transactions::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions};
 pub use ready::{Ends, Fingerprint, Readiness, Sighting};
 pub use rewrite::rewrite;
 pub use tombstones::first_gap;

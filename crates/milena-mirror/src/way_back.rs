@@ -14,6 +14,7 @@
 
 mod batches;
 mod likeness;
+mod markers;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ use milena_records::{Batch, BatchHeader, Batches, RecordsError, increment_sequen
 
 pub use batches::{Outgoing, Producer};
 pub use likeness::{Likeness, compare_records};
+pub use markers::{first_conflicting_marker, is_commit_marker, placeholder_in};
 
 /// Ids of the mirror's own producers: this one, plus the offset of the producer's first record.
 const OWN_PRODUCERS: i64 = 0x7ffe << 48;
@@ -30,6 +32,8 @@ const OWN_PRODUCERS: i64 = 0x7ffe << 48;
 const OWN_PRODUCER_REACH: i64 = 4096;
 /// Kafka recognises so many of a producer's last batches.
 const MAX_IN_FLIGHT: usize = 5;
+/// Maximum number of batches in one step, of all producers together.
+const MAX_BATCHES: usize = 256;
 /// Each offset that compaction has emptied costs a transaction.
 const MAX_HOLE: i64 = 1000;
 
@@ -51,6 +55,9 @@ pub enum Step {
     LookBack(i64),
     /// Produce these batches in order, without waiting between them.
     Produce(Vec<Outgoing>),
+    /// Produce these batches in order, such that the source drops all that follow one that it rejects. Their sequences do not
+    /// ensure that, because they belong to several producers.
+    Chain(Vec<Outgoing>),
     /// Produce these batches in a transaction, one by one, and abort it. There may be none.
     Abort {
         /// Aborted records.
@@ -170,28 +177,33 @@ impl SourceLog {
     }
 
     fn produce<'a>(&self, runs: impl Iterator<Item = Run<'a>>) -> Result<Option<Step>, Unkept> {
-        let mut batches: Vec<Outgoing> = Vec::new();
-        for run in runs.take_while(|run| run.kind == Kind::Visible).take(MAX_IN_FLIGHT) {
-            let before = batches.last();
-            let producer = match (self.original_producer(&run), before) {
-                (Some(original), _) => original,
-                (None, Some(before)) if before.header.producer_id >= OWN_PRODUCERS => before.next_producer(),
-                (None, Some(_)) => break,
-                (None, None) => match self.own_producer() {
-                    Ok(own) => own,
-                    Err(from) => return Ok(Some(Step::LookBack(from))),
-                },
+        let (mut batches, mut own) = (Vec::<Outgoing>::new(), self.own);
+        let (mut expected, mut is_one_sequence) = (self.expected, true);
+        // After a break the first batch goes alone, so that the source reports why it rejects a batch.
+        let most = if self.expected.is_some() { MAX_BATCHES } else { 1 };
+        for run in runs.take_while(|run| run.kind == Kind::Visible).take(most) {
+            let producer = self.original_producer(&run);
+            let producer = match producer.map_or_else(|| self.own_producer(own, run.offsets.start), Ok) {
+                Ok(producer) => producer,
+                Err(from) if batches.is_empty() => return Ok(Some(Step::LookBack(from))),
+                Err(_) => break,
             };
-            if before.is_some_and(|before| before.next_producer() != producer) {
+            // The source must recognize each of these batches as a duplicate if the step is repeated.
+            let mut earlier = batches.iter().filter(|batch| batch.header.producer_id == producer.id);
+            if earlier.clone().count() >= MAX_IN_FLIGHT
+                || earlier.next_back().is_some_and(|last| last.next_producer() != producer)
+            {
                 break;
             }
-            let is_alone = before.is_none() && self.expected != Some(producer);
-            batches.push(Outgoing::new(&run, producer)?);
-            if is_alone {
-                break;
+            let batch = Outgoing::new(&run, producer)?;
+            is_one_sequence &= expected.replace(batch.next_producer()) == Some(producer);
+            if producer.id >= OWN_PRODUCERS {
+                own = Some(batch.header);
             }
+            batches.push(batch);
         }
-        Ok(Some(Step::Produce(batches)))
+        let is_ordered = is_one_sequence || batches.len() == 1;
+        Ok(Some(if is_ordered { Step::Produce(batches) } else { Step::Chain(batches) }))
     }
 
     fn abort<'a>(&self, runs: impl Iterator<Item = Run<'a>>) -> Result<Option<Step>, Unkept> {
@@ -221,19 +233,20 @@ impl SourceLog {
         (is_fit && !self.refused.contains(&(id, epoch))).then_some(Producer { id, epoch, sequence })
     }
 
-    /// The mirror's own producer, or from where the source's log has to be read to know it.
-    fn own_producer(&self) -> Result<Producer, i64> {
-        let reach = (self.end - OWN_PRODUCER_REACH).max(0);
+    /// Returns the mirror's own producer for a batch at `offset`, given its last batch, or the offset from which the source's
+    /// log has to be read to find that batch.
+    fn own_producer(&self, last: Option<BatchHeader>, offset: i64) -> Result<Producer, i64> {
+        let reach = (offset - OWN_PRODUCER_REACH).max(0);
         let is_usable =
             |own: &BatchHeader| own.last_offset() >= reach && !self.refused.contains(&(own.producer_id, 0));
-        match self.own {
+        match last {
             Some(own) if is_usable(&own) => Ok(Producer {
                 id: own.producer_id,
                 epoch: 0,
                 sequence: increment_sequence(own.last_sequence(), 1),
             }),
             None if self.seen_from > reach => Err(reach),
-            _ => Ok(Producer { id: OWN_PRODUCERS.saturating_add(self.end), epoch: 0, sequence: 0 }),
+            _ => Ok(Producer { id: OWN_PRODUCERS.saturating_add(offset), epoch: 0, sequence: 0 }),
         }
     }
 }

@@ -172,7 +172,7 @@ impl Partition {
         checked.map_err(|error| self.storage_error(&error.into()))
     }
 
-    fn write_as_leader(
+    pub(super) fn write_as_leader(
         &self,
         batch: &Batch<'_>,
         origin: Origin,

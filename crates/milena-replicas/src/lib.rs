@@ -15,6 +15,7 @@ mod log_view;
 mod mirror;
 mod overtaking;
 mod partition;
+mod placeholders;
 mod read;
 mod remote;
 mod role;

@@ -8,9 +8,11 @@ use std::sync::{
 
 use kafka_protocol::ResponseError;
 use milena_config::TopicConfig;
+use milena_coordinators::transactions::Placeholder;
 use milena_crds::partition::PartitionState;
 use milena_records::BatchHeader;
 use milena_storage::{Log, LogConfig, Origin, StorageError, producer::ProducerState};
+use parking_lot::Mutex;
 
 use super::{Partition, PartitionError, exchanges::FollowerSlot};
 use crate::{clock, stalls::watched};
@@ -32,6 +34,8 @@ pub(super) struct Mirroring {
     hold: AtomicU8,
     /// Where the log ended at the cut; -1 where this process did not see that.
     cut_at: AtomicI64,
+    /// The transactions that were last seen open at the source.
+    pub(super) placeholders: Mutex<Vec<Placeholder>>,
 }
 
 impl Mirroring {
@@ -40,6 +44,7 @@ impl Mirroring {
             follows: state.mirror.is_some().into(),
             hold: AtomicU8::new(0),
             cut_at: AtomicI64::new(-1),
+            placeholders: Mutex::default(),
         }
     }
 

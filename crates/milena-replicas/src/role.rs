@@ -26,6 +26,7 @@ impl Partition {
         };
         let led = replica.leader().is_some();
         let learned = replica.learn(state, source, conditions);
+        let is_cutover = self.is_mirrored() && state.mirror.is_none();
         if learned != Learned::Refused {
             self.note_mirror(log, state);
         }
@@ -38,6 +39,9 @@ impl Partition {
                 return;
             }
             Learned::Unchanged { moved } => {
+                if is_cutover {
+                    self.reserve_offsets(&mut replica, log);
+                }
                 let before = self.state.swap(Arc::new(state.clone()));
                 self.publish(&replica, moved);
                 if before.in_isr(self.me.broker).is_some() && state.in_isr(self.me.broker).is_none() {
@@ -51,6 +55,9 @@ impl Partition {
                 self.leadership.end_before(state.leader_epoch);
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
+                if is_cutover {
+                    self.reserve_offsets(&mut replica, log);
+                }
             }
             Learned::Follows => debug!(partition = %self.name(), state = %state, "following"),
             Learned::Idles if state.leader == Some(self.me.broker) => error!(

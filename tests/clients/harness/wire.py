@@ -73,9 +73,12 @@ class Connection:
     def __exit__(self, *_):
         self.socket.close()
 
-    def ask(self, api, version, body, correlation=7):
+    def send(self, api, version, body, correlation=7):
         head = struct.pack(">hhi", api, version, correlation) + string(self.client_id)
         self.socket.sendall(struct.pack(">i", len(head + body)) + head + body)
+
+    def ask(self, api, version, body, correlation=7):
+        self.send(api, version, body, correlation)
         (size,) = struct.unpack(">i", self.read(4))
         answer = self.read(size)
         assert struct.unpack_from(">i", answer)[0] == correlation

@@ -188,6 +188,7 @@ pub fn message_set(input: &[u8]) {
 /// Records of `__consumer_offsets`, several: what is understood is written as something that is understood, too.
 #[allow(clippy::expect_used)]
 pub fn group_record(input: &[u8]) {
+    let _ = milena_coordinators::transactions::Placeholder::decode(input);
     let parts = crate::files::split(input);
     let mut replay = Replay::default();
     for (offset, pair) in parts.chunks(2).enumerate() {

@@ -244,21 +244,27 @@ impl Link {
         Ok(answers)
     }
 
-    /// Takes over the source's offsets. Without a `follower` this is the cut: all are taken as they are, and none may be open.
+    /// Takes over the source's offsets. Without a `follower` this is the cut: all are taken as they are, and only
+    /// transactions that are carried across the cutover may have offsets pending.
     pub async fn follow_offsets(
         &self,
         groups: &Groups,
         mut follower: Option<&mut OffsetFollower>,
     ) -> Result<(), Unfinished> {
         let (mut outcome, mut changed) = (Ok(()), Vec::new());
+        let carried =
+            if follower.is_none() { self.carried_offsets(groups).await? } else { Default::default() };
         for (_, group, theirs) in self.fetch_offsets(groups, follower.is_none(), &mut outcome).await {
-            if let Some(error) = theirs.values().find_map(|there| there.error) {
+            let mut others =
+                theirs.iter().filter(|(place, _)| !carried.contains(&group.id, &place.0, place.1));
+            if let Some(error) = others.find_map(|(_, there)| there.error) {
                 keep_first(
                     &mut outcome,
                     check(error.code(), &format!("group {}", group.id)).map_err(Into::into),
                 );
             }
-            let changes = OffsetFollower::differences(&group.offsets, &theirs, now_ms());
+            let mut changes = OffsetFollower::differences(&group.offsets, &theirs, now_ms());
+            changes.retain(|change| !carried.contains(&group.id, &change.topic, change.partition));
             changed.extend((!changes.is_empty()).then_some((group, changes)));
         }
         follower.iter_mut().for_each(|follower| follower.begin());

@@ -11,11 +11,12 @@ use kafka_protocol::{
     ResponseError,
     messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId},
 };
-use milena_coordinators::transactions::{Adopt, Error, Producer, State};
+use milena_coordinators::transactions::{Adopt, Error, Producer, State, Transaction};
 use milena_mirror::coordinators::{Stage, Succession};
 
 use super::{
     Kind,
+    commits::is_being_ended,
     follow::Unfinished,
     follow_groups::keep_first,
     link::{Link, check},
@@ -32,34 +33,39 @@ const PROBE_VERSION: i16 = 0;
 
 /// The producer of each id here, before the source was asked.
 type Producers = BTreeMap<Arc<str>, Producer>;
+/// The transactions here that the source takes part in, before the source was asked.
+type Open = BTreeMap<Arc<str>, Transaction>;
 
 impl Link {
-    /// From Draining on this succeeds only when every transaction that was passed on has ended on both sides. In Holding it
-    /// takes over all ids of the source.
+    /// From Draining on this succeeds only when no transaction that was passed on is between its decision and its markers.
+    /// In Holding it takes over all ids of the source.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
         // Before the look at the ids: a request that is no longer counted has left its trace there.
         let is_under_way = self.transactions_under_way.load(Ordering::SeqCst) > 0;
-        let (image, mut here, mut open) = (self.image(), Producers::new(), None);
+        let (image, mut here, mut open) = (self.image(), Producers::new(), Open::new());
         self.relay.coordinators.transactions.act_on_each(&mut |coordinator, _, _| {
             for (id, transaction) in
                 coordinator.list().filter(|(id, _)| self.owns(&image, Kind::Transaction, id))
             {
                 if self.concerns_source(&image, &transaction.partitions) {
-                    open = Some(id.clone());
+                    open.insert(id.clone(), transaction.clone());
                 } else {
                     here.insert(id.clone(), transaction.producer);
                 }
             }
         });
-        match open {
+        match open.iter().find(|(_, transaction)| is_being_ended(transaction)) {
             _ if stage == Stage::Following => {}
-            Some(id) => return Err(Unfinished::because(format!("the transaction of {id} is open"))),
+            Some((id, _)) => {
+                return Err(Unfinished::because(format!("the transaction of {id} is being ended")));
+            }
             None if is_under_way => {
                 return Err(Unfinished::because("the source has not answered a producer yet"));
             }
             None => {}
         }
-        if here.is_empty() && (stage != Stage::Holding || self.mirror.plan().transactional_ids.0.is_empty()) {
+        let takes_over = stage == Stage::Holding && !self.mirror.plan().transactional_ids.0.is_empty();
+        if here.is_empty() && open.is_empty() && !takes_over {
             return Ok(());
         }
         let source = self.mirror.source().await?;
@@ -78,9 +84,16 @@ impl Link {
             };
             let mut ids: Vec<_> =
                 listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
-            ids.retain(|id| here.contains_key(id.as_str()) || (stage == Stage::Holding && is_new_here(id)));
+            // In Holding the partitions' leaders check open transactions, because no marker is stored any more.
+            ids.retain(|id| match open.contains_key(id.as_str()) {
+                true => stage != Stage::Holding,
+                false => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
+            });
             for ids in ids.chunks(IDS_AT_A_TIME) {
-                keep_first(&mut outcome, self.compare_producers(broker, ids.to_vec(), &here, stage).await);
+                keep_first(
+                    &mut outcome,
+                    self.compare_producers(broker, ids.to_vec(), &here, &open, stage).await,
+                );
             }
         }
         outcome
@@ -91,6 +104,7 @@ impl Link {
         broker: i32,
         ids: Vec<TransactionalId>,
         here: &Producers,
+        open: &Open,
         stage: Stage,
     ) -> Result<(), Unfinished> {
         let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
@@ -104,6 +118,10 @@ impl Link {
             let known = here.get(id).copied();
             let producer = Producer { id: there.producer_id.0, epoch: there.producer_epoch };
             let state = State::ALL.into_iter().find(|state| *there.transaction_state == *state.name());
+            if let Some(transaction) = open.get(id) {
+                keep_first(&mut outcome, self.follow_outcome(id, transaction, producer, state).await);
+                continue;
+            }
             // Its markers would reach the source's partitions after their ends were asked for.
             if known == Some(producer) && state.is_some_and(State::is_ending) {
                 outcome = Err(Unfinished::because(format!("the source is ending the transaction of {id}")));
@@ -172,9 +190,9 @@ impl Link {
                 self.owns(&image, Kind::Transaction, id)
                     && self.concerns_source(&image, &transaction.partitions)
             });
-            for id in open.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            for (id, is_in_doubt) in open.map(|(id, one)| (id.clone(), one.is_in_doubt)).collect::<Vec<_>>() {
                 outcome = Err(Unfinished::because(format!("the transaction of {id} is open")));
-                if aborts {
+                if aborts && !is_in_doubt {
                     here.abort(&id, now_ms, effects);
                 }
             }

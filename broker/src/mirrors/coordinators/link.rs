@@ -1,7 +1,7 @@
 //! The way to the coordinators of one mirror's source.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::{Arc, atomic::AtomicUsize},
     time::Duration,
 };
@@ -54,6 +54,8 @@ pub struct Link {
     pub unlisted: Mutex<BTreeMap<String, u8>>,
     /// Requests of transactions that the source may have, and this cluster's log has not yet.
     pub transactions_under_way: AtomicUsize,
+    /// Transactional ids whose transaction a task is ending.
+    pub ending: Mutex<HashSet<String>>,
     coordinators: Mutex<HashMap<(Kind, String), i32>>,
     idle: Mutex<HashMap<i32, Vec<Connection>>>,
     troubles: Mutex<BTreeMap<&'static str, (Instant, String)>>,
@@ -90,13 +92,14 @@ pub fn check(code: i16, what: &str) -> Result<(), Error> {
 
 impl Link {
     pub fn new(relay: Arc<Relay>, mirror: Arc<Mirror>) -> Arc<Link> {
-        let (listed, transactions_under_way, coordinators, idle, troubles) = Default::default();
+        let (listed, transactions_under_way, ending, coordinators, idle, troubles) = Default::default();
         let link = Arc::new(Link {
             relay,
             mirror,
             listed,
             unlisted: Mutex::default(),
             transactions_under_way,
+            ending,
             coordinators,
             idle,
             troubles,

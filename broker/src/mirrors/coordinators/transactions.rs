@@ -32,12 +32,12 @@ const RESUMING_INIT: i16 = 3;
 /// The last version of AddPartitionsToTxn that is for clients.
 const CLIENT_ADD: i16 = 3;
 /// The last version of EndTxn that leaves the epoch as it is.
-const PLAIN_END: i16 = 4;
+pub const PLAIN_END: i16 = 4;
 /// A transaction does not time out here for so long after the source was asked to end it.
 const END_GRACE_MS: i64 = 30_000;
 
 /// A change of a transactional id here, which answers by its token.
-type Change<'a> = Box<
+pub type Change<'a> = Box<
     dyn FnOnce(
             &mut TransactionCoordinator,
             oneshot::Sender<Response>,
@@ -65,14 +65,32 @@ impl Drop for UnderWay {
 }
 
 impl Relay {
+    /// Admits a request that may end a transaction at the source. It waits during a cutover round, so that each transaction is
+    /// either complete or open in all its partitions when the round is decided.
+    async fn admit_ending(&self, id: &str) -> Result<UnderWay, NotPassed> {
+        let deadline = Instant::now() + MAX_HOLD;
+        loop {
+            let link = self.route(Kind::Transaction, id).await?;
+            let (counted, stage) = (UnderWay::new(&link), link.stage());
+            if stage == Stage::Following {
+                return Ok(counted);
+            }
+            drop(counted);
+            let left = deadline.saturating_duration_since(Instant::now());
+            self.node.wait_for(left, |_| (link.stage() != stage).then_some(())).await.ok_or(UNAVAILABLE)?;
+        }
+    }
+
     /// InitProducerId with a transactional id.
     ///
     /// # Errors
     /// See [`NotPassed`], here and below.
     pub async fn init(&self, version: i16, asked: &Init) -> Result<Producer, NotPassed> {
-        let link = self.route(Kind::Transaction, &asked.id).await?;
-        let _counted = UnderWay::new(&link);
+        let counted = self.admit_ending(&asked.id).await?;
+        let link = &counted.0;
         let timeout_ms = asked.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
+        // The new epoch would erase the outcome of a commit that is in doubt.
+        link.resolve_commit(&link.lock_ending(&asked.id)?).await?;
         let mut call = link.call(Kind::Transaction, &asked.id).await?;
         let mut request = InitProducerIdRequest::default()
             .with_transactional_id(Some(text(&asked.id).into()))
@@ -109,10 +127,9 @@ impl Relay {
                 return Err(NotPassed::Here);
             }
             let here = link.look_at_rest(id).await?;
-            let is_open = here.as_ref().is_some_and(|here| link.is_open_at_source(here, asked.producer));
             let counted = UnderWay::new(&link);
             let stage = link.stage();
-            if stage == Stage::Following || (stage == Stage::Draining && is_open) {
+            if matches!(stage, Stage::Following | Stage::Draining) {
                 break (link, here, counted);
             }
             drop(counted);
@@ -178,8 +195,7 @@ impl Relay {
         if matches!(self.stage_of(Kind::Transaction, &asked.id), None | Some((Stage::Returning, _))) {
             return Err(NotPassed::Here);
         }
-        let link = self.route(Kind::Transaction, &asked.id).await?;
-        let (counted, asked) = (UnderWay::new(&link), asked.clone());
+        let (counted, asked) = (self.admit_ending(&asked.id).await?, asked.clone());
         // What the source has decided is written here, even if the client goes away.
         tokio::spawn(async move { counted.0.end(version, asked).await }).await.unwrap_or(Err(UNAVAILABLE))
     }
@@ -271,6 +287,8 @@ impl Link {
 
     async fn end(&self, version: i16, mut asked: End) -> Result<Option<Producer>, NotPassed> {
         let id = asked.id.clone();
+        let ending = self.lock_ending(&id)?;
+        self.resolve_commit(&ending).await?;
         let here = self.look_at_rest(&id).await?.filter(|here| here.producer.id == asked.producer.id);
         let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, asked.producer));
         // A transaction of this cluster's own topics, a repeated request, or a fenced producer.
@@ -281,6 +299,9 @@ impl Link {
         };
         if !is_open && here.is_some_and(is_answered_here) {
             return Err(NotPassed::Here);
+        }
+        if is_open && asked.is_commit {
+            return self.commit(&ending, &asked).await;
         }
         let transactions = &self.relay.coordinators.transactions;
         let is_still_open = transactions
@@ -321,7 +342,7 @@ impl Link {
     }
 
     /// A transactional id here, once its last change is through.
-    async fn look_at_rest(&self, id: &str) -> Result<Option<Transaction>, Error> {
+    pub async fn look_at_rest(&self, id: &str) -> Result<Option<Transaction>, Error> {
         let rest = self.change(
             id,
             Box::new(|here, token, now_ms, effects| here.wait_for_rest(id, token, now_ms, effects)),
@@ -347,7 +368,7 @@ impl Link {
         }
     }
 
-    fn change<'a>(&'a self, id: &'a str, change: Change<'a>) -> BoxFuture<'a, Response> {
+    pub fn change<'a>(&'a self, id: &'a str, change: Change<'a>) -> BoxFuture<'a, Response> {
         Box::pin(async move { self.relay.coordinators.transactions.ask(id, change).await? })
     }
 

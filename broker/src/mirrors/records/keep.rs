@@ -276,8 +276,8 @@ fn note_undecided(replica: &Partition, status: &mut Status, now: i64) {
 fn readiness(slot: &Slot, status: &Status, plan: &MirrorPlan, now: i64) -> Readiness {
     let asked = status.asked_end.filter(|(round, _)| plan.phase == Phase::Holding && *round == plan.round);
     let Some(((_, asked), fetched)) = asked.zip(status.lag.source_end()) else { return Readiness::Waits };
-    let reader = slot.replica.reader();
-    let stable = reader.last_stable_offset(slot.replica.high_watermark());
+    let checked = status.checked_end.filter(|(round, _)| *round == plan.round);
+    let stable = checked.map_or(-1, |(_, end)| end.min(slot.replica.high_watermark()));
     let of_others = status.of_others.map(|(end, at)| (end, now - at));
-    Ends { asked, fetched, log: reader.log_end_offset(), stable, of_others }.readiness()
+    Ends { asked, fetched, log: slot.replica.reader().log_end_offset(), stable, of_others }.readiness()
 }

@@ -15,8 +15,10 @@ use kafka_protocol::{
     messages::{FetchRequest, FetchResponse, fetch_response::PartitionData},
 };
 use milena_admin::{Cluster, Connection, Pending};
+use milena_crds::mirror::Phase;
 use milena_mirror::records::{Answer, Cursor, Fault, Fingerprint, OwnLog as _, Step, Taken, rewrite};
-use milena_replicas::clock::now_ms;
+use milena_records::Batches;
+use milena_replicas::{Partition, clock::now_ms};
 use prometheus_client::metrics::counter::Counter;
 use tokio::{
     sync::mpsc,
@@ -308,6 +310,19 @@ impl Fetcher {
         if status.ticket != *ticket {
             return false;
         }
+        // Other partitions of the transaction may be ready without its marker, and this cluster could then decide otherwise
+        // (rule 15). The plan is read under the status lock: a marker that passes counts in the source's end before the
+        // partition can be reported ready.
+        if let Some((records, _)) = &taken
+            && let plan = self.mirror.plan()
+            && plan.phase == Phase::Holding
+            && !plan.without_source
+            && ends_open_transaction(records, &slot.replica)
+        {
+            drop(status);
+            self.fail(key, Fault::EndedDuringCutover);
+            return false;
+        }
         let (heard, position) =
             (status.heard(), if cursor.follows() { cursor.next_offset() } else { log.end() });
         let age = taken
@@ -379,6 +394,16 @@ impl Fetcher {
             }
         }
     }
+}
+
+/// Returns whether fetched batches contain the marker of a transaction that is open in the log.
+fn ends_open_transaction(records: &[u8], replica: &Partition) -> bool {
+    let mut markers = Batches::new(records).flatten().filter(|batch| batch.header.is_control());
+    markers.any(|marker| {
+        let producers = replica.active_producers().unwrap_or_default();
+        let mut open = producers.iter().filter(|one| one.current_txn_first_offset.is_some());
+        open.any(|one| one.producer_id == marker.header.producer_id)
+    })
 }
 
 /// Goes on within the source's `start..end`, if that is right.

@@ -17,11 +17,11 @@ const STOPPED_RETRY_MS: i64 = 30_000;
 const RETRY_MS: (i64, i64) = (50, 2_000);
 
 /// The partition, and what is known of it.
-pub(super) struct Slot {
+pub(in crate::mirrors) struct Slot {
     pub replica: Arc<Partition>,
     /// The leader epoch in which it was made.
     leader_epoch: i32,
-    pub status: Mutex<Status>,
+    pub(super) status: Mutex<Status>,
 }
 
 /// Where a partition is at the source.
@@ -66,6 +66,8 @@ pub(super) struct Status {
     pub of_others: Option<(i64, i64)>,
     /// A round of the cut, and the source's end once nothing was passed on in it any more.
     pub asked_end: Option<(i64, i64)>,
+    /// A cutover round, and the log end at which all open transactions were found safe to carry in that round.
+    pub checked_end: Option<(i64, i64)>,
 }
 
 impl Slot {
@@ -89,6 +91,7 @@ impl Slot {
             passed_on: Vec::new(),
             of_others: None,
             asked_end: None,
+            checked_end: None,
         };
         Slot { leader_epoch: replica.state().leader_epoch, replica, status: Mutex::new(status) }
     }
@@ -104,6 +107,11 @@ impl Slot {
     /// Whether no other broker has led since it was made.
     pub fn is_current(&self) -> bool {
         self.replica.committed_end(self.leader_epoch).is_some()
+    }
+
+    /// Records that the transactions that are open in the log up to `end` can be carried across the cutover.
+    pub fn note_transactions_checked(&self, round: i64, end: i64) {
+        self.status.lock().checked_end = Some((round, end));
     }
 
     /// Nothing is fetched for it any more.
@@ -132,7 +140,7 @@ impl Slot {
     }
 
     /// The log is known to be the beginning of the source's.
-    pub fn note_following(&self, status: &mut Status) {
+    pub(super) fn note_following(&self, status: &mut Status) {
         (status.unsure_since, status.fault) = (None, None);
         if status.loss.take().is_some() {
             info!(partition = %self.replica.name(), "the source has the same records again, and is followed");

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
     ProduceRequest, ProduceResponse,
     produce_request::{PartitionProduceData, TopicProduceData},
 };
-use milena_admin::{Cluster, Error, Result};
+use milena_admin::{Cluster, Connection, Error, Result};
 use milena_mirror::topics::Listing;
 use parking_lot::Mutex;
 use tokio::{
@@ -46,18 +46,28 @@ pub struct Link {
     listing: tokio::sync::Mutex<Option<(Instant, Arc<Listing>)>>,
     /// By topic: whether the source mirrors it from this cluster, and when that was asked.
     circles: Mutex<HashMap<String, Circle>>,
-    /// By the source's broker. Its task ends when the queue is dropped.
-    queues: Mutex<HashMap<i32, mpsc::UnboundedSender<Job>>>,
+    /// By the source's broker and the kind of job. Its task ends when the queue is dropped.
+    queues: Mutex<HashMap<(i32, Delivery), mpsc::UnboundedSender<Job>>>,
 }
 
 type Circle = (Instant, Arc<OnceCell<bool>>);
+
+/// How the batches of a job are kept in order.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Delivery {
+    /// By their sequence numbers. The source acknowledges each batch.
+    Sequenced,
+    /// By the connection. All batches but the last use `acks=0`, and a broker that rejects such a batch closes the connection
+    /// without reading the next request.
+    Chained,
+}
 
 /// Batches of one partition, in order.
 struct Job {
     topic: String,
     index: i32,
     batches: Vec<Bytes>,
-    /// The offset of each.
+    /// The offset of each acknowledged batch.
     answer: oneshot::Sender<Vec<Result<i64>>>,
 }
 
@@ -101,14 +111,24 @@ impl Link {
 
     /// Produces batches in order, and answers the offset of each.
     pub async fn produce(&self, place: Place<'_>, batches: Vec<Bytes>) -> Vec<Result<i64>> {
+        self.submit(place, batches, Delivery::Sequenced).await
+    }
+
+    /// Produces batches of several producers in one round trip, and returns the offset of the last one. After an error the
+    /// source has a prefix of the batches.
+    pub async fn produce_chain(&self, place: Place<'_>, batches: Vec<Bytes>) -> Result<i64> {
+        self.submit(place, batches, Delivery::Chained).await.pop().unwrap_or_else(|| Err(unanswered()))
+    }
+
+    async fn submit(&self, place: Place<'_>, batches: Vec<Bytes>, delivery: Delivery) -> Vec<Result<i64>> {
         let (answer, answered) = oneshot::channel();
         let job = Job { topic: place.topic.to_owned(), index: place.index, batches, answer };
         let start = || {
             let (queue, jobs) = mpsc::unbounded_channel();
-            tokio::spawn(send_jobs(self.mirror.clone(), place.leader, jobs));
+            tokio::spawn(send_jobs(self.mirror.clone(), place.leader, delivery, jobs));
             queue
         };
-        let _ = self.queues.lock().entry(place.leader).or_insert_with(start).send(job);
+        let _ = self.queues.lock().entry((place.leader, delivery)).or_insert_with(start).send(job);
         answered.await.unwrap_or_else(|_| vec![Err(unanswered())])
     }
 }
@@ -141,7 +161,13 @@ pub fn offset_in(response: &ProduceResponse, topic: &str, index: i32) -> Result<
         .map(|()| answer.base_offset)
 }
 
-async fn send_jobs(mirror: Arc<Mirror>, broker: i32, mut queue: mpsc::UnboundedReceiver<Job>) {
+async fn send_jobs(
+    mirror: Arc<Mirror>,
+    broker: i32,
+    delivery: Delivery,
+    mut queue: mpsc::UnboundedReceiver<Job>,
+) {
+    let mut chain_connection = None;
     while let Some(first) = queue.recv().await {
         let size = |job: &Job| job.batches.iter().map(Bytes::len).sum::<usize>();
         let (mut bytes, mut jobs) = (size(&first), vec![first]);
@@ -153,7 +179,10 @@ async fn send_jobs(mirror: Arc<Mirror>, broker: i32, mut queue: mpsc::UnboundedR
         }
         // A writer that has ended may have a successor in this round.
         jobs.retain(|job| !job.answer.is_closed());
-        let responses = send_round(&mirror, broker, &jobs).await;
+        let responses = match delivery {
+            Delivery::Sequenced => send_round(&mirror, broker, &jobs).await,
+            Delivery::Chained => vec![send_chains(&mirror, broker, &mut chain_connection, &jobs).await],
+        };
         for Job { topic, index, batches, answer } in jobs {
             let offset = |response: &Result<ProduceResponse>| {
                 offset_in(response.as_ref().map_err(Clone::clone)?, &topic, index)
@@ -177,4 +206,31 @@ async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Vec<Result<Pr
     }
     let asked: Vec<_> = requests.iter().map(|request| connection.ask(request, PRODUCE_VERSION)).collect();
     join_all(asked).await
+}
+
+/// Sends the batches of all jobs such that the last request, the only acknowledged one, has the last batch of each job.
+/// Chains have their own connection, because a rejected batch closes it.
+async fn send_chains(
+    mirror: &Mirror,
+    broker: i32,
+    kept: &mut Option<Connection>,
+    jobs: &[Job],
+) -> Result<ProduceResponse> {
+    let connection = match kept.take().filter(|connection| !connection.is_closed()) {
+        Some(connection) => connection,
+        None => mirror.source().await?.apart(broker).await?,
+    };
+    let request = |remaining: usize| {
+        produce_request(
+            jobs.iter()
+                .filter_map(|job| Some((&*job.topic, job.index, job.batches.iter().nth_back(remaining)?))),
+        )
+    };
+    let longest = jobs.iter().map(|job| job.batches.len()).max().unwrap_or(0);
+    for remaining in (1..longest).rev() {
+        connection.send_one_way(&request(remaining).with_acks(0), PRODUCE_VERSION).await?;
+    }
+    let response = connection.ask(&request(0), PRODUCE_VERSION).await?;
+    *kept = Some(connection);
+    Ok(response)
 }

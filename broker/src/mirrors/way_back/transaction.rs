@@ -20,7 +20,7 @@ use crate::mirrors::topics::{
 };
 
 /// The last version of these requests in which an epoch lasts for many transactions, and one key is asked for.
-const CLASSIC_VERSION: i16 = 3;
+pub const CLASSIC_VERSION: i16 = 3;
 const TRANSACTION_KEY: i8 = 1;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 /// While the coordinator is still ending the transaction before, it is asked so often, with this pause.
@@ -35,7 +35,7 @@ pub struct Aborter {
 }
 
 /// Whether a request is to be sent again, after a pause.
-async fn is_busy(code: i16, attempts: &mut usize) -> bool {
+pub async fn is_busy(code: i16, attempts: &mut usize) -> bool {
     *attempts += 1;
     let is_busy = code == ResponseError::ConcurrentTransactions.code() && *attempts < BUSY_ATTEMPTS;
     if is_busy {
@@ -44,15 +44,20 @@ async fn is_busy(code: i16, attempts: &mut usize) -> bool {
     is_busy
 }
 
+/// Returns the source's broker that coordinates a transactional id.
+pub async fn find_coordinator(source: &Cluster, id: &str) -> Result<i32> {
+    let request = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(TRANSACTION_KEY);
+    let found = source.ask_any(&request, CLASSIC_VERSION).await?;
+    check(found.error_code, None, &format!("transactional id {id}")).map(|()| found.node_id.0)
+}
+
 impl Aborter {
     /// Fences the partition's former leaders. What one of them left open is aborted, which moves the source's end.
     pub async fn begin(source: &Cluster, mirror: &str, place: Place<'_>) -> Result<Aborter> {
         let name = format!("milena-mirror.{mirror}.{}.{}", place.topic, place.index);
         let what = format!("transactional id {name}");
-        let request = FindCoordinatorRequest::default().with_key(text(&name)).with_key_type(TRANSACTION_KEY);
-        let found = source.ask_any(&request, CLASSIC_VERSION).await?;
-        check(found.error_code, None, &what)?;
-        let (id, coordinator, mut attempts) = (TransactionalId(text(&name)), found.node_id.0, 0);
+        let coordinator = find_coordinator(source, &name).await?;
+        let (id, mut attempts) = (TransactionalId(text(&name)), 0);
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(id.clone()))
             .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS);

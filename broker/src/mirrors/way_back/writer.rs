@@ -12,7 +12,10 @@ use kafka_protocol::ResponseError;
 use milena_admin::{Cluster, Error};
 use milena_control::cluster::Topic;
 use milena_crds::mirror::Phase;
-use milena_mirror::way_back::{Likeness, Outgoing, Piece, SourceLog, Step};
+use milena_mirror::way_back::{
+    Likeness, Outgoing, Piece, SourceLog, Step, compare_records, first_conflicting_marker, is_commit_marker,
+};
+use milena_records::Batches;
 use milena_replicas::{Partition, Waiter};
 use parking_lot::Mutex;
 use tokio::{
@@ -22,6 +25,7 @@ use tokio::{
 use tracing::debug;
 
 use super::{
+    carried::{Reserved, first_open_offset},
     link::{Link, SHARED_FOR},
     transaction::Aborter,
 };
@@ -29,6 +33,8 @@ use crate::mirrors::topics::logs::{Log, Place};
 
 /// Of our log for one step, unless its first batch is larger.
 const STEP_BYTES: usize = 128 << 10;
+/// Number of offsets before the source's end that are compared with our log.
+const COMPARED_OFFSETS: i64 = 16;
 /// An idle partition's end at the source is asked for this often: another client may write there.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// After a failure, doubling.
@@ -55,9 +61,11 @@ pub struct Standing {
 }
 
 /// Why a writer stops.
-enum Stop {
+pub enum Stop {
     /// It may go better a moment later, as after an election there.
     Failed(Error),
+    /// The writer waits for this. It is reported if it lasts.
+    Waits(String),
     /// It is told at once, and looked at again now and then.
     Unkept(String),
     /// Our records lie at other offsets there.
@@ -127,6 +135,7 @@ impl Writer {
                     debug!(partition = self.replica.name(), %error, "the way back pauses");
                     (pause == LONGEST_PAUSE).then(|| error.to_string())
                 }
+                Stop::Waits(why) => (pause == LONGEST_PAUSE).then_some(why),
                 Stop::Unkept(why) => Some(why),
                 Stop::Misplaced { wanted, got } => {
                     debug!(
@@ -160,6 +169,7 @@ impl Writer {
         }
         let mut session = Session { source: &source, place, known: SourceLog::default(), aborter: None };
         self.look(&mut session).await?;
+        self.end_open_transactions(&mut session).await?;
         let (waiter, mut plans) = (Arc::<Waiter>::default(), mirror.plan_changes());
         loop {
             self.replica.wake_on_advance(&waiter);
@@ -195,16 +205,83 @@ impl Writer {
         }
     }
 
+    /// Ends the transactions that are open in the partition at the source. Their markers would otherwise take offsets that
+    /// our records need.
+    async fn end_open_transactions(&self, session: &mut Session<'_>) -> Result<(), Stop> {
+        let (source, place) = (session.source, session.place);
+        let mut reserved = Reserved::around(&self.replica, session.known.end()).await?;
+        if let Some(reserved) = &mut reserved {
+            reserved.end_at_source(&self.replica, source, place).await?;
+        }
+        if first_open_offset(source, place).await?.is_some() {
+            // A former leader may have left its own transaction open.
+            session.aborter = Some(Aborter::begin(source, &self.link.mirror.name, place).await?);
+            if let Some(offset) = first_open_offset(source, place).await? {
+                return Err(Stop::Waits(format!(
+                    "the transaction that begins at offset {offset} is still open at the source. Writing resumes when it \
+                     ends or times out there"
+                )));
+            }
+        }
+        self.look(session).await?;
+        match &reserved {
+            Some(reserved) => reserved.check_outcomes(Log::There(source, place)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the source's last batches match our log. If the source has abort markers beyond the end of our log, our log
+    /// skips their offsets.
+    async fn compare_tail(&self, source: Log<'_>, end: i64) -> Result<(), Stop> {
+        let reader = self.replica.reader();
+        let (from, own_end) = ((end - COMPARED_OFFSETS).max(0), reader.log_end_offset());
+        if own_end < from {
+            return Err(Stop::Unkept(not_ours(end)));
+        }
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        Log::Own(&self.replica)
+            .read(from..end.min(own_end), &mut |batch| ours.extend_from_slice(batch))
+            .await?;
+        source.read(from..end, &mut |batch| theirs.extend_from_slice(batch)).await?;
+        let open = self.replica.active_producers().map_err(|error| Stop::Waits(error.to_string()))?;
+        let is_open =
+            |id| open.iter().any(|one| one.producer_id == id && one.current_txn_first_offset.is_some());
+        let late_aborts = Batches::new(&theirs).flatten().filter(|batch| {
+            batch.header.base_offset >= own_end
+                && is_commit_marker(batch) == Some(false)
+                && !is_open(batch.header.producer_id)
+        });
+        if late_aborts.count() < (own_end..end).count()
+            || compare_records(&ours, &theirs) == Likeness::Different
+        {
+            return Err(Stop::Unkept(not_ours(end)));
+        }
+        let aborted =
+            block_in_place(|| reader.aborted(from, end)).map_err(|error| Stop::Unkept(error.to_string()))?;
+        let aborted: Vec<_> =
+            aborted.iter().map(|it| (it.producer_id, it.first_offset..it.last_offset)).collect();
+        if let Some(offset) =
+            first_conflicting_marker(Piece { batches: &ours, aborted: &aborted, end }, &theirs)
+        {
+            return Err(Stop::Unkept(not_ours(offset + 1)));
+        }
+        for offset in own_end..end {
+            let skipped = self.replica.skip_offset(self.epoch, offset);
+            skipped
+                .map_err(|error| Stop::Waits(format!("offset {offset} cannot be skipped here: {error}")))?;
+        }
+        Ok(())
+    }
+
     /// Asks where the source's log ends. What we have not written there ourselves has to be ours.
     async fn look(&self, session: &mut Session<'_>) -> Result<(), Stop> {
-        let (theirs, reader) = (Log::There(session.source, session.place), self.replica.reader());
+        let theirs = Log::There(session.source, session.place);
         let end = theirs.end().await?;
         if end != session.known.end() {
-            let is_ours = end <= reader.log_end_offset().min(self.ours_up_to.load(Ordering::Relaxed))
-                && Log::Own(&self.replica).compare_before(theirs, end).await? != Likeness::Different;
-            if !is_ours {
+            if end > self.ours_up_to.load(Ordering::Relaxed) {
                 return Err(Stop::Unkept(not_ours(end)));
             }
+            self.compare_tail(theirs, end).await?;
         }
         self.ours_up_to.store(i64::MAX, Ordering::Relaxed);
         session.known.note_end(end);
@@ -242,6 +319,7 @@ impl Writer {
                 known.note_batches(first, &[]);
             }
             Some(Step::Produce(batches)) => self.produce(session, &batches).await?,
+            Some(Step::Chain(batches)) => self.produce_chain(session, &batches).await?,
             Some(Step::Abort { batches, marker }) => self.abort(session, batches, marker).await?,
         }
         if session.known.end() >= end {
@@ -272,6 +350,21 @@ impl Writer {
                     break;
                 }
                 Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    async fn produce_chain(&self, session: &mut Session<'_>, batches: &[Outgoing]) -> Result<(), Stop> {
+        let Some(wanted) = batches.last().map(Outgoing::offset) else { return Ok(()) };
+        match self.link.produce_chain(session.place, batches.iter().map(Outgoing::to_bytes).collect()).await {
+            Ok(got) if got == wanted => batches.iter().for_each(|batch| session.known.note_written(batch)),
+            Ok(got) => return Err(Stop::Misplaced { wanted, got }),
+            Err(error) => {
+                // The next step sends the first missing batch alone, and so learns why the source rejects it.
+                debug!(partition = self.replica.name(), %error, "the source did not accept all batches of a step");
+                sleep(SHORTEST_PAUSE).await;
+                self.look(session).await?;
             }
         }
         Ok(())
@@ -312,7 +405,7 @@ impl Writer {
     }
 }
 
-fn not_ours(end: i64) -> String {
+pub fn not_ours(end: i64) -> String {
     format!(
         "it has records before offset {end} that are not ours. Delete the topic at the source to have it written anew, or \
          leave it out of spec.topics"

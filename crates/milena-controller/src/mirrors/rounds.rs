@@ -162,7 +162,9 @@ impl Round<'_> {
         let awaited = || {
             let behind = (!is_caught_up(self.scene.lag()))
                 .then_some("the change begins once the mirror has nearly caught up");
-            Some(Obstacle::new("CatchingUp", behind.or_else(|| self.scene.awaited())?))
+            let message = behind.or_else(|| self.scene.awaited())?;
+            let cause = self.scene.troubles(&self.record.plan).find(|trouble| trouble.message == message);
+            Some(Obstacle::new(cause.map_or("CatchingUp", |trouble| trouble.reason.as_str()), message))
         };
         self.unhealthy()
             .or_else(|| self.scene.offline_partition(with_coordinators))

@@ -144,7 +144,7 @@ impl<R> Coordinator<R> {
         if let Some(Slot { times_out_ms: Some(before_ms), .. }) = self.slots.get(id) {
             self.timers.remove(&(*before_ms, id.clone()));
         }
-        let waits = next.state == State::Ongoing && next.timeout_ms != NO_TIMEOUT;
+        let waits = next.state == State::Ongoing && next.timeout_ms != NO_TIMEOUT && !next.is_in_doubt;
         let times_out_ms = waits.then(|| {
             let timeout_ms = i64::from(next.timeout_ms.max(0));
             let passed_ms = self.time_of_day(now_ms).saturating_sub(next.started_ms);

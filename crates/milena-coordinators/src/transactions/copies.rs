@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Error;
 use super::coordinator::{Coordinator, Effects};
-use super::requests::{HOLD_MS, Outcome, Request};
+use super::requests::{End, HOLD_MS, Outcome, Request};
 use super::transaction::{NONE, Producer, State, Transaction};
 
 /// A transactional id without an open transaction, as the source has it.
@@ -85,7 +85,21 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Lets an open transaction time out no sooner than then: the source may be committing it. False if none is open, or it is
+    /// Records that the source is about to be asked to commit. If this broker fails before it hears the outcome, the next
+    /// coordinator repeats the request instead of aborting the partitions that only this cluster has.
+    pub fn begin_commit(&mut self, request: &End, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        let open = self.slots.get(request.id.as_str()).filter(|slot| {
+            !slot.is_changing && slot.now.state == State::Ongoing && slot.now.producer == request.producer
+        });
+        let outcome = open.ok_or(Error::ConcurrentTransactions).map(|slot| {
+            let (generation, updated_ms) = (request.generation, self.time_of_day(now_ms));
+            let next = Transaction { is_in_doubt: true, generation, updated_ms, ..slot.now.clone() };
+            Outcome::Change(next, Ok(request.producer))
+        });
+        self.carry_out(&request.id, outcome, token, now_ms, effects);
+    }
+
+    /// Lets an open transaction time out no sooner than then: the source may be ending it. False if none is open, or it is
     /// being changed.
     pub fn postpone_timeout(&mut self, id: &str, until_ms: i64) -> bool {
         let Some(slot) = self.slots.get_mut(id) else { return false };

@@ -1,7 +1,7 @@
 //! The records of `__transaction_state`, as Kafka writes them.
 //!
 //! Key: version 0, transactional id. Value: the schema `TransactionLogValue`, versions 0 and 1. Version 1 is written,
-//! which Kafka reads from 3.8 on. Its tagged fields are Kafka's and two more.
+//! which Kafka reads from 3.8 on. Its tagged fields are Kafka's and three more.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,6 +24,8 @@ const GENERATION: u32 = 2;
 /// Milena's own, which Kafka passes over: [`Transaction::marker_epoch`] and [`Transaction::last_epoch`].
 const MARKER_EPOCH: u32 = 0x4d49;
 const LAST_EPOCH: u32 = 0x4d4a;
+/// Present, without a value, if [`Transaction::is_in_doubt`] is set. Earlier releases skip it.
+const IN_DOUBT: u32 = 0x4d4b;
 
 /// Kafka's `transaction.version` from which on each transaction has an epoch.
 const EPOCH_PER_TRANSACTION: i16 = 2;
@@ -62,6 +64,7 @@ fn value(transaction: &Transaction) -> Result<Vec<u8>, EncodeError> {
         (GENERATION, generation),
         (MARKER_EPOCH, marker_epoch),
         (LAST_EPOCH, last_epoch),
+        (IN_DOUBT, transaction.is_in_doubt.then(Vec::new)),
     ];
     let fields: Vec<(u32, Vec<u8>)> =
         fields.into_iter().filter_map(|(tag, field)| Some((tag, field?))).collect();
@@ -126,6 +129,7 @@ pub(super) fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
             }
             MARKER_EPOCH => read.marker_epoch = field.i32()?,
             LAST_EPOCH => read.last_epoch = field.i16()?,
+            IN_DOUBT => read.is_in_doubt = true,
             _ => {}
         }
         Ok(())

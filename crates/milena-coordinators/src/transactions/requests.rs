@@ -136,6 +136,10 @@ impl<R> Coordinator<R> {
             if request.producer.is_some_and(|producer| producer != slot.now.producer) {
                 return Err(Error::ProducerFenced);
             }
+            // Reached only if the mirror's source can no longer be asked. The producer had asked for the commit.
+            if slot.now.is_in_doubt {
+                return Ok(Outcome::Fence(slot.now.ended(true, Generation::First, -1, time_of_day)));
+            }
             return Ok(Outcome::Fence(slot.now.fenced(time_of_day)));
         }
         let next = slot.now.initialized(request.producer, request.new_id, timeout_ms, time_of_day)?;
@@ -271,7 +275,7 @@ impl<R> Coordinator<R> {
         self.slots.get(id).ok_or(Error::InvalidProducerIdMapping)
     }
 
-    fn carry_out(
+    pub(super) fn carry_out(
         &mut self,
         id: &str,
         outcome: Result<Outcome, Error>,

@@ -108,6 +108,8 @@ pub struct Transaction {
     pub generation: Generation,
     /// The least coordinator epoch of its markers: one that is late must not end a later transaction.
     pub marker_epoch: i32,
+    /// Whether a mirror's source may have committed this ongoing transaction. It is not aborted until the outcome is known.
+    pub is_in_doubt: bool,
 }
 
 impl Transaction {
@@ -125,6 +127,7 @@ impl Transaction {
             updated_ms: -1,
             generation: Generation::First,
             marker_epoch: -1,
+            is_in_doubt: false,
         }
     }
 
@@ -224,6 +227,7 @@ impl Transaction {
         if self.state != State::Ongoing {
             next.started_ms = now_ms;
         }
+        next.is_in_doubt = false;
         let state = if is_commit { State::PrepareCommit } else { State::PrepareAbort };
         Self { state, previous_id: self.producer.id, updated_ms: now_ms, generation, ..next }
     }

@@ -68,6 +68,8 @@ pub enum Fault {
     Storage(String),
     /// A client writes to it while the cut is prepared.
     WrittenBeforeCut,
+    /// It has ended a transaction during the cutover, without a request from this cluster.
+    EndedDuringCutover,
     /// A client has written to it after the cut.
     WrittenAfterCut {
         /// From this offset on.
@@ -147,6 +149,12 @@ impl Fault {
                 "SourceStillWritten",
                 "a client that is not connected here writes to the source, and the cut would lose its records. Give it the \
                  address of this cluster, or stop it"
+                    .to_owned(),
+            ),
+            Fault::EndedDuringCutover => (
+                "TransactionsAtSource",
+                "the source ended a transaction during the cutover, because it timed out or its producer is connected to the \
+                 source"
                     .to_owned(),
             ),
             Fault::WrittenAfterCut { offset } => (

@@ -91,7 +91,7 @@ pub struct Ends {
     pub fetched: i64,
     /// The log's end.
     pub log: i64,
-    /// Below this the log is committed and no transaction is open.
+    /// Below this the log is committed, and every open transaction can be carried across the cutover.
     pub stable: i64,
     /// Where the last batch ends that did not come through this broker, and how many milliseconds ago it was stored.
     pub of_others: Option<(i64, i64)>,

@@ -139,6 +139,8 @@ impl Source {
 
 enum Request {
     Produce(Outgoing),
+    /// The source drops the rest of the step if it rejects this batch.
+    Chained(Outgoing),
     Begin,
     ProduceAborted(Outgoing),
     Abort(i64),
@@ -169,6 +171,7 @@ impl Leader {
                 self.known.note_batches(from, &from_offset(&source.log.batches, from, usize::MAX));
             }
             Some(Step::Produce(batches)) => self.requests.extend(batches.into_iter().map(Request::Produce)),
+            Some(Step::Chain(batches)) => self.requests.extend(batches.into_iter().map(Request::Chained)),
             Some(Step::Abort { .. }) if self.epoch.is_none() => {
                 source.abort();
                 source.epoch += 1;
@@ -196,7 +199,8 @@ impl Leader {
                 }
                 self.has_looked = false;
             }
-            Request::Produce(batch) => match source.produce(&batch.to_bytes()) {
+            Request::Chained(_) if random.random_bool(0.05) => self.has_looked = false,
+            Request::Produce(batch) | Request::Chained(batch) => match source.produce(&batch.to_bytes()) {
                 Some(offset) => {
                     assert_eq!(offset, batch.offset());
                     self.known.note_written(&batch);
@@ -285,4 +289,38 @@ fn logs_disagree_where_an_offset_holds_something_else() {
     ] {
         assert_eq!(compare_records(&ours, &theirs), likeness);
     }
+}
+
+fn idempotent(offset: i64, id: i64, sequence: i32) -> Bytes {
+    let mut batch = BatchBuilder::new(offset).producer(id, 0, sequence);
+    batch.append(1, None, Some(b"a"), &[]).unwrap();
+    batch.build().unwrap()
+}
+
+#[test]
+fn alternating_producers_share_a_round_trip() {
+    let log: Vec<Bytes> = (0..21).map(|at| idempotent(at.into(), (at % 2).into(), at / 2)).collect();
+    let (mut known, mut sizes) = (SourceLog::default(), Vec::new());
+    let piece = Piece { batches: &log.concat(), aborted: &[], end: 21 };
+    while let Some(Step::Produce(batches) | Step::Chain(batches)) = known.next_step(piece).unwrap() {
+        sizes.push(batches.len());
+        batches.iter().for_each(|batch| known.note_written(batch));
+    }
+    assert_eq!(sizes, [1, 2 * MAX_IN_FLIGHT, 2 * MAX_IN_FLIGHT]);
+}
+
+#[test]
+fn source_marker_may_replace_only_an_aborted_record() {
+    let mut batch = BatchBuilder::new(5).producer(7, 0, 0).transactional();
+    batch.append(1, None, Some(b"a"), &[]).unwrap();
+    let mut commit = BatchBuilder::new(6).producer(7, 0, -1).transactional().control();
+    commit.append(1, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]).unwrap();
+    let batches = [batch.build().unwrap(), commit.build().unwrap()].concat();
+    let conflict = |aborted: &[(i64, Range<i64>)], theirs: Bytes| {
+        first_conflicting_marker(Piece { batches: &batches, aborted, end: 7 }, &theirs)
+    };
+    assert_eq!(conflict(&[], marker(5, 1)), Some(5));
+    assert_eq!(conflict(&[(7, 5..6)], marker(5, 1)), None);
+    assert_eq!(conflict(&[], marker(6, 1)), None);
+    assert_eq!(conflict(&[], marker(6, 7)), Some(6), "the source has aborted what is committed here");
 }

@@ -9,7 +9,7 @@ use milena_admin::{Cluster, Mirror, MirrorOrder, units::duration};
 use crate::{
     Done, Stop,
     args::Leave,
-    output::{Cell, Out, Style, Table},
+    output::{Cell, Out, Style, Table, escape},
 };
 
 pub const EXAMPLES: &str = "\
@@ -105,6 +105,9 @@ async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> Done {
             mirror.conditions.iter().filter(|one| !matches!(one.kind.as_str(), "Ready" | "CaughtUp"))
         {
             out.say(&format!("\n{}: {}: {}", mirror.name, warning.kind, warning.message))?;
+        }
+        if let Some(ready) = mirror.ready().filter(|_| mirror.wanted != mirror.serving) {
+            out.say(&escape::line(&format!("mirror/{} is waiting: {}", mirror.name, ready.message)))?;
         }
     }
     Ok(())

@@ -4,7 +4,7 @@
 //! here at any moment, also under another broker and without the source. A copy has no deadlines; the first request that is
 //! answered here makes an ordinary group of it.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 
@@ -191,6 +191,15 @@ impl<R> Coordinator<R> {
     #[must_use]
     pub fn has_undecided_offsets(&self, group_id: &str) -> bool {
         self.groups.get(group_id).is_some_and(|slot| slot.offsets.has_undecided())
+    }
+
+    /// Returns the partitions whose offsets are being written, or are part of a transaction that has not ended.
+    #[must_use]
+    pub fn undecided_offsets(&self, group_id: &str) -> BTreeSet<(Arc<str>, i32)> {
+        let Some(slot) = self.groups.get(group_id) else { return BTreeSet::new() };
+        let mut places = slot.offsets.keys();
+        places.retain(|(topic, partition)| slot.offsets.is_in_flight(topic, *partition));
+        places
     }
 
     /// Takes over offsets of the source. An empty group goes with its last one. The answer is a [`Response::Copied`], with

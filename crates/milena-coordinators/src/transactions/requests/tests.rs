@@ -211,3 +211,24 @@ fn a_pause_drains_earlier_commits_and_holds_back_later_ones() {
     server.time_out();
     assert!(!server.coordinator.resume_commits(3, &mut effects), "the pause expired");
 }
+
+#[test]
+fn commit_in_doubt_survives_a_reload_a_timeout_and_a_successor() {
+    let (mut server, producer) = Server::with(3);
+    server.add(producer).unwrap().unwrap();
+    let end =
+        End { id: ID.to_owned(), producer, is_commit: true, generation: Generation::First, new_id: NEW_ID };
+    let begun =
+        server.call(|coordinator, now_ms, effects| coordinator.begin_commit(&end, (), now_ms, effects));
+    assert_eq!(begun, Some(Ok(producer)));
+    server.coordinator = load(&server.log);
+    server.time_out();
+    let known = server.coordinator.describe(ID).unwrap();
+    assert_eq!((known.state, known.is_in_doubt), (State::Ongoing, true));
+
+    let init = Init { id: ID.to_owned(), timeout_ms: Some(TIMEOUT_MS), producer: None, new_id: NEW_ID };
+    server.call(|coordinator, now_ms, effects| coordinator.init(init, (), now_ms, effects));
+    assert!(server.coordinator.markers().next().unwrap().marker.is_commit);
+    assert_eq!(server.tell_partitions(), Some(Ok(next(producer))));
+    assert!(!server.coordinator.describe(ID).unwrap().is_in_doubt);
+}

@@ -1,0 +1,82 @@
+//! Appends the markers that reserve offsets for a mirror's source. See [`Placeholder`].
+
+use bytes::Bytes;
+use milena_coordinators::{
+    Guard, LogRecord,
+    transactions::{Marker, Placeholder, PlaceholderKind, Producer},
+};
+use milena_records::{Batch, BatchBuilder, Header, RecordsError};
+use milena_replication::Replica;
+use milena_storage::{Log, Origin};
+use tracing::warn;
+
+use super::{Partition, PartitionError, exchanges::FollowerSlot};
+use crate::{clock, stalls::watched};
+
+impl Partition {
+    /// Records the transactions that are open at the source, for the next cutover.
+    pub fn plan_placeholders(&self, placeholders: Vec<Placeholder>) {
+        *self.mirroring.placeholders.lock() = placeholders;
+    }
+
+    /// Appends one placeholder for each transaction that is open at the source. The caller has held the log's lock since the
+    /// partition stopped following, so the placeholders get the first offsets after the source's records.
+    pub(super) fn reserve_offsets(&self, replica: &mut Replica, log: &mut Log) {
+        let mut placeholders = std::mem::take(&mut *self.mirroring.placeholders.lock());
+        let Some(leader_epoch) = replica.leader().map(|leader| leader.epoch()) else { return };
+        // The plan may be outdated after a cutover without the source. The log decides which transactions have records.
+        let open = log.producers().active().filter(|one| one.current_txn_first_offset.is_some());
+        let with_records: Vec<Placeholder> = open
+            .map(|one| {
+                let producer = Producer { id: one.producer_id, epoch: one.producer_epoch };
+                let planned = placeholders.iter().find(|planned| planned.producer.id == producer.id);
+                let id = planned.and_then(|planned| planned.id.clone());
+                Placeholder { id, producer, kind: PlaceholderKind::Records }
+            })
+            .collect();
+        placeholders.retain(|planned| {
+            planned.kind != PlaceholderKind::Records
+                && with_records.iter().all(|open| open.producer.id != planned.producer.id)
+        });
+        placeholders.extend(with_records);
+        if placeholders.is_empty() {
+            return;
+        }
+        let appended = placeholders.iter().try_for_each(|placeholder| {
+            let records_error = |error: RecordsError| PartitionError::records(self.index, &error);
+            let bytes = placeholder_batch(Some(placeholder)).map_err(records_error)?;
+            let batch = Batch::parse(&bytes).map_err(records_error)?;
+            let appended = log.append(&batch, Origin::Coordinator, leader_epoch, clock::now_ms());
+            appended.map(drop).map_err(|error| self.storage_error(&error))
+        });
+        if let Err(error) = appended {
+            warn!(partition = %self.name(), %error, "cannot reserve offsets for open transactions; failback may be refused");
+        }
+        let moved = self.note_ends(replica, &self.reader());
+        self.publish(replica, moved);
+        self.exchanges.each(FollowerSlot::urgent);
+    }
+
+    /// Fills offset `end` with a placeholder, because the source has a marker there.
+    ///
+    /// # Errors
+    /// This broker does not lead in `leader_epoch`, the log does not end at `end`, or the append fails.
+    pub fn skip_offset(&self, leader_epoch: i32, end: i64) -> Result<(), PartitionError> {
+        let records_error = |error: RecordsError| PartitionError::records(self.index, &error);
+        let bytes = placeholder_batch(None).map_err(records_error)?;
+        let (batch, expected) = (Batch::parse(&bytes).map_err(records_error)?, Some((leader_epoch, end)));
+        let now_ms = clock::now_ms();
+        watched(|| self.write_as_leader(&batch, Origin::Coordinator, Guard::Epoch, true, now_ms, expected))
+            .map(drop)
+    }
+}
+
+fn placeholder_batch(placeholder: Option<&Placeholder>) -> Result<Bytes, RecordsError> {
+    let producer = Placeholder::PRODUCER;
+    let LogRecord { key, value } = Marker { producer, coordinator_epoch: 0, is_commit: false }.record();
+    let encoded = placeholder.map(Placeholder::encode);
+    let header = Header { key: Placeholder::HEADER, value: encoded.as_deref() };
+    let mut batch = BatchBuilder::new(0).producer(producer.id, producer.epoch, -1).transactional().control();
+    batch.append(clock::now_ms(), Some(&key), value.as_deref(), &[header])?;
+    batch.build()
+}

@@ -1,0 +1,291 @@
+"""Transactions of a mirror: open across cutover and failback, and split between mirrored and local topics."""
+
+import contextlib
+import signal
+import struct
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from threading import Event
+
+import pytest
+
+from conftest import Admin
+from harness import wait, wire
+from harness.broker import BINARY
+from harness.mirror import offset
+from harness.transactions import END_TXN, Transaction, one_partition
+from test_mirror_groups import SMALL, mirroring, source  # noqa: F401
+
+pytestmark = pytest.mark.own_broker
+
+BOTH = (0, 1)
+
+
+def committed(server, topic, partition=0):
+    """Returns offset and value of the committed records, once no transaction is open in the partition."""
+
+    def is_stable():
+        end = offset(server, topic, partition)
+        return end is not None and offset(server, topic, partition, committed=True) == end
+
+    wait.until(is_stable, f"the markers of {topic}")
+    return [(record.offset, record.value) for record in Admin(server.bootstrap).read_all(topic, (partition,))]
+
+
+def values(server, topic, partition=0):
+    return [value for _, value in committed(server, topic, partition)]
+
+
+def write(server, topic, value, **producer):
+    with wire.Connection(server.bootstrap) as connection:
+        error, at = connection.produce(topic, 0, wire.batch([value], **producer))
+    assert error == 0, error
+    return at
+
+
+def fail_back(here):
+    here.apply({"milena.dev/cut-without-source": "false"}, serving="Source", keepSourceInStep=True)
+    here.serves("Source")
+
+
+def can_list_transactions(server):
+    return getattr(server, "release", None) != "1.1.0"
+
+
+@contextlib.contextmanager
+def paused(server):
+    server.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.long)])
+def test_open_transactions_continue_after_cutover(source, name, brokers):
+    Admin(source.bootstrap).create(name, partitions=2)
+    with mirroring(source, name, brokers=brokers) as here:
+        here.has(source, name, BOTH)
+        groups = [f"{name}-kept", f"{name}-moved"]
+        first = Transaction(here, f"{name}-0").write(name, b"first", BOTH).send_offset(groups[0], name, 1)
+        assert first.end(True) == 0
+        prepared = Transaction(here, f"{name}-1").write(name, b"prepared", BOTH)
+        current = Transaction(here, f"{name}-2").write(name, b"before", BOTH).send_offset(groups[1], name, 2)
+        aborted = Transaction(here, f"{name}-3").write(name, b"aborted", BOTH).send_offset(groups[0], name, 3)
+        empty = Transaction(here, f"{name}-4").add(name)
+        fenced = Transaction(here, f"{name}-5").write(name, b"fenced", BOTH)
+        here.cut()
+        assert "CutGivenUp" not in here.output()
+        here.restart(kill=True)
+
+        current.write(name, b"after", BOTH)
+        empty.write(name, b"last", BOTH)
+        Transaction(here, fenced.id)
+        # Flink repeats the commit when it recovers from a checkpoint.
+        assert [one.end(True) for one in (prepared, prepared, current, empty)] + [aborted.end(False)] == [0] * 5
+        assert fenced.end(True) != 0
+        for partition in BOTH:
+            assert values(here, name, partition) == [b"first", b"prepared", b"before", b"after", b"last"]
+        wait.until(lambda: [Admin(here.bootstrap).committed(group, name) for group in groups] == [1, 2], "the offsets")
+
+
+@pytest.mark.long
+def test_sinks_with_overlapping_transactions_are_cut_over_and_failed_back(source, name):
+    Admin(source.bootstrap).create(name, partitions=2)
+    stop, done = Event(), {"a": [], "b": []}
+
+    def run_sink(sink):
+        """Commits each transaction only after the next one has records, so that one is always open."""
+        pending = None
+        for checkpoint in count():
+            value, is_last = f"{sink}{checkpoint}".encode(), stop.is_set()
+            opened = None if is_last else Transaction(here, f"{name}-{sink}-{checkpoint % 3}").write(name, value, BOTH)
+            if pending:
+                assert pending[0].end(True) == 0
+                done[sink].append(pending[1])
+            if is_last:
+                return
+            pending = (opened, value)
+
+    def make_progress():
+        before = {sink: len(checkpoints) for sink, checkpoints in done.items()}
+        wait.until(lambda: any(one.done() for one in sinks) or all(len(done[s]) > before[s] + 5 for s in done))
+
+    with mirroring(source, name, brokers=3, keepSourceInStep=True) as here, ThreadPoolExecutor() as pool:
+        here.has(source, name, BOTH)
+        sinks = [pool.submit(run_sink, sink) for sink in done]
+        try:
+            make_progress()
+            here.cut()
+            make_progress()
+        finally:
+            stop.set()
+        for sink in sinks:
+            sink.result()
+        fail_back(here)
+        for partition in BOTH:
+            assert sorted(values(here, name, partition)) == sorted(done["a"] + done["b"])
+            assert committed(source, name, partition) == committed(here, name, partition)
+
+
+@pytest.mark.parametrize("pending", ["records", "offsets"])
+def test_transaction_at_the_source_is_named_and_no_round_begins(source, name, pending):
+    if pending == "offsets" and not can_list_transactions(source):
+        pytest.skip("the source does not reveal pending offsets")
+    Admin(source.bootstrap).create(name)
+    Admin(source.bootstrap).commit(f"{name}-g", name, 0, 0)
+    direct = Transaction(source, f"{name}-direct")
+    if pending == "records":
+        direct.write(name, b"direct")
+    else:
+        direct.send_offset(f"{name}-g", name, 1)
+    named = direct.id if can_list_transactions(source) else f"producer id {direct.producer[0]}"
+    with mirroring(source, name) as here:
+        here.tells("TransactionsAtSource", named)
+        here.is_ready()
+        here.set_serving("Here")
+        here.tells("'type': 'Ready'", "TransactionsAtSource", named)
+        command = ["milena", "-b", here.bootstrap, "mirror"]
+        assert named in subprocess.run(command, executable=BINARY, capture_output=True, text=True, check=True).stdout
+        assert Transaction(here, f"{name}-other").write(name, b"other").end(True) == 0
+        assert here.status()["phase"] == "Following" and "CutGivenUp" not in here.output()
+        assert direct.end(True) == 0
+        here.serves("Here")
+        assert values(here, name) == [b"direct", b"other"][pending == "offsets" :]
+
+
+def test_transaction_that_the_source_has_ended_is_not_carried(source, name):
+    if not can_list_transactions(source):
+        pytest.skip("the transaction stays open here until it times out")
+    Admin(source.bootstrap).create(name, partitions=2)
+    with mirroring(source, name) as here:
+        here.has(source, name, BOTH)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        fenced = Transaction(here, f"{name}-0").write(name, b"fenced", BOTH).write(local, b"fenced")
+        resumed = Transaction(here, f"{name}-1").write(name, b"resumed", BOTH).write(local, b"resumed")
+        Transaction(source, fenced.id)
+        resumed.server = source
+        assert resumed.end(True) == 0
+        here.cut()
+        assert fenced.end(True) != 0
+        assert [values(here, name, 0), values(here, name, 1), values(here, local)] == [[b"resumed"]] * 3
+
+
+@pytest.mark.parametrize("then", ["nothing", "successor", "cutover without the source"])
+def test_commit_reaches_local_topics_after_producer_and_coordinator_die(start_broker, name, then):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(name, b"whole").write(local, b"whole")
+        with paused(source), wire.Connection(here.bootstrap) as connection:
+            connection.send(END_TXN, 0, transaction.head + b"\1")
+            here.tells("CommitsInDoubt", name)
+            here.kill()
+        if then == "cutover without the source":
+            source.kill()
+        here.start()
+        if then == "successor":
+            Transaction(here, name)
+        elif then == "cutover without the source":
+            here.cut(without_source=True)
+        assert (values(here, name), values(here, local)) == ([b"whole"], [b"whole"])
+
+
+def test_failback_ends_carried_transactions_at_the_source(source, name):
+    Admin(source.bootstrap).create(name, partitions=2)
+    with mirroring(source, name, keepSourceInStep=True) as here:
+        here.has(source, name, BOTH)
+        kept = Transaction(here, f"{name}-0").write(name, b"before", BOTH)
+        aborted = Transaction(here, f"{name}-1").write(name, b"aborted", BOTH)
+        empty = Transaction(here, f"{name}-2").add(name)
+        if can_list_transactions(source):
+            Transaction(source, f"{name}-direct").add(name)
+        here.cut()
+        write(here, name, b"plain")
+        kept.write(name, b"after", BOTH)
+        assert (kept.end(True), aborted.end(False)) == (0, 0)
+        here.restart(kill=True)
+        assert empty.write(name, b"last").end(True) == 0
+        fail_back(here)
+        assert values(source, name) == [b"before", b"plain", b"after", b"last"]
+        for partition in BOTH:
+            assert committed(source, name, partition) == committed(here, name, partition)
+
+
+def test_failback_is_refused_if_the_source_aborted_what_is_committed_here(source, name):
+    there = Admin(source.bootstrap)
+    there.create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        carried = Transaction(here, name).write(name, b"committed here")
+        here.cut()
+        Transaction(source, name)
+        assert carried.end(True) == 0
+        here.apply(keepSourceInStep=True, serving="Source")
+        here.tells("SourceNotInStep", f"aborted the transaction of {name}")
+        assert here.status()["serving"] == "Here"
+        there.call("delete_topic", topic=name)
+        here.serves("Source")
+        assert values(source, name) == [b"committed here"]
+
+
+@pytest.mark.parametrize("is_aborted_first", [False, True])
+def test_failback_after_a_cutover_that_left_a_transaction_open_at_the_source(source, name, is_aborted_first):
+    if not is_aborted_first and not can_list_transactions(source):
+        pytest.skip("the transaction stays open at the source until it times out")
+    Admin(source.bootstrap).create(name)
+    direct = Transaction(source, name).write(name, b"open")
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        here.tells("TransactionsAtSource")
+        here.cut(without_source=True)
+        write(here, name, b"here")
+        if is_aborted_first:
+            assert direct.end(False) == 0
+        fail_back(here)
+        assert committed(source, name) == committed(here, name) == [(2, b"here")]
+
+
+def test_failback_skips_the_offset_of_a_late_abort_marker(source, name):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        here.cut()
+        assert Transaction(source, name).add(name).end(False) == 0
+        wait.until(lambda: offset(source, name) == 1, "the marker")
+        fail_back(here)
+        assert write(here, name, b"next") == 1
+
+
+def test_alternating_producers_are_written_back_and_keep_their_sequences(source, name):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+
+        def write_in_turns(numbers):
+            for number in numbers:
+                assert write(here, name, b"%d" % number, producer_id=number % 3, epoch=0, sequence=number // 3) == number
+
+        write_in_turns(range(3))
+        here.cut()
+        write_in_turns(range(3, 100))
+        fail_back(here)
+        # The first three are retries.
+        write_in_turns(range(97, 103))
+        assert committed(source, name) == [(number, b"%d" % number) for number in range(103)]
+
+
+def test_source_reads_nothing_after_rejecting_an_unacknowledged_batch(source, name):
+    """Failback relies on this to send the batches of several producers in one round trip."""
+    Admin(source.bootstrap).create(name)
+    write(source, name, b"first", producer_id=1, epoch=0, sequence=0)
+    with wire.Connection(source.bootstrap) as connection, contextlib.suppress(ConnectionError):
+        for acks, producer_id, sequence in ((0, 1, 5), (-1, 2, 0)):
+            batch = wire.batch([b"never"], producer_id, 0, sequence)
+            head = wire.string(None) + struct.pack(">hi", acks, wait.PATIENCE * 1000) + one_partition(name, 0)
+            connection.send(wire.PRODUCE, 3, head + struct.pack(">i", len(batch)) + batch)
+        assert connection.is_closed()
+    assert write(source, name, b"second") == 1

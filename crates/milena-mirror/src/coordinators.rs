@@ -14,7 +14,7 @@ pub use share_offsets::{ShareComparison, ShareFollower, StartOffsets};
 pub enum Stage {
     /// It is passed on.
     Following,
-    /// It is passed on, unless it may end a transaction.
+    /// It is proxied, unless it may end a transaction.
     Draining,
     /// It waits. Answers of the source that are on their way still count.
     Holding,

@@ -244,7 +244,7 @@ impl Link {
         Ok(answers)
     }
 
-    /// Takes over the source's offsets. Without a `follower` this is the cut: all are taken as they are, and only
+    /// Takes over the source's offsets. Without a `follower` this is the cutover: all are taken as they are, and only
     /// transactions that are carried across the cutover may have offsets pending.
     pub async fn follow_offsets(
         &self,

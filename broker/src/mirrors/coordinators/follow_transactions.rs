@@ -37,7 +37,7 @@ type Producers = BTreeMap<Arc<str>, Producer>;
 type Open = BTreeMap<Arc<str>, Transaction>;
 
 impl Link {
-    /// From Draining on this succeeds only when no transaction that was passed on is between its decision and its markers.
+    /// From Draining on this succeeds only when no transaction that was proxied is between its decision and its markers.
     /// In Holding it takes over all ids of the source.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
         // Before the look at the ids: a request that is no longer counted has left its trace there.

@@ -1,4 +1,4 @@
-//! Transaction markers at the source that the way back did not write.
+//! Transaction markers at the source that failback did not write.
 
 use milena_coordinators::transactions::Placeholder;
 use milena_records::{Batch, Batches};

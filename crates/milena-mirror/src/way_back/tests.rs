@@ -322,5 +322,5 @@ fn source_marker_may_replace_only_an_aborted_record() {
     assert_eq!(conflict(&[], marker(5, 1)), Some(5));
     assert_eq!(conflict(&[(7, 5..6)], marker(5, 1)), None);
     assert_eq!(conflict(&[], marker(6, 1)), None);
-    assert_eq!(conflict(&[], marker(6, 7)), Some(6), "the source has aborted what is committed here");
+    assert_eq!(conflict(&[], marker(6, 7)), Some(6), "the source aborted a committed transaction");
 }

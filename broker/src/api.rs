@@ -18,6 +18,7 @@ use tracing::debug;
 use crate::{
     auth::{Requester, rights::Rights},
     broker::Broker,
+    memory::{MemoryError, Reservation},
     node::Node,
 };
 
@@ -65,6 +66,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod memory;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
@@ -86,6 +88,7 @@ mod streams_group_heartbeat;
 mod sync_group;
 mod table;
 mod throttle;
+mod too_large;
 mod topology_description;
 mod transactions;
 mod txn_offset_commit;
@@ -111,6 +114,9 @@ pub struct Call {
     pub head: RequestHead,
     /// What the client may do.
     rights: Rights,
+    /// Memory of the decoded request and its response. A handler whose entries grow with the cluster's state reserves them as
+    /// it goes, and stops when that fails: its partial response is then replaced with a refusal.
+    memory: Reservation,
 }
 
 /// Why a connection is closed instead of answered: the client could not read any answer.
@@ -125,6 +131,9 @@ pub enum CallError {
     /// The answer could not be written in the version that was asked for: a fault of this broker.
     #[error(transparent)]
     Answer(#[from] EncodeError),
+    /// The request does not fit the memory budget, and its API has no error code for that or the client should retry.
+    #[error(transparent)]
+    Memory(#[from] MemoryError),
     /// No such API, or not in that version.
     #[error("API {key} version {version} is not served here")]
     Unsupported {
@@ -195,7 +204,10 @@ impl Call {
             requester.carries_records.store(true, Ordering::Relaxed);
         }
         let rights = requester.rights(&node.authorizer);
-        Ok(Call { node: node.clone(), requester: requester.clone(), head, rights })
+        // Transaction markers and share state from other brokers must get through, whatever clients do.
+        let is_member = requester.peer.member.get().is_some();
+        let memory = if is_member { Reservation::unlimited() } else { node.request_memory.reservation() };
+        Ok(Call { node: node.clone(), requester: requester.clone(), head, rights, memory })
     }
 
     /// Address and identity of the client.
@@ -293,6 +305,9 @@ const SMALL_ANSWERS: &[(ApiKey, i16)] = &[
     (ApiKey::WriteShareGroupState, 0),
 ];
 
+/// Length in bytes above which a request can have enough entries for a large response, whatever its API.
+const LARGE_REQUEST_BYTES: usize = 16 << 10;
+
 /// Whether a frame is a Produce request, which has appended all that it brings when its answer is first waited for.
 pub fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
@@ -303,7 +318,8 @@ pub fn may_be_large(frame: &[u8]) -> bool {
     let Some([key @ .., _, _]) = frame.first_chunk::<4>() else { return false };
     let Some([_, _, version @ ..]) = frame.first_chunk::<4>() else { return false };
     let (key, version) = (i16::from_be_bytes(*key), i16::from_be_bytes(*version));
-    !SMALL_ANSWERS.iter().any(|(small, from)| *small as i16 == key && version >= *from)
+    (frame.len() > LARGE_REQUEST_BYTES && key != ApiKey::Fetch as i16)
+        || !SMALL_ANSWERS.iter().any(|(small, from)| *small as i16 == key && version >= *from)
 }
 
 /// A client may wait this long at most, whatever it asks for: what waits holds memory.

@@ -12,6 +12,7 @@ use crate::{
     disks::Moves,
     fetch::{CacheLimits, SessionCache},
     login::Logins,
+    memory::{self, ClientState},
     metrics::Metrics,
     mirrors::Mirrors,
     node::Node,
@@ -88,6 +89,15 @@ impl Broker {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         metrics.connections.set(count(self.node.limits.connections.open()));
         metrics.queued_response_bytes.set(count(self.node.limits.responses.bytes()));
+        let requests = &self.node.request_memory;
+        metrics.memory.set_usage(memory::REQUEST_BUDGET, requests.used_bytes(), Some(requests.limit_bytes()));
+        for state in ClientState::ALL {
+            metrics.memory.set_usage(
+                state.name(),
+                state.used_bytes(),
+                memory::process_budgets().state_bytes(),
+            );
+        }
         let (sessions, partitions) = self.fetch_sessions.size();
         metrics.fetch_sessions.set(count(sessions));
         metrics.fetch_session_partitions.set(count(partitions));

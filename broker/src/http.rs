@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use hyper::{
     Method, Request, Response, StatusCode,
     body::{Body as _, Bytes, Incoming},
@@ -16,7 +16,7 @@ use milena_page::Page;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use crate::{page::Served, process::BrokerProcess, traffic::Recorder};
+use crate::{memory::HTTP_RESPONSES, page::Served, process::BrokerProcess, traffic::Recorder};
 
 /// Connections at a time: kubelet, a scraper or two, and browsers, which keep six each. One more takes the place of another: a
 /// probe is answered at once, however many others are open.
@@ -25,6 +25,8 @@ const MAX_CONNECTIONS: usize = 256;
 const MAX_PAGE_REQUESTS: usize = 16;
 /// The same for what brings a body. Whoever sends one slowly holds up nobody who only looks.
 const MAX_PAGE_CHANGES: usize = 4;
+/// Maximum size of a request's headers in bytes, including tokens and the cookies of proxies.
+const MAX_HEAD_BYTES: usize = 64 * 1024;
 
 /// Everything that is served.
 struct Site {
@@ -64,6 +66,7 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
             });
             let http = http1::Builder::new()
                 .timer(TokioTimer::new())
+                .max_buf_size(MAX_HEAD_BYTES)
                 .serve_connection(TokioIo::new(connection), answer);
             tokio::select! {
                 ended = http => if let Err(error) = ended {
@@ -82,7 +85,20 @@ impl Site {
         }
         let turns = if request.body().is_end_stream() { &self.page_requests } else { &self.page_changes };
         let _turn = turns.acquire().await;
-        self.page.answer(request).await
+        let is_static_file = !request.uri().path().starts_with("/api/");
+        let response = self.page.answer(request).await;
+        if is_static_file {
+            return response;
+        }
+        let (head, body) = response.into_parts();
+        let Ok(body) = body.collect().await;
+        match HTTP_RESPONSES.hold(body.to_bytes()) {
+            Ok(body) => Response::from_parts(head, Full::new(body)),
+            Err(error) => text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                serde_json::json!({ "error": error.to_string() }).to_string(),
+            ),
+        }
     }
 }
 

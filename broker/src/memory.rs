@@ -1,9 +1,19 @@
-//! How a broker divides a memory limit, so that all its budgets fit it together. Without a limit the settings alone count.
+//! How a broker divides a memory limit. Its buffers fit the limit together. Requests in progress, parse trees and the state of
+//! clients have ceilings of their own, far above their usual size. Without a limit the settings alone count.
 
-use std::sync::OnceLock;
+mod pool;
+mod state;
+
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use milena_config::BrokerConfig;
 use milena_records::BatchMemory;
+
+pub use pool::{MemoryError, MemoryPool, Reservation};
+pub use state::{ClientState, TransactionMemory};
+
+/// The metric label of [`Budgets::request_pool`].
+pub const REQUEST_BUDGET: &str = "requests";
 
 /// A lower limit is divided as if it were this one.
 pub const SMALLEST_LIMIT: usize = 32 << 20;
@@ -25,7 +35,17 @@ const SMALL_BUDGET: usize = 32;
 const ONE_ANSWER: usize = 128;
 /// What a thread holds of a compressed batch without waiting for others.
 const SMALL_BATCH: usize = 512;
+/// One decoded request with its response, or one parsed schema.
+const ONE_REQUEST: usize = 4;
+/// One YAML document. Validation makes several copies.
+const ONE_DOCUMENT: usize = 8;
+/// One response of the schema registry, the web console or the ZooKeeper listener.
+const ONE_SIDE_RESPONSE: usize = 16;
+/// Each of: producer state, transaction state.
+const CLIENT_STATE: usize = 8;
 
+/// Memory that limits single requests if neither a limit nor the machine's memory is lower.
+const ASSUMED_MEMORY: usize = 4 * (1 << 30);
 /// What a fetch session takes for a partition.
 const SESSION_PARTITION_BYTES: usize = 200;
 /// So much of the limit allows one connection, one thread that serves connections, and one thread that waits for a disk.
@@ -42,6 +62,10 @@ const LARGEST_ANSWER: usize = 8 << 20;
 const LARGEST_BATCH: usize = 128 << 20;
 
 static OF_EACH_BROKER: OnceLock<Budgets> = OnceLock::new();
+static OF_THE_PROCESS: OnceLock<Budgets> = OnceLock::new();
+
+/// HTTP responses of the schema registry and the web console that clients have not read yet.
+pub static HTTP_RESPONSES: LazyLock<Arc<MemoryPool>> = LazyLock::new(|| process_budgets().side_pool());
 
 /// The shares of a memory limit.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,12 +79,20 @@ pub fn respect_limit(given: Option<usize>, brokers: u16) {
     let Some(limit) = given.into_iter().chain(milena_system::memory_limit()).min() else { return };
     milena_system::fit_heaps(limit);
     milena_records::limit_batch_memory(batch_memory(limit.max(SMALLEST_LIMIT)));
+    let process = OF_THE_PROCESS.get_or_init(|| Budgets::within(limit));
+    milena_schemas::limit_memory(process.share(ONE_REQUEST));
+    milena_yaml::limit_memory(process.share(ONE_DOCUMENT));
     OF_EACH_BROKER.get_or_init(|| Budgets::within(limit / usize::from(brokers.max(1))));
 }
 
 /// Those of a broker of this process.
 pub fn budgets() -> Budgets {
     OF_EACH_BROKER.get().copied().unwrap_or_default()
+}
+
+/// Returns the budgets that all brokers of this process share.
+pub fn process_budgets() -> Budgets {
+    OF_THE_PROCESS.get().copied().unwrap_or_default()
 }
 
 fn batch_memory(limit: usize) -> BatchMemory {
@@ -84,6 +116,27 @@ impl Budgets {
 
     fn share(self, divisor: usize) -> usize {
         self.limit.map_or(usize::MAX, |limit| limit / divisor)
+    }
+
+    /// Creates a pool that is bounded even without a limit, because a small request can ask for any amount of memory.
+    fn pool(self, divisor: usize) -> Arc<MemoryPool> {
+        let assumed = || milena_system::available_memory().unwrap_or(usize::MAX).min(ASSUMED_MEMORY);
+        MemoryPool::new(self.limit.unwrap_or_else(assumed) / divisor)
+    }
+
+    /// Creates the pool for decoded Kafka requests and the responses that are being built for them.
+    pub fn request_pool(self) -> Arc<MemoryPool> {
+        self.pool(ONE_REQUEST)
+    }
+
+    /// Creates a pool for the buffers of a listener that does not speak the Kafka protocol.
+    pub fn side_pool(self) -> Arc<MemoryPool> {
+        self.pool(ONE_SIDE_RESPONSE)
+    }
+
+    /// Returns the budget of each kind of [`ClientState`] in bytes, if there is a limit.
+    pub fn state_bytes(self) -> Option<usize> {
+        self.limit.map(|limit| limit / CLIENT_STATE)
     }
 
     /// The settings, each lowered to its share. Clients are still shown what was set.
@@ -144,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_budgets_fit_the_limit_together() {
+    fn all_buffers_fit_the_limit_together() {
         let huge = [
             "queued.max.request.bytes",
             "milena.queued.max.response.bytes",

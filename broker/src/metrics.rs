@@ -1,6 +1,7 @@
 //! What a broker counts, in the Prometheus text format.
 
 mod accounts;
+mod memory;
 mod mirrors;
 mod requests;
 
@@ -23,6 +24,7 @@ use tracing::info;
 use crate::trail::Trail;
 
 pub use accounts::{Accounts, Crossing, Direction, OTHERS};
+pub use memory::MemoryMetrics;
 pub use mirrors::MirrorMetrics;
 pub use requests::{RequestMetrics, RequestStage, RequestTimer};
 
@@ -89,6 +91,8 @@ pub struct Metrics {
     pub connections: Gauge,
     /// Memory of answers that wait for their clients.
     pub queued_response_bytes: Gauge,
+    /// Usage of the memory budgets.
+    pub memory: MemoryMetrics,
     /// Connections that had no place.
     pub refused_connections: Counter,
     /// Connections that ended before they were encrypted.
@@ -280,6 +284,7 @@ impl Metrics {
         registry.register_collector(Box::new(accounts.clone()));
         Metrics {
             mirrors: MirrorMetrics::register(&mut registry),
+            memory: MemoryMetrics::register(&mut registry),
             registry,
             cleaner,
             requests,

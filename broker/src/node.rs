@@ -29,7 +29,7 @@ use crate::{
     advertised::Advertised,
     archive::Storage,
     auth::{quotas::Rates, rights::Authorizer},
-    memory,
+    memory::{self, MemoryPool},
     metrics::Metrics,
     schemas,
     throttle::Throttles,
@@ -46,6 +46,8 @@ pub struct Node {
     pub advertised: Advertised,
     /// Budgets that all connections share.
     pub limits: Limits,
+    /// Memory of decoded requests and of the responses that are being built.
+    pub request_memory: Arc<MemoryPool>,
     /// The clients that are connected.
     pub connected: Arc<ConnectedClients>,
     /// Decides what each user may do.
@@ -101,6 +103,7 @@ impl Node {
             id,
             advertised,
             limits: Limits::new(config.queued_request_bytes, config.queued_response_bytes),
+            request_memory: memory::budgets().request_pool(),
             connected: Arc::default(),
             authorizer: Authorizer::new(trail.clone()),
             rates: Rates::new(metrics.throttled_seconds.clone()),

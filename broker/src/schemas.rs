@@ -21,12 +21,12 @@ use milena_registry::{Error, Method, Registry, Reply, Request};
 use milena_replicas::stalls::{aside, watched};
 use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, MutexGuard},
     time::{Instant, sleep},
 };
 use uuid::Uuid;
 
-use crate::{auth::Requester, node::Node, peers::Peers};
+use crate::{auth::Requester, memory::MemoryError, node::Node, peers::Peers};
 pub use demand::{Freshness, check_records};
 use reader::Reader;
 
@@ -36,6 +36,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A longer body takes so long to parse that other threads see to the network meanwhile.
 const LONG_BODY: usize = 16 * 1024;
+
+/// Held while a request parses or lists schemas, because the memory limit for that applies to the whole process.
+static PARSING: Mutex<()> = Mutex::const_new(());
+
+/// Waits until no other request parses or lists schemas, if this request may do so. The guard is not held across I/O.
+async fn parsing_turn(request: &Request) -> Option<MutexGuard<'static, ()>> {
+    if request.may_use_much_memory() { Some(PARSING.lock().await) } else { None }
+}
 
 /// What every room may see of the registry.
 #[derive(Default)]
@@ -159,7 +167,7 @@ impl Schemas {
     ) -> Result<Reply, Error> {
         let is_long = question.body.len() > LONG_BODY;
         let decide = async |snapshot: &Snapshot| {
-            rights::decide(&self.node, requester, &|rights| {
+            rights::decide(&self.node, requester, request, &|rights| {
                 aside(is_long, || watched(|| milena_registry::answer(&snapshot.registry, request, rights)))
             })
             .await
@@ -181,6 +189,13 @@ impl Schemas {
         if outcome.records.is_empty() {
             return Ok(outcome.reply);
         }
+        // Many requests can wait for their turn to write, each with a schema that it inherited from the latest version.
+        let records = outcome.records.iter().filter_map(|record| record.value.as_ref()).map(String::len);
+        let bytes = outcome.reply.body.len() + records.sum::<usize>();
+        let _memory = self.node.request_memory.reserve(bytes).map_err(|error| match error {
+            MemoryError::Busy { .. } => Error::new(Error::STORE, error),
+            MemoryError::TooLarge { .. } => Error::new(Error::MEMORY_LIMIT, error),
+        })?;
         let reply = Box::pin(self.write(question, request, &snapshot, outcome)).await?;
         if let Some(requester) = requester.filter(|_| reply.status < 300) {
             rights::audit_change(&self.node, requester, request.method, &question.target);

@@ -19,10 +19,18 @@ const STALLED_READER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes a few bytes.
 pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8]) -> io::Result<()> {
+    let (memory, mut waits) = (bytes.len(), None);
     while !bytes.is_empty() {
         match connection.try_write(bytes) {
             Ok(written) => bytes = bytes.get(written..).unwrap_or_default(),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                if waits.is_none() {
+                    // Produce requests do not wait for the response budget, so the pool limits unread responses to them.
+                    let reservation = node.request_memory.reserve(memory).map_err(io::Error::other)?;
+                    let mut waiting = node.limits.responses.waiting();
+                    waiting.holds(memory);
+                    waits = Some((reservation, waiting));
+                }
                 until_writable(connection, node).await?
             }
             Err(error) => return Err(error),

@@ -16,7 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use milena_control::ControlPlane;
-use milena_net::Listener;
+use milena_net::{Listener, News};
 use milena_replicas::clock;
 use milena_zookeeper::{ConnectionId, Limits, Now, Output, Server};
 use parking_lot::Mutex;
@@ -24,13 +24,19 @@ use tokio::{
     sync::{Notify, Semaphore, mpsc},
     time::{sleep, timeout},
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
-use crate::{advertised::Advertised, node::Node};
+use crate::{
+    advertised::Advertised,
+    memory::{self, MemoryError, MemoryPool},
+    node::Node,
+};
 use picture::Picture;
 
 /// Connections and sessions at a time.
 const MAX_CLIENTS: usize = 10_000;
+/// Bytes of the memory limit per connection. Its small frames are not counted in `Room::buffers`.
+const BYTES_PER_CLIENT: usize = 512 << 10;
 /// What clients may keep: nodes, and bytes of them and of their watches.
 const LIMITS: Limits = Limits { nodes: 200_000, bytes: 128 << 20 };
 /// A client that lets so many frames lie is disconnected. It is told of each watch once, and comes back to set them anew.
@@ -43,6 +49,10 @@ pub type Serving = Arc<dyn Fn() -> Option<Arc<Node>> + Send + Sync>;
 struct Room {
     server: Mutex<Server<Picture>>,
     outgoing: Mutex<HashMap<ConnectionId, mpsc::Sender<Bytes>>>,
+    /// Memory of requests that are arriving and of responses that are not sent yet.
+    buffers: Arc<MemoryPool>,
+    /// Limits the rate of warnings about `buffers`.
+    refusals: News,
     control: Arc<dyn ControlPlane>,
     serving: Serving,
     started: Instant,
@@ -60,14 +70,19 @@ pub async fn serve(
 ) {
     let image = control.image().borrow().clone();
     let now = Now { unix_ms: clock::now_ms(), uptime: Duration::ZERO };
+    let budgets = memory::process_budgets();
+    let connections =
+        budgets.limit().map_or(MAX_CLIENTS, |limit| (limit / BYTES_PER_CLIENT).min(MAX_CLIENTS));
     let room = Arc::new(Room {
         server: Mutex::new(Server::new(
             Picture { image, advertised, control: control.clone() },
-            Limits { bytes: LIMITS.bytes.min(crate::memory::budgets().small_budget_bytes()), ..LIMITS },
+            Limits { bytes: LIMITS.bytes.min(memory::budgets().small_budget_bytes()), ..LIMITS },
             MAX_CLIENTS,
             now,
         )),
         outgoing: Mutex::default(),
+        buffers: budgets.side_pool(),
+        refusals: News::default(),
         control,
         serving,
         started: Instant::now(),
@@ -76,7 +91,7 @@ pub async fn serve(
     });
     tokio::spawn(room.clone().follow_cluster());
     tokio::spawn(room.clone().end_sessions());
-    let slots = Arc::new(Semaphore::new(MAX_CLIENTS));
+    let slots = Arc::new(Semaphore::new(connections));
     loop {
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         match listener.accept().await {
@@ -111,6 +126,12 @@ impl Room {
         self.control.image().borrow().users.authorization.is_some()
     }
 
+    fn log_refusal(&self, error: MemoryError) {
+        if self.refusals.is_due() {
+            warn!("closing the connection of a ZooKeeper client: {error}");
+        }
+    }
+
     fn next_connection(&self) -> ConnectionId {
         self.connections.fetch_add(1, Ordering::Relaxed)
     }
@@ -125,7 +146,12 @@ impl Room {
         for output in server.take_output() {
             match output {
                 Output::Send(to, frame) => {
-                    if outgoing.get(&to).is_some_and(|sender| sender.try_send(frame).is_err()) {
+                    let frame = self.buffers.hold(frame).inspect_err(|error| self.log_refusal(*error));
+                    let is_queued = outgoing
+                        .get(&to)
+                        .zip(frame.ok())
+                        .is_some_and(|(sender, frame)| sender.try_send(frame).is_ok());
+                    if !is_queued {
                         outgoing.remove(&to);
                     }
                 }

@@ -4,6 +4,12 @@
 
 #[path = "memory/limit.rs"]
 mod limit;
+#[path = "memory/parsers.rs"]
+mod parsers;
+#[path = "memory/responses.rs"]
+mod responses;
+#[path = "memory/state.rs"]
+mod state;
 mod support;
 
 use std::{

@@ -22,7 +22,7 @@ use milena_auth::acl::{
 };
 use milena_control::{Refusal, Scope, cluster::Users, users::AclChanges};
 
-use super::{Call, group_text::text};
+use super::{Call, group_text::text, memory::ENTRY_BYTES};
 use crate::auth::bindings::{
     ANY, KINDS, KINDS_OF_TOKENS, MATCH, OPERATIONS_OF_TOKENS, PATTERNS, PERMISSIONS, find, invalid,
     number_of, operation, operation_number, read,
@@ -136,7 +136,14 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
         let filter = asked.filter()?;
         Ok(filter.map_or_else(Vec::new, |filter| all(&users).filter(|one| filter.matches(one)).collect()))
     };
-    let found: Vec<_> = request.filters.iter().map(found).collect();
+    let fits = |found: &Result<Vec<Binding>, Refusal>| {
+        call.memory.grow(found.iter().flatten().map(memory_bytes).sum())
+    };
+    let found: Vec<_> = request.filters.iter().map(found).take_while(fits).collect();
+    if call.memory.error().is_some() {
+        // Nothing is deleted, because the client is told that the whole request was refused.
+        return DeleteAclsResponse::default();
+    }
     let remove: Vec<Binding> = found.iter().flatten().flatten().cloned().collect();
     let failed = change(call, remove, false).await;
     let results = found.into_iter().map(|found| match found {
@@ -154,6 +161,11 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
             .with_error_message(Some(text(refusal.message))),
     });
     DeleteAclsResponse::default().with_filter_results(results.collect())
+}
+
+/// Estimates the memory of an ACL that is deleted: the match, its copies for the control plane, and the response.
+fn memory_bytes(binding: &Binding) -> usize {
+    4 * (ENTRY_BYTES + binding.user.len() + binding.name.len() + binding.host.len())
 }
 
 fn matching(binding: Binding) -> DeleteAclsMatchingAcl {

@@ -1,6 +1,5 @@
 //! AlterConfigs, the old way: what is not named goes back to its default.
 
-use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -35,7 +34,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
         }
     });
-    AlterConfigsResponse::default().with_responses(join_all(jobs).await)
+    AlterConfigsResponse::default().with_responses(call.join_all(jobs).await)
 }
 
 fn replaced(subject: &Subject<'_>, wanted: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -30,7 +29,7 @@ pub async fn handle(
     AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(may_change)
         .with_error_message(None)
-        .with_responses(join_all(jobs).await)
+        .with_responses(call.join_all(jobs).await)
 }
 
 async fn one(

@@ -7,7 +7,7 @@ use kafka_protocol::{
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName,
         consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
     },
-    protocol::StrBytes,
+    protocol::{Encodable as _, StrBytes},
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::ClusterImage;
@@ -42,12 +42,19 @@ pub async fn handle(
     let asked = request.include_authorized_operations;
     let mut groups = Vec::with_capacity(request.group_ids.len());
     for group_id in request.group_ids {
+        if !call.reserve_previous(&groups, encoded_len) {
+            break;
+        }
         let group = hide(call, describe(call, coordinators, mirrors, group_id.clone()).await).await;
         let asked = asked && group.error_code == 0;
         let operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
         groups.push(group.with_authorized_operations(operations));
     }
     ConsumerGroupDescribeResponse::default().with_groups(groups)
+}
+
+fn encoded_len(group: &DescribedGroup, version: i16) -> usize {
+    group.compute_size(version).unwrap_or_default()
 }
 
 /// A group whose members have topics that the client may not see is not shown.

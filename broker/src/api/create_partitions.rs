@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -40,7 +39,7 @@ pub async fn handle(
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
         }
     });
-    CreatePartitionsResponse::default().with_results(join_all(jobs).await)
+    CreatePartitionsResponse::default().with_results(call.join_all(jobs).await)
 }
 
 async fn grow(

@@ -1,8 +1,11 @@
 //! CreateTopics: each topic is made whole or not at all, and answered once it has leaders.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
-use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -14,7 +17,10 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{NewTopic, Refusal, Scope, cluster::Topic};
-use milena_crds::{ConfigValue, settings::Config};
+use milena_crds::{
+    ConfigValue,
+    settings::{Config, TOPIC_SETTINGS},
+};
 
 use super::{Call, describe_configs, request_wait};
 use crate::{
@@ -25,6 +31,9 @@ use crate::{
     trail::is_made,
 };
 
+/// Estimated bytes per topic config in a response, before and after encoding.
+const CONFIG_BYTES: usize = 192;
+
 /// Answers one request.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let wait = request_wait(request.timeout_ms);
@@ -32,18 +41,16 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: CreateTopicsRequest
     for topic in &request.topics {
         *times.entry(topic.name.as_str()).or_default() += 1;
     }
-    let mut answered: Vec<&str> = Vec::new();
-    let mut jobs = Vec::new();
-    for topic in &request.topics {
-        let name = topic.name.as_str();
-        let twice = times.get(name).is_some_and(|times| *times > 1);
-        if twice && answered.contains(&name) {
-            continue;
-        }
-        answered.push(name);
-        jobs.push(one(call, mirrors, topic, twice, request.validate_only, wait));
+    // Each result lists all topic configs.
+    if !call.memory.grow(times.len() * TOPIC_SETTINGS.len() * CONFIG_BYTES) {
+        return CreateTopicsResponse::default();
     }
-    CreateTopicsResponse::default().with_topics(join_all(jobs).await)
+    let mut seen = HashSet::new();
+    let jobs = request.topics.iter().filter(|topic| seen.insert(topic.name.as_str())).map(|topic| {
+        let twice = times.get(topic.name.as_str()).is_some_and(|times| *times > 1);
+        one(call, mirrors, topic, twice, request.validate_only, wait)
+    });
+    CreateTopicsResponse::default().with_topics(call.join_all(jobs).await)
 }
 
 async fn one(

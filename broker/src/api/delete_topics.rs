@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -28,7 +27,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteTopicsRequest
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
     let asked = by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)));
     let jobs = asked.map(|(name, id)| one(call, mirrors, name, id, wait));
-    DeleteTopicsResponse::default().with_responses(join_all(jobs).await)
+    DeleteTopicsResponse::default().with_responses(call.join_all(jobs).await)
 }
 
 async fn one(

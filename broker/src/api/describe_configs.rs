@@ -34,7 +34,7 @@ use milena_crds::{
     },
 };
 
-use super::{Call, broker_identity, broker_loggers};
+use super::{Call, broker_identity, broker_loggers, memory::ENTRY_BYTES};
 use crate::{auth::rights::unauthorized, coordinators::Coordinators, queues::Queues};
 
 /// Resource types (KIP-133).
@@ -89,13 +89,16 @@ pub async fn handle(
             may.and_then(|()| describe(call, &resource, &caught_up))
         };
         results.push(match described {
-            Ok(configs) => answer.with_configs(
-                configs
-                    .into_iter()
-                    .filter(|config| is_asked(&resource, &config.name))
-                    .map(|config| trimmed(config, request.include_synonyms, request.include_documentation))
-                    .collect(),
-            ),
+            Ok(configs) => {
+                let trim = |config| trimmed(config, request.include_synonyms, request.include_documentation);
+                let mut configs: Vec<_> = configs.into_iter().map(trim).collect();
+                // Before the filter, because the list keeps its capacity.
+                if !call.memory.grow(configs.iter().map(memory_bytes).sum()) {
+                    break;
+                }
+                configs.retain(|config| is_asked(&resource, &config.name));
+                answer.with_configs(configs)
+            }
             Err(refusal) => answer
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
@@ -129,13 +132,20 @@ fn is_asked(resource: &DescribeConfigsResource, name: &StrBytes) -> bool {
     }
 }
 
+/// Estimates the memory of a config entry, before and after encoding.
+fn memory_bytes(config: &DescribeConfigsResourceResult) -> usize {
+    let length = |text: &Option<StrBytes>| text.as_ref().map_or(0, |text| text.len());
+    let synonyms = config.synonyms.iter().map(|synonym| ENTRY_BYTES + 2 * length(&synonym.value));
+    ENTRY_BYTES + 2 * length(&config.value) + length(&config.documentation) + synonyms.sum::<usize>()
+}
+
 fn trimmed(
     mut config: DescribeConfigsResourceResult,
     synonyms: bool,
     documentation: bool,
 ) -> DescribeConfigsResourceResult {
     if !synonyms {
-        config.synonyms.clear();
+        config.synonyms = Vec::new();
     }
     if !documentation {
         config.documentation = None;

@@ -1,8 +1,11 @@
 //! DescribeGroups: state and members of classic groups.
 
-use kafka_protocol::messages::{
-    DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
-    describe_groups_response::{DescribedGroup, DescribedGroupMember},
+use kafka_protocol::{
+    messages::{
+        DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
+        describe_groups_response::{DescribedGroup, DescribedGroupMember},
+    },
+    protocol::Encodable as _,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{
@@ -13,6 +16,7 @@ use milena_coordinators::groups::{
 use super::{
     Call,
     group_text::{nullable, text},
+    memory::ENTRY_BYTES,
     operations,
 };
 use crate::{
@@ -34,11 +38,19 @@ pub async fn handle(
     let mut groups = Vec::with_capacity(request.groups.len());
     for group_id in request.groups {
         let group = describe(call, coordinators, mirrors, group_id.clone()).await;
+        if !call.memory.grow(memory_bytes(&group, call.head.api_version)) {
+            break;
+        }
         let asked = asked && group.error_code == 0;
         let operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
         groups.push(group.with_authorized_operations(operations));
     }
     DescribeGroupsResponse::default().with_groups(groups)
+}
+
+/// Estimates a group's memory: its members, and their data both before and after encoding.
+fn memory_bytes(group: &DescribedGroup, version: i16) -> usize {
+    group.members.len() * ENTRY_BYTES + 2 * group.compute_size(version).unwrap_or_default()
 }
 
 async fn describe(

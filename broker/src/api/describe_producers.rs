@@ -14,6 +14,9 @@ use milena_storage::producer::ActiveProducer;
 
 use super::Call;
 
+/// Estimated bytes per producer in a response, before and after encoding.
+const PRODUCER_BYTES: usize = 128;
+
 /// Answers one request.
 pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let (read, kind) = (AclOperation::Read, AclResourceType::Topic);
@@ -38,8 +41,11 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
                 true => find(&view, &topic.name, index),
                 false => Err(PartitionError::unauthorized(index)),
             };
-            let partitions =
-                topic.partition_indexes.iter().map(|index| answer(*index, find(*index))).collect();
+            let indexes = topic.partition_indexes.iter().take_while(|_| call.memory.error().is_none());
+            let partitions = indexes
+                .map(|index| answer(*index, find(*index)))
+                .take_while(|partition| call.memory.grow(partition.active_producers.len() * PRODUCER_BYTES))
+                .collect();
             TopicResponse::default().with_name(topic.name).with_partitions(partitions)
         })
         .collect();

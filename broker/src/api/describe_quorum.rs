@@ -13,7 +13,7 @@ use kafka_protocol::{
 use milena_control::cluster::ClusterImage;
 use milena_replicas::clock;
 
-use super::{Call, endpoint, metadata::controller};
+use super::{Call, endpoint, memory::ENTRY_BYTES, metadata::controller};
 
 /// The only topic with a quorum in Kafka, of one partition.
 const METADATA: &str = "__cluster_metadata";
@@ -25,6 +25,9 @@ pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuor
     let view = call.node.view();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
+        if !call.memory.grow(topic.partitions.len() * view.image.brokers.len() * ENTRY_BYTES) {
+            break;
+        }
         let partitions = topic.partitions.iter().map(|asked| {
             let is_there = topic.topic_name.as_str() == METADATA && asked.partition_index == 0;
             let found = if is_there { quorum(&view.image) } else { unknown() };

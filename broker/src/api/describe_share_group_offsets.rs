@@ -41,6 +41,9 @@ pub async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
     for AskedGroup { group_id, topics } in request.groups {
+        if !call.reserve_previous(&groups, Group::encoded_len) {
+            break;
+        }
         groups.push(match describe(call, coordinators, &group_id, topics).await {
             Ok(topics) => Group { group_id, topics, ..Default::default() },
             Err(refusal) => {

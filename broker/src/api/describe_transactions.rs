@@ -16,7 +16,7 @@ use milena_coordinators::{
 };
 use milena_replicas::clock;
 
-use super::{Call, group_text::text};
+use super::{Call, group_text::text, memory::ENTRY_BYTES};
 use crate::{coordinators::Coordinators, mirrors::Mirrors};
 
 /// Answers DescribeTransactions.
@@ -47,6 +47,11 @@ pub async fn describe(
             Ok(found) => found.unwrap_or_else(|| refused(Error::TransactionalIdNotFound)),
             Err(error) => refused(error),
         };
+        let topics =
+            state.topics.iter().map(|one| ENTRY_BYTES + 2 * one.topic.len() + 8 * one.partitions.len());
+        if !call.memory.grow(topics.sum()) {
+            break;
+        }
         let topic = AclResourceType::Topic;
         call.learn(describe, topic, state.topics.iter().map(|one| one.topic.as_str())).await;
         state.topics.retain(|one| call.would_allow(describe, topic, &one.topic));

@@ -2,7 +2,6 @@
 
 mod serving;
 
-use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -43,7 +42,7 @@ pub async fn handle(
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
         }
     });
-    IncrementalAlterConfigsResponse::default().with_responses(join_all(jobs).await)
+    IncrementalAlterConfigsResponse::default().with_responses(call.join_all(jobs).await)
 }
 
 fn changes(subject: &Subject<'_>, edits: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {

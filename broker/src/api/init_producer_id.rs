@@ -10,6 +10,7 @@ use milena_coordinators::transactions::{Init, Producer};
 use super::{Call, transactions::code};
 use crate::{
     coordinators::{Coordinators, new_producer_id},
+    memory::ClientState,
     mirrors::{Mirrors, coordinators::answered},
 };
 
@@ -64,6 +65,12 @@ pub async fn handle(
         return response;
     }
     let id = init.id.clone();
+    if let Some(full) = ClientState::ALL.into_iter().find(|state| state.is_full())
+        && coordinators.transactions.with(&id, |here, _, _| here.describe(&id).is_none()).await == Ok(true)
+    {
+        call.record_state_full(full);
+        return answer(nobody, ResponseError::CoordinatorNotAvailable.code());
+    }
     let asked = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
         coordinator.init(init, token, now_ms, effects);
     });

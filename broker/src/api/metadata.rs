@@ -1,11 +1,11 @@
 //! Metadata: which brokers and topics there are, and who leads what.
 
 use std::{
+    collections::HashSet,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -91,7 +91,10 @@ fn asked_names(call: &Call, request: &MetadataRequest) -> Asked {
         Some(topics) if topics.is_empty() && call.head.api_version == 0 => Asked::All,
         Some(topics) => {
             let name = |topic: &MetadataRequestTopic| topic.name.clone().filter(|_| topic.topic_id.is_nil());
-            Asked::Topics(topics.iter().map(|topic| (name(topic), topic.topic_id)).collect())
+            // As in Kafka, a topic is described once however often it is named.
+            let mut seen = HashSet::new();
+            let asked = topics.iter().map(|topic| (name(topic), topic.topic_id));
+            Asked::Topics(asked.filter(|topic| seen.insert(topic.clone())).collect())
         }
     }
 }
@@ -178,7 +181,7 @@ async fn create_missing(
         };
         Some((Some(name.clone()), code))
     });
-    join_all(jobs).await.into_iter().flatten().collect()
+    call.join_all(jobs).await.into_iter().flatten().collect()
 }
 
 fn answer_one(

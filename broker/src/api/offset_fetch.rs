@@ -1,5 +1,7 @@
 //! OffsetFetch: from where a group goes on consuming.
 
+use std::collections::HashSet;
+
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -23,6 +25,7 @@ use milena_replicas::View;
 use super::{
     Call,
     group_text::{code, text},
+    memory::ENTRY_BYTES,
     offset_commit::name_by_id,
 };
 use crate::{
@@ -60,6 +63,9 @@ pub async fn handle(
     let view = call.node.view();
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in request.groups {
+        if call.memory.error().is_some() {
+            break;
+        }
         let mut unknown = Vec::new();
         let topics = group.topics.map(|mut topics| {
             if by_id {
@@ -132,7 +138,14 @@ async fn fetch(
     let hidden = failed(hidden.collect(), Error::TopicAuthorizationFailed);
     let topics = topics.map(|topics| {
         let shown = topics.iter().filter(|(name, _)| is_shown(name));
-        shown.map(|asked| with_id(&view, asked)).collect::<Vec<_>>()
+        // A partition is fetched once however often it is named, because its metadata can take kilobytes.
+        let mut seen = HashSet::new();
+        let distinct = shown.map(|asked| {
+            let mut topic = with_id(&view, asked);
+            topic.partitions.retain(|index| seen.insert((asked.0.as_str(), *index)));
+            topic
+        });
+        distinct.collect::<Vec<_>>()
     });
     let passed = mirrors.relay.fetch(group_id, (member_id, member_epoch), topics.as_deref(), stable).await;
     let mut found = match group_outcome(passed) {
@@ -151,8 +164,15 @@ async fn fetch(
         call.learn(describe, topic, found.iter().map(|topic| topic.name.as_str())).await;
         found.retain(|topic| is_shown(&topic.name));
     }
+    // The dispatcher replaces the response if this fails.
+    let _ = call.memory.try_grow(found.iter().map(memory_bytes).sum());
     found.extend(hidden);
     Ok(found)
+}
+
+fn memory_bytes(topic: &FetchedTopic) -> usize {
+    let offsets = topic.partitions.iter().map(|offset| ENTRY_BYTES + 2 * offset.metadata.len());
+    ENTRY_BYTES + 2 * topic.name.len() + offsets.sum::<usize>()
 }
 
 fn with_id(view: &View, (name, partitions): &Asked) -> FetchTopic {

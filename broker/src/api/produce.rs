@@ -15,6 +15,7 @@ use milena_coordinators::Guard;
 use milena_protocol::{
     EncodeError, PartitionAnswer, ProduceAnswer, ProduceRequest, ProducedPartition, ProducedTopic,
 };
+use milena_records::BatchHeader;
 use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, View, Waiter};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
@@ -23,6 +24,7 @@ use super::{Call, CallError, endpoint, throttle};
 use crate::{
     auth::quotas::percent_seconds,
     coordinators::{Codes, Coordinators, join},
+    memory::ClientState,
     mirrors::Passed,
     schemas::{Freshness, check_records},
 };
@@ -80,6 +82,8 @@ impl Appended {
     /// The request is malformed: nothing was appended.
     pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
+        // Not reserved in the pool: while it waits for replicas, its frame counts against the budget of queued requests.
+        call.memory.check_size(request.memory_bytes).map_err(|error| call.record_too_large(error))?;
         // As long as the client likes: what is not acknowledged yet may be, and an error before that time is a wrong one.
         let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let is_unasked = rights::have_to_be_learnt(&call, &request);
@@ -291,6 +295,11 @@ fn append(
     guard: Guard,
     registry: Freshness,
 ) -> Outcome {
+    if ClientState::Producers.is_full()
+        && let Ok(header) = BatchHeader::parse(&records)
+    {
+        call.admit_producer(&replica, header.producer_id)?;
+    }
     let version = ProduceVersion(call.head.api_version);
     let produced = replica
         .produce_checked(records, acks == -1, version, guard, &|demands, batch| match call.peer().is_broker()

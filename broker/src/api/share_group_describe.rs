@@ -26,6 +26,9 @@ pub async fn handle(
 ) -> ShareGroupDescribeResponse {
     let mut groups = Vec::with_capacity(request.group_ids.len());
     for group_id in request.group_ids {
+        if !call.reserve_previous(&groups, DescribedGroup::encoded_len) {
+            break;
+        }
         let group = describe(call, coordinators, &group_id).await.unwrap_or_else(|refusal| {
             let (error_code, error_message) = explain(refusal);
             DescribedGroup { error_code, error_message, ..Default::default() }

@@ -8,7 +8,7 @@ use milena_coordinators::share_state::{Request, SharePartitionKey, State, StateB
 use milena_protocol::{StrBytes, messages::*};
 use uuid::Uuid;
 
-use super::Call;
+use super::{Call, memory::ENTRY_BYTES};
 use crate::{auth::rights::unauthorized, coordinators::Coordinators};
 
 /// Defines a handler by what it asks for a partition, and by what it fills into that partition's result.
@@ -134,7 +134,11 @@ async fn ask_all(
                 SharePartitionKey { group_id: group_id.into(), topic_id: *topic_id, partition: *partition };
             asking.push(ask(call, coordinators, key, request));
         }
-        answers.extend(join_all(asking).await);
+        let states = join_all(asking).await;
+        if !call.memory.grow(states.iter().flatten().map(|state| state.batches.len() * ENTRY_BYTES).sum()) {
+            break;
+        }
+        answers.extend(states);
     }
     answers
 }

@@ -45,6 +45,9 @@ pub async fn handle(
 ) -> StreamsGroupDescribeResponse {
     let mut groups = Vec::with_capacity(request.group_ids.len());
     for group_id in request.group_ids {
+        if !call.reserve_previous(&groups, DescribedGroup::encoded_len) {
+            break;
+        }
         let group =
             describe(call, coordinators, mirrors, &group_id, request.include_topology_description).await;
         let group = hide(call, group).await;

@@ -5,10 +5,10 @@ use futures::future::BoxFuture;
 use kafka_protocol::protocol::Request;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_protocol::{
-    API_COUNT, ApiRequest, decode_request, messages::*, response_frame, supported_versions,
+    API_COUNT, ApiRequest, decode_request_within, messages::*, response_frame, supported_versions,
 };
 
-use super::{Answer, Call, CallError, refused::Refuse};
+use super::{Answer, Call, CallError, refused::Refuse, too_large};
 use crate::broker::Broker;
 
 /// Answers a request, whose body it is given.
@@ -72,13 +72,13 @@ macro_rules! apis {
                 let Broker { $($room,)* .. } = broker;
                 $(let $room = $room.clone();)*
                 Box::pin(async move {
-                    let request: $request = decode(&call, body)?;
+                    let request: $request = decode(&call, body.clone())?;
                     $(if !call.may(AclOperation::$whole, AclResourceType::Cluster, CLUSTER_NAME).await {
                         let refused = request.refused(call.head.api_version);
-                        return reply!(call, $request, refused);
+                        return reply!(call, body, $request, refused);
                     })?
                     let response = super::$file::$handler(&call, $(&$room,)* request).await;
-                    reply!(call, $request, response $($kind)?)
+                    reply!(call, body, $request, response $($kind)?)
                 })
             }),
             needs: needs![$($($needs)*)? $($whole Cluster)?],
@@ -88,10 +88,10 @@ macro_rules! apis {
 
 /// The records of a fetch may lie in files: it has its own encoder.
 macro_rules! reply {
-    ($call:ident, $request:ident, $response:ident) => {
-        Ok(response_frame::<$request>($call.head.api_version, $call.head.correlation_id, &$response)?)
+    ($call:ident, $body:ident, $request:ident, $response:ident) => {
+        encode::<$request>(&$call, $body, $response)
     };
-    ($call:ident, $request:ident, $response:ident records) => {
+    ($call:ident, $body:ident, $request:ident, $response:ident records) => {
         Ok($response.into_frame($call.head.api_version, $call.head.correlation_id)?)
     };
 }
@@ -255,5 +255,19 @@ pub fn find(key: i16) -> Option<&'static Row> {
 }
 
 fn decode<R: ApiRequest>(call: &Call, mut body: Bytes) -> Result<R, CallError> {
-    Ok(decode_request::<R>(call.head.api_version, &mut body)?)
+    let reserve = |bytes| call.memory.try_grow(bytes).map_err(|error| call.record_too_large(error));
+    decode_request_within(call.head.api_version, &mut body, reserve)
+}
+
+/// Encodes a response, or refuses the request in `body` if its handler ran out of memory or the response is too large.
+fn encode<R: ApiRequest>(call: &Call, body: Bytes, response: R::Response) -> Answer {
+    let encoded = match call.memory.error() {
+        Some(error) => Err(error),
+        None => {
+            let frame = response_frame::<R>(call.head.api_version, call.head.correlation_id, &response)?;
+            call.memory.check_size(frame.memory()).map(|()| frame)
+        }
+    };
+    drop(response);
+    encoded.or_else(|error| too_large::refuse(call, body, error))
 }

@@ -1,6 +1,6 @@
 //! AddPartitionsToTxn, AddOffsetsToTxn and EndTxn: what a transactional producer asks its coordinator.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kafka_protocol::{
     ResponseError,
@@ -20,6 +20,7 @@ use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, T
 use super::Call;
 use crate::{
     coordinators::{Coordinators, OFFSETS_TOPIC, new_producer_id},
+    memory::ClientState,
     mirrors::{Mirrors, coordinators::answered},
     topics,
 };
@@ -140,6 +141,14 @@ async fn add_to_one(
             true => ResponseError::OperationNotAttempted.code(),
             false => ResponseError::UnknownTopicOrPartition.code(),
         });
+    }
+    // The transaction's marker creates producer state in each of its partitions, even without a write.
+    let admits = |(topic, indexes): (&Arc<str>, &BTreeSet<i32>)| {
+        let mut replicas = indexes.iter().filter_map(|index| call.node.partition(topic, *index));
+        replicas.all(|replica| call.admit_producer(&replica, producer.id).is_ok())
+    };
+    if ClientState::Producers.is_full() && !partitions.iter().all(admits) {
+        return answer(&transaction.topics, |_, _| Error::CoordinatorNotAvailable.code());
     }
     let generation =
         if call.head.api_version >= BATCHED { Generation::EpochPerTransaction } else { Generation::First };

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -28,7 +27,7 @@ pub async fn handle(
     let may = call.may_on_cluster(AclOperation::Alter).await
         || call.may(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await;
     let results =
-        join_all(request.markers.into_iter().map(|marker| write(call, coordinators, marker, may))).await;
+        call.join_all(request.markers.into_iter().map(|marker| write(call, coordinators, marker, may))).await;
     WriteTxnMarkersResponse::default().with_markers(results)
 }
 

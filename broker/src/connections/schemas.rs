@@ -23,7 +23,10 @@ use tokio::{
 };
 use tracing::debug;
 
-use crate::{broker::Broker, memory};
+use crate::{
+    broker::Broker,
+    memory::{self, HTTP_RESPONSES, MemoryError},
+};
 use door::{Doors, Visitor};
 
 /// Connections at a time. One more takes the place of another, whose client connects again.
@@ -34,6 +37,8 @@ const MAX_HEAD_BYTES: usize = 64 * 1024;
 const MAX_BODY_BYTES: usize = 8 << 20;
 /// Longer bodies are read and parsed [`MAX_LONG_BODIES`] at a time.
 const SHORT_BODY_BYTES: u64 = 64 * 1024;
+/// A short body with more JSON tokens counts as long, because its parse tree is large.
+const SHORT_BODY_TOKENS: usize = 256;
 const MAX_LONG_BODIES: usize = 2;
 /// A client has so long to send a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -132,10 +137,13 @@ impl Port {
                 )
             })?;
         let is_long = body.size_hint().upper().is_none_or(|bytes| bytes > SHORT_BODY_BYTES);
-        let _turn = if is_long { self.long_bodies.acquire().await.ok() } else { None };
+        let mut _turn = if is_long { self.long_bodies.acquire().await.ok() } else { None };
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
         let question =
             Question { method: head.method.as_str().to_owned(), target, body: read_body(body).await? };
+        if !is_long && milena_schemas::count_json_tokens(question.body.as_bytes()) > SHORT_BODY_TOKENS {
+            _turn = self.long_bodies.acquire().await.ok();
+        }
         Ok(broker.schemas.answer_client(&question, Some(&requester)).await)
     }
 }
@@ -160,8 +168,8 @@ async fn read_body(body: Incoming) -> Result<String, Error> {
     if body.is_end_stream() {
         return Ok(String::new());
     }
-    // Parsed, a schema takes many times its bytes.
-    let limit = MAX_BODY_BYTES.min(memory::budgets().request_bytes() / 4);
+    // The body is copied several times before its schema is parsed.
+    let limit = MAX_BODY_BYTES.min(memory::process_budgets().request_bytes() / 16);
     let read = timeout(BODY_TIMEOUT, Limited::new(body, limit).collect()).await;
     let read = read.map_err(|_| Error::new(408, format!("No whole body within {BODY_TIMEOUT:?}")))?;
     let bytes =
@@ -171,7 +179,15 @@ async fn read_body(body: Incoming) -> Result<String, Error> {
 }
 
 fn respond(Reply { status, body }: Reply) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(Bytes::from(body)));
+    let (status, body) = match HTTP_RESPONSES.hold(body.into()) {
+        Ok(body) => (status, body),
+        Err(error) => {
+            let code = if matches!(error, MemoryError::Busy { .. }) { 503 } else { Error::MEMORY_LIMIT };
+            let Reply { status, body } = Error::new(code, error).into();
+            (status, body.into())
+        }
+    };
+    let mut response = Response::new(Full::new(body));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/vnd.schemaregistry.v1+json"));

@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
-use milena_registry::{Access, Method, Outcome, Rights, topic_of};
+use milena_registry::{Access, Method, Outcome, Request, Rights, topic_of};
 
+use super::parsing_turn;
 use crate::{auth::Requester, node::Node};
 
 /// A request needs more rights the further it comes. So often the API server is asked for them.
@@ -16,15 +17,18 @@ type Need = (AclOperation, AclResourceType, String);
 pub async fn decide(
     node: &Node,
     requester: Option<&Requester>,
+    request: &Request,
     answer: &(dyn Fn(Rights<'_>) -> Outcome + Sync),
 ) -> Outcome {
     let rights = requester.map(|requester| requester.rights(&node.authorizer)).unwrap_or_default();
     if rights.are_all() {
+        let _turn = parsing_turn(request).await;
         return answer(&|_, _| true);
     }
     let mut round = 0;
     loop {
         let (outcome, mut denied) = {
+            let _turn = parsing_turn(request).await;
             let denied = RefCell::<Vec<Need>>::default();
             let outcome = answer(&|access, subject| {
                 let (operation, kind, name) = need(access, subject);

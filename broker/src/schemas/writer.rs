@@ -10,7 +10,7 @@ use milena_registry::{Error, Outcome, Record, Reply, Request, TOPIC};
 use milena_replicas::{Partition, clock::now_ms, stalls::aside};
 use tokio::time::timeout;
 
-use super::{Schemas, Snapshot, source::Source, unavailable};
+use super::{Schemas, Snapshot, parsing_turn, source::Source, unavailable};
 use crate::{peers::Unanswered, topics};
 
 /// How long the leader waits for its turn, and then for the followers.
@@ -77,7 +77,10 @@ impl Schemas {
         let place = |snapshot: &Snapshot| (snapshot.topic, snapshot.leader_epoch, snapshot.end);
         let Outcome { reply, records } = match decided {
             Some((then, outcome)) if place(then) == place(&now) => outcome,
-            _ => aside(true, || milena_registry::answer(&now.registry, request, &|_, _| true)),
+            _ => {
+                let _turn = parsing_turn(request).await;
+                aside(true, || milena_registry::answer(&now.registry, request, &|_, _| true))
+            }
         };
         if !records.is_empty() {
             let batch = build_batch(&replica, &records)?;

@@ -19,6 +19,7 @@ use tokio::{
 };
 
 use super::{Room, UNSENT, fulfil::fulfil};
+use crate::memory::Reservation;
 
 /// A client that takes nothing for so long is gone: no session lasts longer.
 const ZOOKEEPER_WRITE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -72,6 +73,7 @@ impl Room {
                 }
                 continue;
             }
+            let _buffer = self.reserve_buffer(&mut received)?;
             let done = async {
                 match &mut pending {
                     Some(wish) => wish.await,
@@ -116,10 +118,20 @@ impl Room {
                 self.began.notify_one();
                 return Ok(true);
             }
+            let _buffer = self.reserve_buffer(received)?;
             if timeout(ZOOKEEPER_WRITE_TIMEOUT, connection.read_buf(received)).await?? == 0 {
                 return Ok(false);
             }
         }
+    }
+
+    /// Reserves the receive buffer while the connection waits for more bytes. An empty buffer is freed.
+    fn reserve_buffer(&self, received: &mut BytesMut) -> io::Result<Reservation> {
+        if received.is_empty() {
+            *received = BytesMut::new();
+        }
+        let reservation = self.buffers.reserve(received.capacity());
+        reservation.inspect_err(|error| self.log_refusal(*error)).map_err(io::Error::other)
     }
 
     /// Has the cluster do what a client wants.
@@ -148,7 +160,12 @@ fn take_frame(received: &mut BytesMut) -> io::Result<Option<Bytes>> {
         return Ok(None);
     }
     received.advance(HEAD);
-    Ok(Some(received.split_to(length).freeze()))
+    let frame = received.split_to(length).freeze();
+    if length > received.len() {
+        // The few bytes that follow would keep the whole allocation of a large frame alive.
+        *received = BytesMut::from(&**received);
+    }
+    Ok(Some(frame))
 }
 
 /// Whether the next frame says only that the client lives.

@@ -20,9 +20,9 @@ use super::{
     support::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, name, until},
 };
 
-const LIMIT_KIB: u64 = 128 * 1024;
+pub const LIMIT_KIB: u64 = 128 * 1024;
 
-fn start() -> Process {
+pub fn start() -> Process {
     let patient = format!("milena.request.progress.ms={TEST_TIMEOUT_MS}");
     let settings = ["--config", "log.cleaner.backoff.ms=100", "--config", &patient];
     Process::start_with(&settings, &[("MILENA_MEMORY_LIMIT", "128Mi")])
@@ -73,7 +73,7 @@ fn send(broker: &Process, request: &[u8]) -> Option<(i16, String)> {
 }
 
 /// The most that the broker has held, without its program's file: that is large where it is not optimised, and can be dropped.
-fn peak_kib(broker: &Process) -> u64 {
+pub fn peak_kib(broker: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
     let kib = |name: &str| -> u64 {
         let line = status.lines().find(|line| line.starts_with(name)).unwrap();

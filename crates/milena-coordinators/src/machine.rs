@@ -71,6 +71,11 @@ pub trait Machine: Sized {
 
     /// How many things it keeps.
     fn count(&self) -> usize;
+
+    /// Returns the estimated memory of its transaction state, in bytes.
+    fn transaction_bytes(&self) -> usize {
+        0
+    }
 }
 
 /// Takes over the records of a partition, oldest first.

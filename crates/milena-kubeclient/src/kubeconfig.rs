@@ -45,6 +45,7 @@ fn load(path: &Path) -> Result<Kubeconfig, Error> {
     let text = fs::read_to_string(path).map_err(failed)?;
     let wrong =
         |error: serde_yaml::Error| Error::Syntax { path: path.to_owned(), error: without_value(&error) };
+    milena_yaml::check(&text).map_err(wrong)?;
     let mut file: Kubeconfig = serde_yaml::from_str(&text).map_err(wrong)?;
     // Paths in it are relative to where it is.
     let folder = path.parent().unwrap_or(Path::new(""));

@@ -27,5 +27,6 @@ pub use fair_share::FairShare;
 pub use frames::{Frame, FrameLimits, FrameReader};
 pub use limits::{Limits, WaitingAnswer};
 pub use listener::{Listener, with_both_families};
+pub use news::News;
 pub use places::Places;
 pub use referrals::Referrals;

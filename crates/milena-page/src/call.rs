@@ -12,6 +12,8 @@ use crate::{Credentials, answer::Refusal};
 
 /// A record of the usual `max.message.bytes`, written as JSON with every byte escaped.
 const MAX_BODY: usize = 8 << 20;
+/// Maximum number of JSON tokens in a body. Parsed, a token takes up to a hundred times its length.
+const MAX_BODY_TOKENS: usize = 20_000;
 
 /// A request that was read.
 pub struct Call {
@@ -24,8 +26,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Reads a request whole.
-    pub async fn read<B>(request: Request<B>) -> Result<Call, Refusal>
+    /// Reads a request whole. `memory_bytes` lowers the limit for its body.
+    pub async fn read<B>(request: Request<B>, memory_bytes: usize) -> Result<Call, Refusal>
     where
         B: Body<Data = Bytes>,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
@@ -33,10 +35,11 @@ impl Call {
         let (head, body) = request.into_parts();
         let query = head.uri.query().unwrap_or_default();
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        let limit = MAX_BODY.min(memory_bytes);
         let unread =
-            || Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, format!("at most {MAX_BODY} bytes are read"));
+            || Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, format!("at most {limit} bytes are read"));
         // What takes the body in fails by its size, or because the browser has gone.
-        let body = Limited::new(Box::pin(body), MAX_BODY).collect().await.map_err(|_| unread())?.to_bytes();
+        let body = Limited::new(Box::pin(body), limit).collect().await.map_err(|_| unread())?.to_bytes();
         Ok(Call { method: head.method, headers: head.headers, query, body })
     }
 
@@ -83,6 +86,10 @@ impl Call {
 
     /// The body, which is JSON.
     pub fn body<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        if milena_schemas::count_json_tokens(&self.body) > MAX_BODY_TOKENS {
+            let text = format!("the body has more than {MAX_BODY_TOKENS} JSON keys and values");
+            return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
         serde_json::from_slice(&self.body).map_err(|error| Refusal::wrong(error.to_string()))
     }
 }

@@ -60,7 +60,7 @@ impl Page {
             let reads = request.method() == Method::GET || request.method() == Method::HEAD;
             return if reads { files::answer(&path, request.headers()) } else { answer::wrong_method() };
         };
-        let call = match Call::read(request).await {
+        let call = match Call::read(request, self.host.memory_bytes()).await {
             Ok(call) => call,
             Err(refusal) => return refusal.into(),
         };

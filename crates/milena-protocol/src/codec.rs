@@ -63,13 +63,30 @@ pub enum EncodeError {
 /// # Errors
 /// [`DecodeError::UnsupportedVersion`] and [`DecodeError::Malformed`].
 pub fn decode_request<R: ApiRequest>(api_version: i16, body: &mut Bytes) -> Result<R, DecodeError> {
-    let last = last_version::<R>();
-    if api_version < R::FIRST_VERSION || api_version > last + R::LATER_VERSIONS {
-        return Err(DecodeError::UnsupportedVersion { api_key: R::KEY, api_version });
+    decode_request_within(api_version, body, |_| Ok(()))
+}
+
+/// Decodes a request like [`decode_request`] if `reserve` grants the memory. It is called before anything is allocated, with
+/// the estimated bytes for the decoded request and for one response entry per array element.
+///
+/// # Errors
+/// Those of [`decode_request`] and of `reserve`.
+pub fn decode_request_within<R: ApiRequest, E: From<DecodeError>>(
+    api_version: i16,
+    body: &mut Bytes,
+    reserve: impl FnOnce(usize) -> Result<(), E>,
+) -> Result<R, E> {
+    let unsupported = DecodeError::UnsupportedVersion { api_key: R::KEY, api_version };
+    if api_version < R::FIRST_VERSION || api_version > last_version::<R>() + R::LATER_VERSIONS {
+        return Err(unsupported.into());
     }
-    shape::check(R::KEY, api_version, body)
-        .ok_or(DecodeError::UnsupportedVersion { api_key: R::KEY, api_version })?
-        .map_err(|error| malformed(R::KEY, api_version, &error))?;
+    let measured = shape::measure(R::KEY, api_version, body).ok_or(unsupported)?;
+    reserve(measured.map_err(|error| malformed(R::KEY, api_version, &error))?)?;
+    Ok(decode_checked(api_version, body)?)
+}
+
+fn decode_checked<R: ApiRequest>(api_version: i16, body: &mut Bytes) -> Result<R, DecodeError> {
+    let last = last_version::<R>();
     let decode = match api_version {
         older if older < R::VERSIONS.min => R::decode_legacy,
         newer if newer > last => R::decode_later,

@@ -23,7 +23,9 @@ mod produce_response;
 mod shape;
 
 pub use api::{API_COUNT, ApiRequest, request_header_version, response_header_version, supported_versions};
-pub use codec::{DecodeError, EncodeError, decode_request, encode_response, response_frame};
+pub use codec::{
+    DecodeError, EncodeError, decode_request, decode_request_within, encode_response, response_frame,
+};
 pub use fetch_response::{FetchAnswer, FetchedPartition, FetchedTopic, Records};
 pub use form::LeaderEndpoint;
 pub use frame::{FrameError, split_frame};

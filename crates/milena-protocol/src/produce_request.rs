@@ -26,6 +26,8 @@ pub struct ProduceRequest {
     pub timeout_ms: i32,
     /// Number of topics.
     pub topic_count: usize,
+    /// Estimated memory for the outcomes of its partitions and for the response, in bytes.
+    pub memory_bytes: usize,
     version: i16,
     topics: Bytes,
 }
@@ -69,15 +71,22 @@ impl ProduceRequest {
         if !(0..=TOPIC_IDS).contains(&version) {
             return Err(DecodeError::UnsupportedVersion { api_key: KEY, api_version: version });
         }
-        if let Some(Err(error)) = shape::check(KEY, version, &body) {
-            return Err(malformed(KEY, version, &error));
-        }
+        let measured = shape::measure(KEY, version, &body).unwrap_or(Ok(0));
+        let memory_bytes = measured.map_err(|error| malformed(KEY, version, &error))?;
         let mut fields = Fields { version, rest: body };
         let transactional_id = if version >= TRANSACTIONS { fields.text() } else { Bytes::new() };
         let acks = fields.rest.try_get_i16().unwrap_or_default();
         let timeout_ms = fields.rest.try_get_i32().unwrap_or_default();
         let topic_count = fields.length();
-        Ok(ProduceRequest { transactional_id, acks, timeout_ms, topic_count, version, topics: fields.rest })
+        Ok(ProduceRequest {
+            transactional_id,
+            acks,
+            timeout_ms,
+            topic_count,
+            memory_bytes,
+            version,
+            topics: fields.rest,
+        })
     }
 
     /// Its topics, from the first one on.

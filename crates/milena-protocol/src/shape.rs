@@ -80,10 +80,17 @@ impl Problem {
     }
 }
 
-/// Checks that `body` is exactly one request of the API and version, as far as lengths go.
+/// Checks a request like [`measure`], without the estimate.
+#[cfg(test)]
+pub(crate) fn check(api_key: i16, version: i16, body: &[u8]) -> Option<Result<(), ShapeError>> {
+    measure(api_key, version, body).map(|measured| measured.map(drop))
+}
+
+/// Checks that `body` is exactly one request of the API and version, as far as lengths go. Returns the estimated
+/// bytes of memory needed to decode it and to respond to each of its elements.
 ///
 /// `None` where the API has no shape here.
-pub(crate) fn check(api_key: i16, version: i16, body: &[u8]) -> Option<Result<(), ShapeError>> {
+pub(crate) fn measure(api_key: i16, version: i16, body: &[u8]) -> Option<Result<usize, ShapeError>> {
     let shape = shape_of(api_key)?;
     Some(Walk::new(shape, version, body).run(shape))
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::OnceLock};
 
 use md5::{Digest as _, Md5};
-use milena_schemas::{Format, Schema};
+use milena_schemas::{Format, Schema, check_memory, estimate_memory};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -90,7 +90,8 @@ impl Definition {
         let unknown =
             || invalid(format!("Invalid schema type {}: AVRO, JSON and PROTOBUF are known", self.kind));
         let format = Format::from_name(&self.kind).ok_or_else(unknown)?;
-        let mut resolver = Resolver { registry, takes_deleted, seen: BTreeSet::new(), found: Vec::new() };
+        let mut resolver =
+            Resolver { registry, takes_deleted, format, seen: BTreeSet::new(), found: Vec::new(), memory: 0 };
         resolver.resolve(subject, &self.references, 0)?;
         Schema::parse(format, &self.text, &resolver.found).map_err(|error| self.invalid(&error))
     }
@@ -141,6 +142,9 @@ struct Resolver<'a> {
     takes_deleted: bool,
     seen: BTreeSet<&'a str>,
     found: Vec<milena_schemas::Reference>,
+    format: Format,
+    /// Estimated bytes for parsing `found`.
+    memory: usize,
 }
 
 impl<'a> Resolver<'a> {
@@ -156,6 +160,11 @@ impl<'a> Resolver<'a> {
             let found = found.ok_or_else(|| missing_reference(&subject, reference.version))?;
             if self.seen.insert(&reference.name) {
                 self.resolve(&subject, &found.definition.references, depth + 1)?;
+                // Checked before the copy, because thousands of names can lead to one large schema.
+                self.memory =
+                    self.memory.saturating_add(estimate_memory(self.format, &found.definition.text));
+                check_memory(self.memory)
+                    .map_err(|error| invalid(format!("Invalid schema with its references: {error}")))?;
                 let (name, text) = (reference.name.clone(), found.definition.text.clone());
                 self.found.push(milena_schemas::Reference { name, text });
             }

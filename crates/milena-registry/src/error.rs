@@ -24,6 +24,8 @@ impl Error {
     pub const UNAUTHORIZED: u32 = 401;
     /// The client lacks a right.
     pub const FORBIDDEN: u32 = 40301;
+    /// The request or its response does not fit the memory limit.
+    pub const MEMORY_LIMIT: u32 = 413;
     pub(crate) const SUBJECT_NOT_FOUND: u32 = 40401;
     pub(crate) const VERSION_NOT_FOUND: u32 = 40402;
     pub(crate) const SCHEMA_NOT_FOUND: u32 = 40403;

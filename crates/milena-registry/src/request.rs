@@ -8,6 +8,9 @@ use crate::{
     subject::{self, ANY_CONTEXT, DEFAULT_CONTEXT},
 };
 
+/// Estimated bytes per JSON token of a body: its parse tree, and the copies of metadata, rules and configs.
+const BODY_BYTES_PER_TOKEN: usize = 2048;
+
 /// The methods that routes have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
@@ -38,7 +41,7 @@ impl Request {
     /// Reads a request. `target` is path and query, percent-encoded.
     ///
     /// # Errors
-    /// No route has that method, or the body is no JSON object.
+    /// No route has that method, or the body is no JSON object or too large to parse.
     pub fn parse(method: &str, target: &str, body: &[u8]) -> Result<Request> {
         let method = match method {
             "GET" | "HEAD" => Method::Get,
@@ -68,6 +71,11 @@ impl Request {
     /// Whether it reads a schema by id or GUID. What those name never changes, so an old answer is right.
     pub fn reads_by_id(&self) -> bool {
         matches!(self.path.as_slice(), [schemas, _, _] if schemas == "schemas")
+    }
+
+    /// Returns whether it may parse schemas or list all of them, which can take up to [`milena_schemas::memory_limit`].
+    pub fn may_use_much_memory(&self) -> bool {
+        self.method != Method::Get || self.parameter("format").is_some() || self.path == ["schemas"]
     }
 
     /// The full name of a subject that the request names.
@@ -100,6 +108,13 @@ impl Request {
 }
 
 fn read_object(body: &[u8]) -> Result<Value> {
+    let max_tokens = milena_schemas::memory_limit() / BODY_BYTES_PER_TOKEN;
+    if milena_schemas::count_json_tokens(body) > max_tokens {
+        let message = format!(
+            "The body is too large: the memory limit allows {max_tokens} JSON keys and values outside of the schema"
+        );
+        return Err(Error::new(Error::MEMORY_LIMIT, message));
+    }
     // Editors on Windows begin a file with a byte order mark.
     match serde_json::from_slice::<Value>(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
         Ok(value) if value.is_object() => Ok(value),

@@ -157,6 +157,14 @@ impl Partition {
         (!is_open).then(|| guard::now(producers, producer.id, leader_epoch))
     }
 
+    /// Returns whether this broker accepts writes to the partition and has no state for that producer yet.
+    pub fn is_new_producer(&self, producer_id: i64) -> bool {
+        producer_id >= 0
+            && self.is_leader()
+            && !self.is_mirrored()
+            && self.log.lock().as_ref().is_some_and(|log| !log.producers().knows(producer_id))
+    }
+
     /// Whether a coordinator on this broker may write for a producer, or end its transaction.
     ///
     /// # Errors

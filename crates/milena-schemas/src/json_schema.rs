@@ -19,6 +19,10 @@ pub use compare::compare;
 use crate::Error;
 use crate::json::{self, Json, Members};
 use crate::limits::Budget;
+use crate::memory::{check_memory, estimate_json};
+
+/// Bytes of a compiled pattern that count as one step of a [`Budget`].
+const PATTERN_BYTES_PER_STEP: usize = 32;
 
 /// The place of a node in [`Schema::nodes`].
 type Id = usize;
@@ -115,13 +119,39 @@ impl Pattern {
 
     /// `None` for a dialect that is not understood here, or too much backtracking.
     fn is_found_in(&self, text: &str, budget: &mut Budget) -> Result<Option<bool>, Error> {
-        budget.spend(if self.compiled.get().is_some() { 1 } else { 5000 })?;
-        let compile =
-            || RegexBuilder::new(&self.text).backtrack_limit(20_000).delegate_size_limit(1 << 20).build();
-        let Some(regex) = self.compiled.get_or_init(|| compile().ok().map(Box::new)) else { return Ok(None) };
+        budget.spend(1)?;
+        let compiled = match self.compiled.get() {
+            Some(compiled) => compiled,
+            None => {
+                let compiled = self.compile(budget)?;
+                self.compiled.get_or_init(|| compiled)
+            }
+        };
+        let Some(regex) = compiled else { return Ok(None) };
         let found = regex.is_match(text).ok();
         budget.spend(if found.is_some() { 0 } else { 20_000 })?;
         Ok(found)
+    }
+
+    /// Compiles the pattern within the smallest size limit that is enough. The result is kept, so its size counts against
+    /// the budget: a pattern of a few bytes can compile to a megabyte.
+    fn compile(&self, budget: &mut Budget) -> Result<Option<Box<Regex>>, Error> {
+        // Look-around, word boundaries and back references split a pattern into several automata, and the size limit applies
+        // to each of them.
+        let is_split = |pair: &[u8]| {
+            matches!(pair, [b'\\', b'b' | b'B' | b'k' | b'1'..=b'9'] | [b'?', b'=' | b'!' | b'<' | b'>'])
+        };
+        let automata = 1 + 2 * self.text.as_bytes().windows(2).filter(|pair| is_split(pair)).count();
+        budget.spend(5000 + self.text.len() * 16)?;
+        for size_limit in [16_usize << 10, 128 << 10, 1 << 20] {
+            budget.spend(size_limit / PATTERN_BYTES_PER_STEP * automata)?;
+            let regex =
+                RegexBuilder::new(&self.text).backtrack_limit(20_000).delegate_size_limit(size_limit).build();
+            if let Ok(regex) = regex {
+                return Ok(Some(Box::new(regex)));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -148,5 +178,6 @@ impl Schema {
 
 pub fn decode(payload: &[u8]) -> Result<String, Error> {
     let text = std::str::from_utf8(payload).map_err(|_| Error("not JSON: it is not UTF-8".to_owned()))?;
+    check_memory(estimate_json(text))?;
     Json::parse(text).map(|value| value.to_line()).map_err(|error| Error(format!("not JSON: {error}")))
 }

@@ -10,6 +10,7 @@ mod decimal;
 mod json;
 mod json_schema;
 mod limits;
+mod memory;
 mod misfit;
 mod protobuf;
 pub mod wire;
@@ -19,6 +20,7 @@ use std::fmt;
 pub use compatibility::{
     Level, describe_incompatibility, find_incompatibilities, find_lenient_incompatibilities,
 };
+pub use memory::{check_memory, count_json_tokens, estimate_memory, limit_memory, memory_limit};
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -96,6 +98,8 @@ impl Schema {
         if text.trim().is_empty() {
             return Err(Error("the schema is empty".to_owned()));
         }
+        let texts = references.iter().map(|reference| reference.text.as_str()).chain([text]);
+        check_memory(texts.map(|text| estimate_memory(format, text)).fold(0, usize::saturating_add))?;
         let (text, parsed) = match format {
             Format::Avro => {
                 let schema = avro::Schema::parse(text, references)?;
@@ -181,6 +185,7 @@ impl Schema {
     /// JSON as a whole key or value: magic byte, `id` and payload. Takes what [`Self::decode`] gives, and
     /// Avro's own JSON encoding. `message` chooses a message of a Protobuf file other than its first.
     pub fn encode(&self, id: i32, json: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
+        check_memory(memory::estimate_json(json))?;
         let value = json::Json::parse(json).map_err(|error| Error(format!("not JSON: {error}")))?;
         let mut record = wire::prefix(id).to_vec();
         match &self.parsed {
@@ -193,10 +198,11 @@ impl Schema {
 }
 
 /// A stored text on many lines, for people and for comparing versions line by line. Text that does not parse
-/// comes back as it is.
+/// or is too large comes back as it is.
 pub fn indent(format: Format, text: &str) -> String {
-    match (format, json::Json::parse(text)) {
-        (Format::Avro | Format::Json, Ok(value)) => value.to_indented(),
-        _ => text.to_owned(),
+    // Indentation can make a deeply nested text several times larger than its parse tree.
+    if format == Format::Protobuf || check_memory(memory::estimate_json(text).saturating_mul(4)).is_err() {
+        return text.to_owned();
     }
+    json::Json::parse(text).map_or_else(|_| text.to_owned(), |value| value.to_indented())
 }

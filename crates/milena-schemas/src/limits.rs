@@ -6,19 +6,21 @@ use crate::Error;
 pub const MAX_DEPTH: usize = 160;
 /// Bytes in a full name or a URL. Every type inside a namespace repeats it.
 pub const MAX_NAME: usize = 1024;
+/// Steps that one walk over a schema or a record may take.
+const MAX_STEPS: usize = 2_000_000;
 
 /// Steps that a walk may still take.
 pub struct Budget(usize);
 
 impl Budget {
     pub fn new() -> Self {
-        Self(2_000_000)
+        Self(MAX_STEPS)
     }
 
     pub fn spend(&mut self, steps: usize) -> Result<(), Error> {
         let left = self.0.checked_sub(steps);
         self.0 = left.unwrap_or(0);
-        left.map(drop).ok_or_else(|| Error("it is too complex".to_owned()))
+        left.map(drop).ok_or_else(|| Error(format!("it is too complex: the limit is {MAX_STEPS} steps")))
     }
 
     /// Takes one step at `depth`. Too deep a step ends the whole walk, also one that would try other branches.

@@ -2,6 +2,7 @@
 
 mod earlier;
 mod entry;
+mod memory;
 mod snapshot;
 
 use std::collections::{BTreeMap, HashMap};
@@ -11,6 +12,7 @@ use milena_records::BatchHeader;
 use crate::transactions::AbortedTransaction;
 
 use entry::{BatchMetadata, ProducerEntry};
+pub use memory::memory_bytes;
 
 /// Kafka's `NO_PRODUCER_EPOCH`.
 const NO_PRODUCER_EPOCH: i16 = -1;
@@ -284,7 +286,7 @@ impl ProducerState {
             entry.current_txn_first_offset.is_some()
                 || now_ms.saturating_sub(entry.last_timestamp) < expiration_ms
         });
-        if self.producers.is_empty() {
+        if self.producers.len() <= self.producers.capacity() / 4 {
             self.producers.shrink_to_fit();
         }
     }

@@ -61,6 +61,13 @@ impl Acl {
     }
 }
 
+/// Maximum number of entries in an access list. Each `auth` entry expands to all of the client's identities.
+const MAX_ENTRIES: usize = 256;
+/// Maximum length of a user name in bytes.
+const MAX_USER_BYTES: usize = 1024;
+/// Maximum number of identities of one connection.
+pub const MAX_IDENTITIES: usize = 32;
+
 /// Everybody may do all: what Kafka's tools and most clients ask for.
 pub fn open() -> Vec<Acl> {
     vec![Acl { permissions: may::ALL, id: Id { scheme: "world".to_owned(), id: "anyone".to_owned() } }]
@@ -69,12 +76,15 @@ pub fn open() -> Vec<Acl> {
 /// Who a client is once it has said `user:password`.
 ///
 /// # Errors
-/// AuthFailed for every scheme but `digest`.
+/// AuthFailed for every scheme but `digest`, and for a user name above [`MAX_USER_BYTES`].
 pub fn identify(scheme: &str, credentials: &[u8]) -> Result<Id, Code> {
     if scheme != "digest" {
         return Err(Code::AuthFailed);
     }
     let user = credentials.split(|byte| *byte == b':').next().unwrap_or_default();
+    if user.len() > MAX_USER_BYTES {
+        return Err(Code::AuthFailed);
+    }
     let hash = STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, credentials));
     Ok(Id { scheme: scheme.to_owned(), id: format!("{}:{hash}", String::from_utf8_lossy(user)) })
 }
@@ -82,11 +92,11 @@ pub fn identify(scheme: &str, credentials: &[u8]) -> Result<Id, Code> {
 /// The access list that a client asks for, with its own name in the place of `auth`, and each line once.
 ///
 /// # Errors
-/// InvalidAcl where it is empty, or names whom nobody could be.
+/// InvalidAcl where it is empty, has more than [`MAX_ENTRIES`], or names whom nobody could be.
 pub fn resolve(asked: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
     let mut resolved: Vec<Acl> = Vec::new();
     let mut add = |acl: Acl| {
-        if !resolved.contains(&acl) {
+        if resolved.len() <= MAX_ENTRIES && !resolved.contains(&acl) {
             resolved.push(acl);
         }
     };
@@ -100,7 +110,7 @@ pub fn resolve(asked: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
             _ => return Err(Code::InvalidAcl),
         }
     }
-    if resolved.is_empty() { Err(Code::InvalidAcl) } else { Ok(resolved) }
+    if resolved.is_empty() || resolved.len() > MAX_ENTRIES { Err(Code::InvalidAcl) } else { Ok(resolved) }
 }
 
 /// Whether a client may do that.
@@ -117,6 +127,16 @@ pub fn check(list: &[Acl], client: &[Id], permission: i32) -> Result<(), Code> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn auth_entries_do_not_expand_without_bound() {
+        let client: Vec<Id> =
+            (0..16).map(|user| identify("digest", format!("{user}:p").as_bytes()).unwrap()).collect();
+        let auth = |permissions| Acl { permissions, id: Id { scheme: "auth".to_owned(), id: String::new() } };
+        assert_eq!(resolve((0..16).map(auth).collect(), &client).unwrap().len(), MAX_ENTRIES);
+        assert_eq!(resolve((0..17).map(auth).collect(), &client), Err(Code::InvalidAcl));
+        assert_eq!(identify("digest", &[b'u'; MAX_USER_BYTES + 1]), Err(Code::AuthFailed));
+    }
 
     #[test]
     fn a_digest_is_zookeepers() {

@@ -18,6 +18,7 @@ mod targets;
 #[cfg(test)]
 mod tests;
 mod wire;
+mod yaml;
 mod zookeeper;
 
 use targets::{TARGETS, Target};

@@ -2,7 +2,7 @@
 
 use milena_broker::fuzzing;
 
-use crate::{logs, memory, registry, samples, schemas, wire, zookeeper};
+use crate::{logs, memory, registry, samples, schemas, wire, yaml, zookeeper};
 
 /// Bytes that a target may hold whatever its input: buffers of codecs and of files, a fixed number of them.
 const FIXED: usize = 24 << 20;
@@ -55,6 +55,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "zookeeper", longest: 8192, run: zookeeper::conversation, seeds: zookeeper::samples },
     Target { name: "schema", longest: 2048, run: schemas::schema_and_record, seeds: schemas::samples },
     Target { name: "registry", longest: 2048, run: registry::conversation, seeds: registry::samples },
+    Target { name: "yaml", longest: 4096, run: yaml::check, seeds: yaml::samples },
     Target { name: "batch", longest: 8192, run: wire::batch, seeds: samples::batches },
     Target { name: "message_set", longest: 8192, run: wire::message_set, seeds: samples::message_sets },
     Target { name: "group_record", longest: 4096, run: wire::group_record, seeds: samples::group_records },

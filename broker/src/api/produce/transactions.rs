@@ -59,6 +59,10 @@ impl Asking {
             && transactional_id(request).is_some()
             && (adds || unasked != Guard::Epoch);
         let Some(now) = asks.then(|| replica.guard(writer(batch))).flatten() else { return unasked };
+        if call.admit_producer(replica, batch.producer_id).is_err() {
+            // The append is refused too. If the partition joined the transaction, its marker would create the state anyway.
+            return unasked;
+        }
         self.add(replica, batch);
         if adds { Guard::Epoch } else { now }
     }

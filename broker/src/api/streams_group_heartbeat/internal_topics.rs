@@ -26,6 +26,8 @@ use crate::{
 const WAIT: Duration = Duration::from_secs(1);
 /// Reasons that a status names before it counts the rest.
 const NAMED_FAILURES: usize = 3;
+/// Maximum number of topics that are created at a time. Each takes kilobytes of memory meanwhile.
+const CONCURRENT_CREATIONS: usize = 256;
 
 /// Makes the topics that a heartbeat's answer misses, and adds to its status what keeps them from being made.
 pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbeat) {
@@ -80,15 +82,19 @@ async fn create_all(
     topics: Vec<InternalTopic>,
     check_only: bool,
 ) -> Vec<String> {
-    let (topics, mut jobs): (Vec<CreatableTopic>, _) =
+    let (topics, mut outcomes): (Vec<CreatableTopic>, _) =
         (topics.into_iter().map(creatable).collect(), Vec::new());
-    for topic in &topics {
-        jobs.push(create_topics::create(&call, &mirrors, topic, false, check_only, Duration::ZERO));
+    for some in topics.chunks(CONCURRENT_CREATIONS) {
+        let mut jobs = Vec::new();
+        for topic in some {
+            jobs.push(create_topics::create(&call, &mirrors, topic, false, check_only, Duration::ZERO));
+        }
+        outcomes.extend(join_all(jobs).await);
     }
     // No request waits for leaders here, and another member may have been faster.
     let harmless = [ResponseError::RequestTimedOut, ResponseError::TopicAlreadyExists];
     let mut failures = Vec::new();
-    for (outcome, topic) in join_all(jobs).await.into_iter().zip(&topics) {
+    for (outcome, topic) in outcomes.into_iter().zip(&topics) {
         if let Some(refusal) = outcome.err().filter(|refusal| !harmless.contains(&refusal.code)) {
             failures.push(format!("{} ({})", topic.name.as_str(), refusal.message));
         }

@@ -246,6 +246,7 @@ impl Registry {
     ) -> Result<Schema> {
         let mut resolved: Vec<Reference> = Vec::new();
         let mut seen: Vec<String> = Vec::new();
+        let mut memory = 0_usize;
         // Depth first: each schema waits here for those that it refers to.
         let mut path = vec![(None, references_to_follow(subject, text))];
         while let Some((_, left)) = path.last_mut() {
@@ -267,6 +268,10 @@ impl Registry {
                 Some(planned) => planned,
                 None => self.version(&subject, Some(version)).await?,
             };
+            // Checked before the next one is fetched, because many names can lead to one large schema.
+            memory =
+                memory.saturating_add(milena_schemas::estimate_memory(text.format()?, &found.text.schema));
+            milena_schemas::check_memory(memory).map_err(|error| unreadable(error.to_string()))?;
             let further = references_to_follow(&subject, &found.text);
             path.push((Some(Reference { name, text: found.text.schema }), further));
         }

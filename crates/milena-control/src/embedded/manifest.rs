@@ -71,8 +71,9 @@ pub fn read(file: &Path) -> Result<Vec<Manifest>, ManifestError> {
     let refuse =
         |message: String| ManifestError { file: file.to_owned(), line: 1, field: String::new(), message };
     let size = fs::metadata(file).map_err(|error| refuse(format!("cannot be read: {error}")))?.len();
-    if size > MAX_FILE_BYTES {
-        return Err(refuse(format!("{size} bytes are more than the {MAX_FILE_BYTES} that are read")));
+    let limit = MAX_FILE_BYTES.min(u64::try_from(milena_yaml::memory_limit()).unwrap_or(u64::MAX));
+    if size > limit {
+        return Err(refuse(format!("{size} bytes are more than the {limit} that are read")));
     }
     let bytes = fs::read(file).map_err(|error| refuse(format!("cannot be read: {error}")))?;
     let text =
@@ -81,12 +82,17 @@ pub fn read(file: &Path) -> Result<Vec<Manifest>, ManifestError> {
 }
 
 fn parse(file: &Path, text: &str) -> Result<Vec<Manifest>, ManifestError> {
-    let all = documents(text).into_iter().map(|document| document.manifests(file));
+    let mut budget = milena_yaml::Budget::for_file(text);
+    let all = documents(text).into_iter().map(|document| document.manifests(file, &mut budget));
     all.collect::<Result<Vec<_>, _>>().map(|all| all.into_iter().flatten().collect())
 }
 
 impl Document<'_> {
-    fn manifests(&self, file: &Path) -> Result<Vec<Manifest>, ManifestError> {
+    fn manifests(
+        &self,
+        file: &Path,
+        budget: &mut milena_yaml::Budget,
+    ) -> Result<Vec<Manifest>, ManifestError> {
         let unreadable = |error: serde_yaml::Error| {
             let noticed = error.location().map_or(1, |location| location.line());
             // What is wrong with the end of a line is noticed in the next one.
@@ -97,7 +103,7 @@ impl Document<'_> {
             let line = self.lines_before + line;
             ManifestError { file: file.to_owned(), line, field: String::new(), message }
         };
-        let value = kubectl::read(self.text).map_err(unreadable)?;
+        let value = budget.check(self.text).and_then(|()| kubectl::read(self.text)).map_err(unreadable)?;
         if value.is_null() {
             return Ok(Vec::new());
         }

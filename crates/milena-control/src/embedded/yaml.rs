@@ -33,6 +33,7 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     {
         return Ok(object);
     }
+    milena_yaml::Budget::for_stored_file(text).check(text).map_err(|error| error.to_string())?;
     let value: Value = serde_yaml::from_str(text).map_err(|error| error.to_string())?;
     object(&value).map_err(|message| without_value(&message))
 }

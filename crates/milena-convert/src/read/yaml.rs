@@ -10,7 +10,7 @@ use crate::tree::{Content, Field, Node};
 
 /// No object of Kubernetes is nested deeper; the stack is safe with it.
 const MAX_DEPTH: usize = 64;
-/// Most bytes that aliases may add to a file: a few lines can stand for billions.
+/// Most bytes that anchors and aliases may add to a file: a few lines can stand for billions.
 const MAX_ALIAS_BYTES: usize = 64 << 20;
 
 /// A line, and what is wrong there.
@@ -113,8 +113,8 @@ impl<'a> Reader<'a> {
             Event::Alias(anchor) => {
                 let node = self.anchors.get(&anchor).ok_or_else(too_much)?;
                 let (bytes, height) = measure(node);
-                self.alias_bytes += bytes;
-                if self.alias_bytes > MAX_ALIAS_BYTES || depth + height > MAX_DEPTH {
+                count_copy(&mut self.alias_bytes, bytes, line)?;
+                if depth + height > MAX_DEPTH {
                     return Err(too_much());
                 }
                 (Node { line, ..node.clone() }, 0)
@@ -122,6 +122,8 @@ impl<'a> Reader<'a> {
             _ => return Err((line, "this is no YAML: a value is missing".to_owned())),
         };
         if anchor > 0 {
+            // Nested anchors each keep a copy of everything inside them.
+            count_copy(&mut self.alias_bytes, measure(&node).0, line)?;
             self.anchors.insert(anchor, node.clone());
         }
         Ok(node)
@@ -169,6 +171,19 @@ impl<'a> Reader<'a> {
         }
         Ok(map(line, fields))
     }
+}
+
+/// Adds the bytes of a copied node to `total`, unless that exceeds the limit.
+fn count_copy(total: &mut usize, bytes: usize, line: usize) -> Result<(), Wrong> {
+    *total += bytes;
+    if *total > MAX_ALIAS_BYTES {
+        let limit = MAX_ALIAS_BYTES >> 20;
+        return Err((
+            line,
+            format!("this repeats more than the limit of {limit} MiB for anchors and aliases"),
+        ));
+    }
+    Ok(())
 }
 
 /// Whether it is a value or an end, and no comment, anchor or border of a document.

@@ -66,6 +66,10 @@ fn what_cannot_be_read_is_said_with_its_line() {
         ("broker.id=1\nlog.dirs=C:\\users\\kafka".to_owned(), "f:2: \\u begins a letter"),
         ("PK\u{3}\u{4}\0\0zip".to_owned(), "f: this is no text"),
         (format!("kind: &a0 Kafka\n{doubling}"), "repeats more"),
+        (
+            format!("kind: Kafka\na: {}{}{}", "&n [".repeat(50), "x".repeat(1 << 20), "]".repeat(50)),
+            "limit of 64 MiB",
+        ),
         (format!("kind: {}", "[".repeat(100) + &"]".repeat(100)), "nested deeper"),
     ] {
         let error = converted("f", text).unwrap_err().to_string();

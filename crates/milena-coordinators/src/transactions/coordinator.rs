@@ -9,9 +9,11 @@ use super::transaction::{NO_TIMEOUT, Producer, State, Topics, Transaction};
 use super::{Error, Replay, record};
 use crate::{DeletedTopic, Machine, Unavailable, Write, WriteId};
 
-/// How often unused transactional ids are looked for (Kafka's
+/// Longest interval between checks for unused transactional ids (Kafka's
 /// `transaction.remove.expired.transaction.cleanup.interval.ms`).
-const EXPIRY_INTERVAL_MS: i64 = 3_600_000;
+const MAX_EXPIRY_INTERVAL_MS: i64 = 3_600_000;
+/// Shortest interval between those checks.
+const MIN_EXPIRY_INTERVAL_MS: i64 = 1_000;
 /// How long a request waits for its record to be committed.
 const WRITE_TIMEOUT_MS: i64 = 5_000;
 
@@ -27,6 +29,13 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self { max_timeout_ms: 900_000, id_expiration_ms: 604_800_000 }
+    }
+}
+
+impl Config {
+    /// Follows a short expiration, because that is how an operator frees the memory of unused ids.
+    fn expiry_interval_ms(&self) -> i64 {
+        self.id_expiration_ms.clamp(MIN_EXPIRY_INTERVAL_MS, MAX_EXPIRY_INTERVAL_MS)
     }
 }
 
@@ -68,6 +77,25 @@ pub(super) struct Slot {
     pub(super) untold: Topics,
 }
 
+impl Slot {
+    /// Estimates the memory of the slot and its id, in bytes.
+    fn memory_bytes(&self, id: &str) -> usize {
+        /// A hash table that has just grown is less than half full.
+        const SLOT_BYTES: usize = 2 * size_of::<(Arc<str>, Slot)>() + 32;
+        /// The first node of the map of topics, and the entry in `timers` or `ending`.
+        const OPEN_BYTES: usize = 640;
+        const TOPIC_BYTES: usize = 192;
+        const PARTITION_BYTES: usize = 12;
+
+        let topics = self.now.partitions.iter();
+        let topics: usize =
+            topics.map(|(name, indexes)| TOPIC_BYTES + name.len() + indexes.len() * PARTITION_BYTES).sum();
+        // The partitions are copied into `untold` when the transaction ends.
+        let open = if topics == 0 { 0 } else { 2 * (OPEN_BYTES + topics) + id.len() };
+        SLOT_BYTES + id.len() + open
+    }
+}
+
 /// A change that is being written.
 #[derive(Debug)]
 struct Change<R> {
@@ -82,6 +110,8 @@ struct Change<R> {
 pub struct Coordinator<R> {
     pub(super) config: Arc<Config>,
     pub(super) slots: HashMap<Arc<str>, Slot>,
+    /// Sum of [`Slot::memory_bytes`] over `slots`.
+    slot_bytes: usize,
     /// Ids whose transaction has ended, and that have partitions to tell.
     pub(super) ending: BTreeSet<Arc<str>>,
     /// Set while a restore point is taken.
@@ -105,8 +135,10 @@ pub struct Coordinator<R> {
 impl<R> Coordinator<R> {
     pub(super) fn new(config: Arc<Config>, leader_epoch: i32, now_ms: i64) -> Self {
         Self {
+            expiry_at_ms: now_ms.saturating_add(config.expiry_interval_ms()),
             config,
             slots: HashMap::new(),
+            slot_bytes: 0,
             ending: BTreeSet::new(),
             pause: None,
             timers: BTreeSet::new(),
@@ -115,7 +147,6 @@ impl<R> Coordinator<R> {
             held_until: VecDeque::new(),
             deadlines: VecDeque::new(),
             next_write: 0,
-            expiry_at_ms: now_ms.saturating_add(EXPIRY_INTERVAL_MS),
             leader_epoch,
             ahead_ms: 0,
             doubted_ms: 0,
@@ -161,7 +192,11 @@ impl<R> Coordinator<R> {
         } else {
             self.ending.insert(id.clone());
         }
-        self.slots.insert(id.clone(), Slot { now: next, is_changing: false, times_out_ms, untold });
+        let slot = Slot { now: next, is_changing: false, times_out_ms, untold };
+        self.slot_bytes += slot.memory_bytes(id);
+        if let Some(replaced) = self.slots.insert(id.clone(), slot) {
+            self.slot_bytes = self.slot_bytes.saturating_sub(replaced.memory_bytes(id));
+        }
     }
 
     /// Writes what is to become of a transactional id, and answers once that is committed.
@@ -306,7 +341,7 @@ impl<R> Machine for Coordinator<R> {
             self.end_pause(effects);
         }
         if now_ms >= self.expiry_at_ms {
-            self.expiry_at_ms = now_ms.saturating_add(EXPIRY_INTERVAL_MS);
+            self.expiry_at_ms = now_ms.saturating_add(self.config.expiry_interval_ms());
             self.forget_unused(now_ms, effects);
         }
     }
@@ -323,8 +358,11 @@ impl<R> Machine for Coordinator<R> {
             }
             self.set(&id, next, now_ms);
             self.tell_partitions(&id, now_ms, effects);
-        } else {
-            self.slots.remove(&id);
+        } else if let Some(removed) = self.slots.remove(&id) {
+            self.slot_bytes = self.slot_bytes.saturating_sub(removed.memory_bytes(&id));
+            if self.slots.len() <= self.slots.capacity() / 4 {
+                self.slots.shrink_to_fit();
+            }
         }
         for Held { request, token, until_ms } in self.held.remove(&id).unwrap_or_default() {
             self.serve(request, token, until_ms, now_ms, effects);
@@ -342,5 +380,9 @@ impl<R> Machine for Coordinator<R> {
 
     fn count(&self) -> usize {
         self.slots.len()
+    }
+
+    fn transaction_bytes(&self) -> usize {
+        self.slot_bytes
     }
 }

@@ -6,6 +6,9 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::answer::Refusal;
 
+/// Maximum size of a compiled search text in bytes, which is enough for thousands of characters.
+const MAX_PATTERN_BYTES: usize = 1 << 20;
+
 /// Texts that a record has to contain, in capitals or not.
 pub struct Filter {
     key: Option<Regex>,
@@ -35,7 +38,9 @@ impl Filter {
 }
 
 fn literal(text: Option<&str>) -> Result<Option<Regex>, Refusal> {
-    let literal = |text| RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
+    let literal = |text| {
+        RegexBuilder::new(&regex::escape(text)).case_insensitive(true).size_limit(MAX_PATTERN_BYTES).build()
+    };
     text.map(literal).transpose().map_err(|_| Refusal::wrong("that is too long a text to search for"))
 }
 

@@ -23,6 +23,13 @@ macro_rules! structures {
                     }
                 }
 
+                impl $name {
+                    /// Returns the encoded length in bytes, for a flexible version.
+                    pub fn encoded_len(&self, version: i16) -> usize {
+                        Output::measure(self, version)
+                    }
+                }
+
                 impl Wire for $name {
                     const KIND: WireType = WireType::Structure(&[$(
                         field(stringify!($field), <$kind as Wire>::KIND)

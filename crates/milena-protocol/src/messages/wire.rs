@@ -114,6 +114,14 @@ impl Output {
         Self { frame: FrameWriter::default(), version, form: Form { flexible: is_flexible }, error: None }
     }
 
+    /// Returns the encoded length of a value in a flexible version, or 0 if it cannot be encoded.
+    pub fn measure(value: &impl Wire, version: i16) -> usize {
+        let mut output = Self::new(version, true);
+        value.write(&mut output);
+        let length = output.into_frame().map_or(0, |frame| frame.pieces().map(|piece| piece.len()).sum());
+        length.saturating_sub(crate::frame::LENGTH_BYTES)
+    }
+
     /// Begins with the header of a flexible response.
     pub fn for_response(version: i16, correlation_id: i32) -> Self {
         let mut output = Self::new(version, true);

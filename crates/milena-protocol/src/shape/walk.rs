@@ -3,12 +3,21 @@
 use super::notation::{Field, Shape, WireType};
 use super::{MAX_ELEMENTS, Problem, ShapeError};
 
+/// Estimated bytes per array element: the decoded element, its entry in the response, and that entry encoded.
+const ELEMENT_BYTES: usize = 512;
+/// Copies of each string of a request: responses repeat names, both as keys and in error messages.
+const TEXT_COPIES: usize = 3;
+
 /// Where a walk is.
 pub(super) struct Walk<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
     elements_left: usize,
+    /// Bytes of the strings in the enclosing structures. The error message of each element may repeat them.
+    enclosing_text: usize,
+    /// Estimated memory for the fields visited so far, in bytes.
+    memory: usize,
 }
 
 /// A length or count, `None` for null.
@@ -17,21 +26,23 @@ type Length = Option<usize>;
 impl<'a> Walk<'a> {
     pub(super) fn new(shape: &Shape, version: i16, body: &'a [u8]) -> Self {
         let flexible = version >= shape.flexible_since;
-        Self { rest: body, version, flexible, elements_left: MAX_ELEMENTS }
+        Self { rest: body, version, flexible, elements_left: MAX_ELEMENTS, enclosing_text: 0, memory: 0 }
     }
 
     /// Walks over the body. What is behind its last field is passed over, as Kafka does: librdkafka 2.16 sends
-    /// three bytes more than Metadata 13 has fields.
-    pub(super) fn run(mut self, shape: &Shape) -> Result<(), ShapeError> {
-        self.fields(shape.fields)
+    /// three bytes more than Metadata 13 has fields. Returns the estimated memory in bytes.
+    pub(super) fn run(mut self, shape: &Shape) -> Result<usize, ShapeError> {
+        self.fields(shape.fields).map(|()| self.memory)
     }
 
     fn fields(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
+        let enclosing_text = self.enclosing_text;
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {
                 self.field(field)?;
             }
         }
+        self.enclosing_text = enclosing_text;
         if self.flexible { self.tagged_fields(fields) } else { Ok(()) }
     }
 
@@ -61,6 +72,10 @@ impl<'a> Walk<'a> {
                     WireType::Text => self.length16(name)?,
                     _ => self.length32(name)?,
                 };
+                if let (WireType::Text, Some(length)) = (kind, length) {
+                    self.enclosing_text = self.enclosing_text.saturating_add(length);
+                    self.memory = self.memory.saturating_add(length.saturating_mul(TEXT_COPIES));
+                }
                 length.map(|length| self.skip(length, name)).transpose()
             }
         }
@@ -71,10 +86,12 @@ impl<'a> Walk<'a> {
         if let WireType::Fixed(size) = element {
             return self.skip(count.saturating_mul(*size), name).map(Some);
         }
+        let enclosing_text = self.enclosing_text;
         for _ in 0..count {
             if self.value(element, name)?.is_none() {
                 return Err(Problem::Null.at(name));
             }
+            self.enclosing_text = enclosing_text;
         }
         Ok(Some(()))
     }
@@ -182,6 +199,8 @@ impl<'a> Walk<'a> {
     fn spend(&mut self, count: usize, name: &'static str) -> Result<(), ShapeError> {
         self.elements_left =
             self.elements_left.checked_sub(count).ok_or_else(|| Problem::TooManyElements.at(name))?;
+        let per_element = ELEMENT_BYTES.saturating_add(self.enclosing_text);
+        self.memory = self.memory.saturating_add(count.saturating_mul(per_element));
         Ok(())
     }
 

@@ -179,10 +179,17 @@ impl<'a> Call<'a> {
             }
         }
         // One at a time: as values, all schemas together would take many times the memory of the answer.
-        let mut body = String::from("[");
+        let (mut body, limit) = (String::from("["), milena_schemas::memory_limit() / 4);
         for version in self.request.window(versions.len()).filter_map(|place| versions.get(place)) {
             body.push_str(if body.len() > 1 { "," } else { "" });
             body.push_str(&Value::from(self.describe(version)?).to_string());
+            if body.len() > limit {
+                let message = format!(
+                    "The list is larger than the {} MiB that the memory limit allows: page through it with offset and limit",
+                    limit >> 20
+                );
+                return Err(Error::new(Error::MEMORY_LIMIT, message));
+            }
         }
         Ok(Outcome::text(body + "]"))
     }

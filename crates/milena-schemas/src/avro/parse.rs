@@ -15,21 +15,26 @@ const FIELD_KEYWORDS: &[&str] = &["name", "type", "doc", "default", "order", "al
 impl Schema {
     pub fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
         let mut schema = Self { types: Vec::new(), first_own: 0, root: 0 };
-        let mut names = HashMap::new();
+        let (mut names, mut budget) = (HashMap::new(), Budget::new());
         for Reference { name, text } in references {
             schema
-                .add_document(text, &mut names)
+                .add_document(text, &mut names, &mut budget)
                 .map_err(|error| Error(format!("reference {name}: {error}")))?;
         }
-        schema.add_document(text, &mut names)?;
+        schema.add_document(text, &mut names, &mut budget)?;
         Ok(schema)
     }
 
-    fn add_document(&mut self, text: &str, names: &mut HashMap<String, Id>) -> Result<(), Error> {
+    fn add_document(
+        &mut self,
+        text: &str,
+        names: &mut HashMap<String, Id>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
         let json = Json::parse(&blank_comments(text)).map_err(|error| Error(format!("not JSON: {error}")))?;
         let json = json.respell_numbers(&respell_as_java);
         self.first_own = self.types.len();
-        self.root = Parser { schema: self, names, defined: HashMap::new() }.parse_type(&json, "")?;
+        self.root = Parser { schema: self, names, defined: HashMap::new(), budget }.parse_type(&json, "")?;
         Ok(())
     }
 
@@ -105,6 +110,8 @@ struct Parser<'a> {
     names: &'a mut HashMap<String, Id>,
     /// Those of this document, as they were written.
     defined: HashMap<String, &'a Json>,
+    /// Shared by all documents.
+    budget: &'a mut Budget,
 }
 
 impl<'a> Parser<'a> {
@@ -185,9 +192,12 @@ impl<'a> Parser<'a> {
             Some(_) => return Err(Error(format!("Can't redefine {name}: refer to it by its name"))),
             None => {}
         }
+        let aliases = parse_aliases(json)?;
+        // Each alias gets a copy of the namespace, which the estimate of memory does not cover.
+        self.budget.spend(aliases.len() * namespace.len() / 2)?;
         let id = self.add(Type {
             name: name.clone(),
-            aliases: parse_aliases(json)?.iter().map(|alias| qualify(alias, namespace)).collect(),
+            aliases: aliases.iter().map(|alias| qualify(alias, namespace)).collect(),
             doc: json.get_str("doc").map(str::to_owned),
             properties: collect_properties(json, TYPE_KEYWORDS),
             ..Type::default()

@@ -141,6 +141,13 @@ impl<'a> Loader<'a> {
         Ok(id)
     }
 
+    /// Returns the text of an `enum` or `const` value. It counts against the budget, because a `$ref` can lead into a value
+    /// and have the same bytes copied once per level.
+    fn identify(&mut self, value: &Json) -> Result<String, Error> {
+        let identity = value.to_identity();
+        self.budget.spend(identity.len() / 8).map(|()| identity)
+    }
+
     fn load_keyword(&mut self, json: &'a Json, keyword: &str, base: &Rc<str>) -> Result<Option<Id>, Misfit> {
         let Some(inner) = self.get(json, keyword) else { return Ok(None) };
         self.load(inner, base).map(Some).map_err(|misfit| misfit.in_field(keyword))
@@ -178,7 +185,8 @@ impl<'a> Loader<'a> {
         }
         match json.get("enum") {
             Some(Json::Array(values)) => {
-                parts.push(self.add(Kind::Enum(values.iter().map(Json::to_identity).collect())))
+                let values = values.iter().map(|value| self.identify(value)).collect::<Result<_, _>>()?;
+                parts.push(self.add(Kind::Enum(values)));
             }
             Some(other) => return Err(malformed("enum", "an array", other)),
             None => {}
@@ -192,7 +200,8 @@ impl<'a> Loader<'a> {
             parts.push(self.add(Kind::Not(inner)));
         }
         if let Some(value) = json.get("const") {
-            parts.push(self.add(Kind::Const(value.to_identity())));
+            let value = self.identify(value)?;
+            parts.push(self.add(Kind::Const(value)));
         }
         self.load_types(json, base, &mut parts)?;
         let test = self.load_keyword(json, "if", base)?;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::source::Source;
 use super::{Field, Kind, Schema, qualify, well_known};
 use crate::limits::shorten;
-use crate::{Error, Reference};
+use crate::{Error, Format, Reference, check_memory, estimate_memory};
 
 impl Schema {
     pub fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
@@ -45,7 +45,9 @@ impl Schema {
         schema.file = file;
         // A descriptor can hold what no file can, and then every later reader of the registry would fail.
         if !text.contains(['{', ';']) {
-            Source::parse(&schema.print(false))?;
+            let printed = schema.print(false);
+            check_memory(estimate_memory(Format::Protobuf, &printed))?;
+            Source::parse(&printed)?;
         }
         Ok(schema)
     }

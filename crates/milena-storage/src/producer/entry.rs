@@ -2,7 +2,7 @@
 
 use milena_records::{BatchChecksum, BatchHeader};
 
-use super::{NO_PRODUCER_EPOCH, ProducerError};
+use super::{NO_PRODUCER_EPOCH, ProducerError, memory::Counted};
 
 /// Batches remembered for each producer: a client has at most five requests in flight.
 const BATCHES_TO_RETAIN: usize = 5;
@@ -62,6 +62,7 @@ pub(super) struct ProducerEntry {
     /// Oldest first; only the first `kept` count.
     recent: [BatchMetadata; BATCHES_TO_RETAIN],
     kept: usize,
+    _counted: Counted,
 }
 
 impl Default for ProducerEntry {
@@ -74,6 +75,7 @@ impl Default for ProducerEntry {
             last_marker: None,
             recent: Default::default(),
             kept: 0,
+            _counted: Counted::default(),
         }
     }
 }

@@ -74,6 +74,9 @@ impl<C: Cluster> Server<C> {
                 if let Some(client) = self.connections.get_mut(&asker.connection)
                     && !client.names.contains(&name)
                 {
+                    if client.names.len() >= acl::MAX_IDENTITIES {
+                        return Err(Code::AuthFailed);
+                    }
                     client.names.push(name);
                 }
                 Reply::Done

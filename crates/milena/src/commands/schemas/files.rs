@@ -118,6 +118,7 @@ impl SchemaOptions {
 
 /// The KafkaSchemas among the objects of a text in YAML or JSON.
 pub fn read_objects(text: &str) -> Result<Vec<Candidate>, String> {
+    milena_yaml::check(text).map_err(|error| error.to_string())?;
     let mut candidates = Vec::new();
     for document in serde_yaml::Deserializer::from_str(text) {
         let document = serde_yaml::Value::deserialize(document).map_err(|error| error.to_string())?;

@@ -1,0 +1,64 @@
+//! How handlers stay within the memory budgets.
+
+use std::pin::Pin;
+
+use futures::future::{JoinAll, join_all};
+use kafka_protocol::ResponseError;
+use milena_replicas::{Partition, PartitionError};
+
+use super::{Call, CallError, table};
+use crate::memory::{ClientState, MemoryError, REQUEST_BUDGET};
+
+/// Estimated bytes for a small structure of a response: the structure, its allocations, and its encoding.
+pub const ENTRY_BYTES: usize = 256;
+/// Estimated bytes of memory per encoded byte of a group's description, which consists mostly of short strings and lists.
+const BYTES_PER_ENCODED_BYTE: usize = 16;
+
+impl Call {
+    /// Reserves the memory of the previous group in a response, and returns whether another one may follow. The last group is
+    /// not counted, so a single group can be described however pessimistic the estimate is.
+    pub(super) fn reserve_previous<T>(
+        &self,
+        groups: &[T],
+        encoded_len: impl FnOnce(&T, i16) -> usize,
+    ) -> bool {
+        let encoded = groups.last().map_or(0, |group| encoded_len(group, self.head.api_version));
+        self.memory.grow(encoded.saturating_mul(BYTES_PER_ENCODED_BYTE))
+    }
+
+    /// Runs one job per entry of the request concurrently. A future takes kilobytes, so none is started unless all of them fit.
+    pub(super) fn join_all<F: Future>(&self, jobs: impl IntoIterator<Item = F>) -> JoinAll<Pin<Box<F>>> {
+        let reserved = jobs.into_iter().map(|job| self.memory.grow(size_of::<F>()).then(|| Box::pin(job)));
+        join_all(reserved.collect::<Option<Vec<_>>>().unwrap_or_default())
+    }
+
+    /// Logs and counts a request that does not fit, and returns the error that closes its connection.
+    pub(super) fn record_too_large(&self, error: MemoryError) -> CallError {
+        self.record_refusal(REQUEST_BUDGET, &error.to_string());
+        error.into()
+    }
+
+    /// Logs and counts that the request is refused because the budget of `state` is full. Returns the explanation.
+    pub(super) fn record_state_full(&self, state: ClientState) -> String {
+        let reason = state.explain_refusal();
+        self.record_refusal(state.name(), &reason);
+        reason
+    }
+
+    /// Refuses a producer that would add state to the partition while the budget for producer state is full.
+    ///
+    /// # Errors
+    /// NOT_ENOUGH_REPLICAS, which all producers retry.
+    pub(super) fn admit_producer(&self, replica: &Partition, producer_id: i64) -> Result<(), PartitionError> {
+        if ClientState::Producers.is_full() && replica.is_new_producer(producer_id) {
+            let reason = self.record_state_full(ClientState::Producers);
+            return Err(PartitionError::new(replica.index, ResponseError::NotEnoughReplicas, reason));
+        }
+        Ok(())
+    }
+
+    fn record_refusal(&self, budget: &'static str, reason: &str) {
+        let api = table::find(self.head.api_key).map_or("", |row| row.name);
+        self.node.metrics.memory.record_refusal(budget, api, self.peer().remote, reason);
+    }
+}

@@ -1,0 +1,207 @@
+//! Memory that concurrent requests share. A request reserves an estimate before it allocates, and never waits: requests that
+//! wait while they hold a part of the pool could deadlock.
+
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use bytes::Bytes;
+
+/// Bytes of each reservation that the pool does not count, so that large requests cannot starve heartbeats and commits.
+const UNCOUNTED_BYTES: usize = 64 << 10;
+
+/// Why a reservation cannot grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MemoryError {
+    /// The request alone is above the limit. A retry fails in the same way.
+    #[error(
+        "the request and its response need more than {} MiB, the most that the broker's memory limit allows per request; \
+         ask for less in each request, or raise the memory limit",
+        .limit >> 20
+    )]
+    TooLarge {
+        /// The limit per request in bytes.
+        limit: usize,
+    },
+    /// Other requests hold the memory. A retry may succeed.
+    #[error(
+        "other large requests are using the {} MiB that the broker's memory limit allows for them; retry later",
+        .limit >> 20
+    )]
+    Busy {
+        /// The size of the pool in bytes.
+        limit: usize,
+    },
+}
+
+/// A limit for each request, and a limit for all requests together.
+#[derive(Debug)]
+pub struct MemoryPool {
+    request_limit: usize,
+    total_limit: usize,
+    used: AtomicUsize,
+}
+
+impl MemoryPool {
+    /// Creates a pool for requests of up to `request_limit` bytes. It is half as large again, so that one request cannot fill it.
+    pub fn new(request_limit: usize) -> Arc<MemoryPool> {
+        let total_limit = request_limit.saturating_add(request_limit / 2);
+        Arc::new(MemoryPool { request_limit, total_limit, used: AtomicUsize::new(0) })
+    }
+
+    /// Returns the bytes that are reserved now.
+    pub fn used_bytes(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// Returns the limit for all requests together, in bytes.
+    pub fn limit_bytes(&self) -> usize {
+        self.total_limit
+    }
+
+    /// Starts an empty reservation.
+    pub fn reservation(self: &Arc<Self>) -> Reservation {
+        Reservation::new(Some(self.clone()))
+    }
+
+    /// Reserves a known number of bytes.
+    ///
+    /// # Errors
+    /// They exceed one of the limits.
+    pub fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Reservation, MemoryError> {
+        let reservation = self.reservation();
+        reservation.try_grow(bytes).map(|()| reservation)
+    }
+
+    /// Reserves the memory of a response body until its last byte is sent or its connection is closed.
+    ///
+    /// # Errors
+    /// It exceeds one of the limits.
+    pub fn hold(self: &Arc<Self>, bytes: Bytes) -> Result<Bytes, MemoryError> {
+        let reservation = self.reserve(bytes.len())?;
+        Ok(Bytes::from_owner(ReservedBytes { bytes, _reservation: reservation }))
+    }
+}
+
+struct ReservedBytes {
+    bytes: Bytes,
+    _reservation: Reservation,
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// The memory of one request, which returns to the pool on drop. One task uses it at a time.
+#[derive(Debug)]
+pub struct Reservation {
+    pool: Option<Arc<MemoryPool>>,
+    bytes: AtomicUsize,
+    /// The first failure. All later attempts fail with it.
+    error: OnceLock<MemoryError>,
+}
+
+impl Reservation {
+    fn new(pool: Option<Arc<MemoryPool>>) -> Reservation {
+        Reservation { pool, bytes: AtomicUsize::new(0), error: OnceLock::new() }
+    }
+
+    /// Creates a reservation that always grows.
+    pub fn unlimited() -> Reservation {
+        Reservation::new(None)
+    }
+
+    /// Reserves more bytes and returns whether they fit. If not, [`Reservation::error`] has the reason.
+    #[must_use]
+    pub fn grow(&self, bytes: usize) -> bool {
+        self.try_grow(bytes).is_ok()
+    }
+
+    /// Reserves more bytes.
+    ///
+    /// # Errors
+    /// They exceed one of the limits, or an earlier attempt did.
+    pub fn try_grow(&self, bytes: usize) -> Result<(), MemoryError> {
+        let Some(pool) = &self.pool else { return Ok(()) };
+        let before = self.bytes.load(Ordering::Relaxed);
+        let after = before.saturating_add(bytes);
+        self.check_size(after)?;
+        let counted = after.saturating_sub(UNCOUNTED_BYTES) - before.saturating_sub(UNCOUNTED_BYTES);
+        let add = |used: usize| used.checked_add(counted).filter(|used| *used <= pool.total_limit);
+        if counted > 0 && pool.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
+            return Err(*self.error.get_or_init(|| MemoryError::Busy { limit: pool.total_limit }));
+        }
+        self.bytes.store(after, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Checks a size against the limit per request, without reserving it.
+    ///
+    /// # Errors
+    /// It exceeds that limit, or an earlier attempt failed.
+    pub fn check_size(&self, bytes: usize) -> Result<(), MemoryError> {
+        if let Some(pool) = self.pool.as_ref().filter(|pool| bytes > pool.request_limit) {
+            self.error.get_or_init(|| MemoryError::TooLarge { limit: pool.request_limit });
+        }
+        self.error().map_or(Ok(()), Err)
+    }
+
+    /// Returns the first failure, if any.
+    pub fn error(&self) -> Option<MemoryError> {
+        self.error.get().copied()
+    }
+}
+
+/// A clone is an empty reservation in the same pool.
+impl Clone for Reservation {
+    fn clone(&self) -> Reservation {
+        Reservation::new(self.pool.clone())
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let counted = self.bytes.get_mut().saturating_sub(UNCOUNTED_BYTES);
+        if let Some(pool) = self.pool.as_ref().filter(|_| counted > 0) {
+            pool.used.fetch_sub(counted, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    fn a_reservation_above_the_request_limit_stays_failed() {
+        let reservation = MemoryPool::new(2 * MIB).reservation();
+        assert!(reservation.grow(MIB) && reservation.grow(MIB));
+        assert!(!reservation.grow(1) && !reservation.grow(0));
+        assert_eq!(reservation.error(), Some(MemoryError::TooLarge { limit: 2 * MIB }));
+    }
+
+    #[test]
+    fn a_full_pool_refuses_only_large_requests() {
+        let pool = MemoryPool::new(2 * MIB);
+        let held = [2 * MIB, MIB + 2 * UNCOUNTED_BYTES].map(|bytes| pool.reserve(bytes).unwrap());
+        assert_eq!(pool.used_bytes(), 3 * MIB);
+        assert_eq!(pool.reserve(UNCOUNTED_BYTES + 1).unwrap_err(), MemoryError::Busy { limit: 3 * MIB });
+        assert!(pool.reserve(UNCOUNTED_BYTES).is_ok());
+        drop(held);
+        assert_eq!(pool.used_bytes(), 0);
+    }
+
+    #[test]
+    fn a_body_is_reserved_until_its_last_part_is_dropped() {
+        let pool = MemoryPool::new(2 * MIB);
+        let tail = pool.hold(vec![0; MIB].into()).unwrap().slice(MIB - 1..);
+        assert_eq!(pool.used_bytes(), MIB - UNCOUNTED_BYTES);
+        drop(tail);
+        assert_eq!(pool.used_bytes(), 0);
+    }
+}

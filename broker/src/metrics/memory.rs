@@ -1,0 +1,60 @@
+//! Usage of the memory budgets, and requests that were refused because of them.
+
+use std::fmt::Display;
+
+use milena_net::News;
+use prometheus_client::{
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
+    registry::Registry,
+};
+use tracing::warn;
+
+type BudgetLabel = [(&'static str, &'static str); 1];
+
+/// Metrics by the label `budget`.
+#[derive(Default)]
+pub struct MemoryMetrics {
+    used: Family<BudgetLabel, Gauge>,
+    limit: Family<BudgetLabel, Gauge>,
+    refusals: Family<BudgetLabel, Counter>,
+    warnings: News,
+}
+
+impl MemoryMetrics {
+    /// Creates the metrics and adds them to `registry`.
+    pub fn register(registry: &mut Registry) -> MemoryMetrics {
+        let metrics = MemoryMetrics::default();
+        let help = "Estimated memory of requests in progress, producer state and transaction state";
+        registry.register("memory_used_bytes", help, metrics.used.clone());
+        let help = "Usage at which a budget refuses requests; absent if it is unlimited";
+        registry.register("memory_budget_bytes", help, metrics.limit.clone());
+        let help = "Requests that were refused because a memory budget was used up";
+        registry.register("memory_refusals", help, metrics.refusals.clone());
+        metrics
+    }
+
+    /// Updates the gauges of a budget.
+    pub fn set_usage(&self, budget: &'static str, used_bytes: usize, limit_bytes: Option<usize>) {
+        let (label, value) = ([("budget", budget)], |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX));
+        self.used.get_or_create(&label).set(value(used_bytes));
+        if let Some(bytes) = limit_bytes {
+            self.limit.get_or_create(&label).set(value(bytes));
+        }
+        // An alert on the counter's increase needs a sample from before the first refusal.
+        self.refusals.get_or_create(&label).inc_by(0);
+    }
+
+    /// Counts a refusal and logs it at a limited rate, because clients retry.
+    pub fn record_refusal(
+        &self,
+        budget: &'static str,
+        api: &str,
+        client: impl Display,
+        reason: impl Display,
+    ) {
+        self.refusals.get_or_create(&[("budget", budget)]).inc();
+        if self.warnings.is_due_for(api) {
+            warn!(api, %client, "request refused: {reason}");
+        }
+    }
+}

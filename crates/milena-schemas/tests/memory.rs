@@ -1,0 +1,111 @@
+//! The estimate of a schema's memory matches what parsing and printing allocate.
+#![allow(clippy::unwrap_used)]
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use milena_schemas::{Format, Level, Schema, estimate_memory, find_incompatibilities};
+
+const COUNT: usize = 2_100;
+
+fn join(item: impl Fn(usize) -> String, separator: &str) -> String {
+    (0..COUNT).map(item).collect::<Vec<_>>().join(separator)
+}
+
+fn repeat(item: &str) -> String {
+    join(|_| item.to_owned(), ",")
+}
+
+fn record(fields: &str) -> String {
+    format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
+}
+
+/// Returns the most bytes that `work` held at a time.
+fn peak(work: impl FnOnce()) -> usize {
+    usize::try_from(allocation_counter::measure(work).bytes_max).unwrap()
+}
+
+/// Returns the estimate and the measurement, in bytes.
+fn measure(format: Format, text: &str) -> (usize, usize) {
+    let measured = peak(|| drop(Schema::parse(format, text, &[]).map(|schema| schema.normalized_text())));
+    println!("{:>9} {measured:>9} {format:?} {text:.90}", estimate_memory(format, text));
+    (estimate_memory(format, text), measured)
+}
+
+#[test]
+fn dense_schemas_take_little_more_than_their_estimate() {
+    let message = |body: String| format!("syntax = \"proto3\"; message M {{ {body} }}");
+    let package = "p".repeat(900);
+    let schemas = [
+        (Format::Avro, format!(r#"{{"type":"int","x":[{}]}}"#, repeat("0"))),
+        (Format::Avro, format!(r#"{{"type":"int","x":[{}]}}"#, repeat("[[[0]]]"))),
+        (Format::Avro, format!(r#"/* " */ {{"type":"int","x":[{}]}}"#, repeat(r#"{"":0}"#))),
+        (
+            Format::Avro,
+            record(&join(|n| format!(r#"{{"name":"f{n}","type":["null","int","long","float"]}}"#), ",")),
+        ),
+        (Format::Json, format!(r#"{{"enum":[{}]}}"#, join(|n| n.to_string(), ","))),
+        (
+            Format::Json,
+            format!(r#"{{"anyOf":[{}]}}"#, repeat(r#"{"type":["null","array","string","object"]}"#)),
+        ),
+        (Format::Protobuf, message(format!("reserved {};", join(|n| (n + 1).to_string(), ",")))),
+        (Format::Protobuf, message(join(|n| format!("map<int32,M> f{n}={};", n + 1), ""))),
+        (Format::Protobuf, join(|n| format!("message M{n}{{}}"), "")),
+        (Format::Protobuf, format!("package {package};{}", join(|n| format!("message M{n}{{}}"), ""))),
+        (Format::Protobuf, format!("option (a)={{{}}};", join(|_| "a:1".to_owned(), " "))),
+        (Format::Protobuf, format!("option {}=1;", join(|_| "a".to_owned(), "."))),
+        (Format::Protobuf, STANDARD.encode([0x22, 0].repeat(COUNT))),
+        (Format::Protobuf, STANDARD.encode([0x32, 3, 0x0a, 1, b's'].repeat(COUNT))),
+    ];
+    let results = schemas.map(|(format, text)| measure(format, &text));
+    assert!(results.iter().all(|(estimate, measured)| *measured < 2 * estimate));
+}
+
+#[test]
+fn ordinary_schemas_are_not_overestimated() {
+    let avro =
+        |n| format!(r#"{{"name":"field_{n}","type":["null","string"],"default":null,"doc":"A column."}}"#);
+    let json = |n| format!(r#""field_{n}":{{"type":"string","description":"A column."}}"#);
+    let protobuf = format!(
+        "syntax = \"proto3\"; message M {{ {} }}",
+        join(|n| format!("string field_{n} = {};", n + 1), "\n")
+    );
+    let descriptor =
+        Schema::parse(Format::Protobuf, &protobuf, &[]).unwrap().formatted_text("serialized").unwrap();
+    let schemas = [
+        (Format::Avro, record(&join(avro, ","))),
+        (Format::Json, format!(r#"{{"properties":{{{}}}}}"#, join(json, ","))),
+        (Format::Protobuf, protobuf),
+        (Format::Protobuf, descriptor),
+    ];
+    let results = schemas.map(|(format, text)| measure(format, &text));
+    assert!(results.iter().all(|(estimate, measured)| (*measured..3 * measured).contains(estimate)));
+}
+
+#[test]
+fn text_that_is_copied_many_times_is_refused() {
+    let aliases = (0..1000).map(|n| format!(r#""a{n}""#)).collect::<Vec<_>>().join(",");
+    let field = |n| {
+        format!(r#"{{"name":"f{n}","type":{{"type":"fixed","name":"F{n}","size":1,"aliases":[{aliases}]}}}}"#)
+    };
+    let fields = (0..20).map(field).collect::<Vec<_>>().join(",");
+    let avro = format!(r#"{{"type":"record","name":"{}.R","fields":[{fields}]}}"#, "n".repeat(1000));
+    assert!(Schema::parse(Format::Avro, &avro, &[]).unwrap_err().0.contains("too complex"));
+
+    let nested = format!(r#"{}"{}"{}"#, r#"{"const":"#.repeat(100), "x".repeat(200_000), "}".repeat(100));
+    let refs: Vec<_> =
+        (0..99).map(|depth| format!(r##"{{"$ref":"#/d{}"}}"##, "/const".repeat(depth))).collect();
+    let json = format!(r#"{{"anyOf":[{}],"d":{nested}}}"#, refs.join(","));
+    assert!(Schema::parse(Format::Json, &json, &[]).unwrap_err().0.contains("too complex"));
+}
+
+#[test]
+fn compiled_patterns_are_bounded() {
+    let patterns: Vec<_> = (0..400).map(|n| format!(r#""^x{n}[a-z]{{8000}}$":{{}}"#)).collect();
+    let new =
+        Schema::parse(Format::Json, &format!(r#"{{"patternProperties":{{{}}}}}"#, patterns.join(",")), &[])
+            .unwrap();
+    let old = Schema::parse(Format::Json, r#"{"properties":{"a":{}}}"#, &[]).unwrap();
+    let mut reasons = Vec::new();
+    let measured = peak(|| reasons = find_incompatibilities(Level::Backward, &new, &[(1, &old)]));
+    assert!(reasons.concat().contains("too complex") && measured < 64 << 20, "{measured} bytes");
+}

@@ -1,0 +1,152 @@
+//! Checks that a YAML text fits in memory before `serde_yaml` deserializes it. No I/O.
+//!
+//! `serde_yaml` limits how often aliases are followed but not how much they expand to, so a few kilobytes can stand for
+//! gigabytes. It also buffers all events of a document, which takes a hundred times the length of a dense text.
+
+mod expansion;
+
+use std::sync::OnceLock;
+
+use granit_parser::{Event, Parser};
+use serde::de::{Error as _, IgnoredAny};
+use serde_yaml::Error;
+
+/// Bytes that any file may expand to.
+const BASE_ALLOWANCE: usize = 32 << 20;
+/// Further bytes that a file may expand to per byte of its text. No text without aliases needs more.
+const ALLOWANCE_PER_BYTE: usize = 256;
+/// Estimated bytes per node for the parser's events and the deserialized value.
+const BYTES_PER_NODE: usize = 256;
+
+static LIMIT: OnceLock<usize> = OnceLock::new();
+
+/// Sets the memory that one document may take in this process. Only the first call has an effect.
+pub fn limit_memory(bytes: usize) {
+    LIMIT.get_or_init(|| bytes);
+}
+
+/// Returns the limit that [`limit_memory`] has set in bytes, or `usize::MAX`.
+pub fn memory_limit() -> usize {
+    LIMIT.get().copied().unwrap_or(usize::MAX)
+}
+
+/// Checks a whole file.
+///
+/// # Errors
+/// As [`Budget::check`].
+pub fn check(text: &str) -> Result<(), Error> {
+    Budget::for_file(text).check(text)
+}
+
+/// The memory that the documents of one file may take.
+#[derive(Debug)]
+pub struct Budget {
+    /// The limit for each document's tree, and also for the content of all documents with aliases together.
+    limit: usize,
+    /// Bytes of the keys and values so far. Objects keep them after the tree of their document is dropped.
+    content: usize,
+}
+
+impl Budget {
+    /// Creates the budget for a file, within the memory limit of the process.
+    pub fn for_file(text: &str) -> Budget {
+        Budget::within(text, memory_limit())
+    }
+
+    /// Creates a budget that depends only on the file's length, for stored files that have to open under any memory limit.
+    pub fn for_stored_file(text: &str) -> Budget {
+        Budget::within(text, usize::MAX)
+    }
+
+    fn within(text: &str, memory: usize) -> Budget {
+        let allowance = text.len().saturating_mul(ALLOWANCE_PER_BYTE).saturating_add(BASE_ALLOWANCE);
+        Budget { limit: allowance.min(memory), content: 0 }
+    }
+
+    /// Checks one or more documents of the file, without building their trees.
+    ///
+    /// # Errors
+    /// They exceed the budget, or they have aliases and are not valid YAML.
+    pub fn check(&mut self, text: &str) -> Result<(), Error> {
+        let is_json = || serde_json::from_str::<IgnoredAny>(text).is_ok();
+        if !self.fits_without_aliases(text) {
+            return Err(Error::custom(format_args!(
+                "the document is too large: parsing it needs more than the memory limit of {} MiB for YAML; \
+                 split it into several documents with `---`",
+                self.limit >> 20
+            )));
+        }
+        if text.contains('*') && !is_json() { expansion::check(text, self) } else { Ok(()) }
+    }
+
+    fn fits_without_aliases(&self, text: &str) -> bool {
+        // Every tag can get a copy of the prefix in a `%TAG` directive.
+        let prefix = text.split("%TAG").skip(1).filter_map(|rest| rest.lines().next()).map(str::len).max();
+        let tags = prefix.map_or(0, |length| length.saturating_mul(text.matches('!').count()));
+        let max_nodes = self.limit.saturating_sub(tags).saturating_sub(text.len()) / BYTES_PER_NODE;
+        // An indicator starts up to three nodes: a mapping, its key and its value.
+        let indicators = text.bytes().filter(|byte| b":,-?[{".contains(byte)).count();
+        if indicators.saturating_mul(3) < max_nodes {
+            return true;
+        }
+        // That estimate is far too high for a schema inside a string, so count exactly with a streaming parser.
+        let mut nodes = 0;
+        Parser::new_from_str(text).all(|event| {
+            match event {
+                Ok((Event::MappingStart(..), _)) => nodes += 3,
+                Ok((event, _)) => nodes += usize::from(event.is_node()),
+                Err(_) => return false,
+            }
+            nodes < max_nodes
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(item: &str, count: usize) -> String {
+        format!("[{}]", vec![item; count].join(","))
+    }
+
+    fn refusal(text: &str, memory: usize) -> String {
+        Budget::within(text, memory).check(text).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn aliases_that_expand_too_far_are_refused() {
+        let long_string = format!("a: &a {}\nb: {}", "x".repeat(25_000), list("*a", 10_000));
+        let long_list = format!("a: &a {}\nb: {}", list("0", 10_000), list("*a", 10_000));
+        let tagged = format!("a: &a !t {{k: {}}}\nb: {}", "x".repeat(25_000), list("*a", 10_000));
+        for text in [long_string, long_list, tagged] {
+            let message = refusal(&text, usize::MAX);
+            assert!(message.contains("aliases expand") && message.contains(" MiB"), "{message}");
+        }
+    }
+
+    #[test]
+    fn documents_of_a_file_share_the_budget() {
+        let document = format!("a: &a {}\nb: {}\n", "x".repeat(10_000), list("*a", 100));
+        let mut budget = Budget::within(&document, 8 << 20);
+        assert_eq!((0..20).take_while(|_| budget.check(&document).is_ok()).count(), 8);
+    }
+
+    #[test]
+    fn dense_documents_and_tag_prefixes_are_refused() {
+        assert!(refusal(&list("0", 100_000), 8 << 20).contains("memory limit of 8 MiB"));
+        let tags = format!("%TAG !e! tag:{}\n---\n{}", "x".repeat(20_000), list("!e!a 0", 1_000));
+        assert!(refusal(&tags, 8 << 20).contains("too large"));
+    }
+
+    #[test]
+    fn ordinary_anchors_and_embedded_schemas_pass() {
+        let topics: String = (0..2_000).map(|n| format!("- {{name: t{n}, config: {{<<: *d}}}}\n")).collect();
+        check(&format!("defaults: &d {{retention.ms: 1, cleanup.policy: compact}}\nitems:\n{topics}"))
+            .unwrap();
+        let schema = format!("topics: ['*']\nschema: |\n  {}\n", list("{\"a\":1}", 50_000));
+        Budget::within(&schema, 8 << 20).check(&schema).unwrap();
+        check("{\n\t\"topics\": [\"*\"]\n}").unwrap();
+        check("# only a comment with *\n").unwrap();
+    }
+}

@@ -105,14 +105,28 @@ pub struct OriginTopic {
 
 impl Storage {
     /// Returns the origin of a partition's first records. None if it begins empty, or its topic was deleted and re-created.
-    pub fn origin_of(&self, name: &str, id: Uuid, partition: i32) -> Option<OriginTopic> {
+    pub fn partition_origin(&self, name: &str, id: Uuid, partition: i32) -> Option<OriginTopic> {
+        self.find_origin(name, id, Some(partition))
+    }
+
+    /// Returns the origin of a topic's first records. None if the topic was deleted and re-created.
+    #[deprecated(note = "use `partition_origin`, because some partitions of a restored topic begin empty")]
+    pub fn origin_of(&self, name: &str, id: Uuid) -> Option<OriginTopic> {
+        self.find_origin(name, id, None)
+    }
+
+    fn find_origin(&self, name: &str, id: Uuid, partition: Option<i32>) -> Option<OriginTopic> {
         let claimed = self.claimed.borrow().clone()?;
         let beginning = claimed.claim.beginning.as_ref()?;
         let topic = beginning
             .topics
             .get(name)
             .filter(|topic| topic.tiered && topic.id.is_none_or(|own| own == id))
-            .filter(|topic| partition < topic.partitions && topic.empty.binary_search(&partition).is_err())?;
+            .filter(|topic| {
+                partition.is_none_or(|index| {
+                    index < topic.partitions && topic.empty.binary_search(&index).is_err()
+                })
+            })?;
         Some(OriginTopic {
             bucket: claimed.origin.clone()?,
             id: topic.origin_id,
@@ -177,12 +191,16 @@ impl Storage {
 }
 
 /// Gives a broker its bucket, where one is named, before its logs are opened. Only a cluster that is yet to be made from another
-/// waits for the bucket; in Kubernetes, as `claimant` says, for as long as that takes. `sibling` is another broker of the same
-/// standalone process.
+/// waits for the bucket; in Kubernetes, as `claimant` says, for as long as that takes.
 ///
 /// # Errors
 /// What has to be changed.
-pub async fn open(
+pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claimant>) -> Result<(), String> {
+    open_with_sibling(node, args, claimant, None).await
+}
+
+/// Opens the bucket as [`open`] does. `sibling` is another broker of the same standalone process.
+pub(crate) async fn open_with_sibling(
     node: &Node,
     args: &ObjectStorageArgs,
     claimant: Option<Claimant>,

@@ -263,7 +263,7 @@ async fn commit_offsets(
         .collect();
     let ends = stream::iter(read).map(|(name, index)| {
         let borrowing =
-            image.topic(&name).filter(|topic| storage.origin_of(&name, topic.id, index).is_some());
+            image.topic(&name).filter(|topic| storage.partition_origin(&name, topic.id, index).is_some());
         let folder = borrowing.map(|topic| PartitionFolder { topic_id: topic.id, partition: index });
         async move {
             let end = restored_end(&storage.bucket, folder)

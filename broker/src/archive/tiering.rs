@@ -81,7 +81,7 @@ fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     {
         return false;
     }
-    let Some(topic) = storage.origin_of(&replica.topic, replica.topic_id, replica.index) else {
+    let Some(topic) = storage.partition_origin(&replica.topic, replica.topic_id, replica.index) else {
         return false;
     };
     replica.begin_with(Origin {

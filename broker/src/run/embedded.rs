@@ -351,7 +351,7 @@ async fn start_all(
         broker.logins.mechanisms.get_or_init(|| cli.mechanisms.clone());
         announce_schemas(&broker, cli);
         let sibling = starting.first().map(|(first, ..)| &*first.node);
-        archive::open(&broker.node, &cli.archive, None, sibling).await?;
+        archive::open_with_sibling(&broker.node, &cli.archive, None, sibling).await?;
         starting.push((broker, started, ports, internal));
     }
     let decided = match (adopted, starting.first()) {

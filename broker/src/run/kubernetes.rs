@@ -104,7 +104,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let _ = probes.broker.set(broker.clone());
     let claimant = archive::Claimant::new(name, kubernetes.lineage());
     tokio::select! {
-        opened = archive::open(&broker.node, &cli.archive, Some(claimant), None) => opened?,
+        opened = archive::open(&broker.node, &cli.archive, Some(claimant)) => opened?,
         signal = signals.wait() => {
             info!("{signal}: stopping, before the cluster has begun from its origin");
             kubernetes.release().await;

@@ -168,7 +168,7 @@ impl Fleet {
             warn!(%error, "decisions wait for the next change");
         }
         let sibling = self.running.values().next().map(|running| running.broker().node.clone());
-        crate::archive::open(&broker.node, &self.cli.archive, None, sibling.as_deref()).await?;
+        crate::archive::open_with_sibling(&broker.node, &self.cli.archive, None, sibling.as_deref()).await?;
         let running = Running::start(broker, started, vec![listener], internal).await;
         self.running.insert(id, running);
         self.stopped.retain(|stopped| *stopped != id);

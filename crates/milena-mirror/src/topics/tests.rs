@@ -49,6 +49,7 @@ fn topic(name: &str, id: Uuid, partitions: usize, mirrored: Option<Mirrored>) ->
         name: name.into(),
         config: Config::new(),
         replicas: None,
+        remote: Default::default(),
         partitions: vec![Some(state.parse::<PartitionState>().unwrap()); partitions],
         mirror: mirrored.as_ref().map(|mirrored| mirrored.mirror.as_str().into()),
         origin: mirrored.map(|mirrored| mirrored.origin),

@@ -1126,14 +1126,14 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   milena.backup.interval.ms:
-                    description: 'How often topics, settings, rights and groups'' offsets are written to the bucket, as a moment to restore. Default: 60000.'
+                    description: 'Interval between restore points. Each one uploads the new records of tiered topics, group offsets, configuration and ACLs. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 100'
                       rule: int(self) >= 100
                   milena.backup.retention.ms:
-                    description: 'How long one moment of each hour is kept. Those of the last hour are all kept. Default: 604800000.'
+                    description: 'How long restore points and their records are kept, including records that were deleted since. After an hour, one per hour is kept. Default: 604800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -2524,7 +2524,7 @@ spec:
                     maxItems: 1000
                     type: array
                   moment:
-                    description: 'A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Left out: all that the bucket has.'
+                    description: 'A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Default: the latest restore point.'
                     maxLength: 64
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string
@@ -4479,7 +4479,7 @@ spec:
                     maxItems: 1000
                     type: array
                   moment:
-                    description: 'A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Left out: all that the bucket has.'
+                    description: 'A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Default: the latest restore point.'
                     maxLength: 64
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string

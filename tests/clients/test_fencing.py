@@ -131,6 +131,7 @@ def test_an_old_backup_is_fenced_until_it_is_told_to_take_over(start, original, 
     assert_serves(restored, SHARED)
     (tmp_path / "bucket/cluster.json").unlink()
     wait.until(lambda: health(restored).returncode == 0, "the takeover")
+    wait.until(lambda: len(restored.admin.read_all("orders")) > len(SHARED), "the log to continue after the manifest")
     assert_serves(restored, SHARED + ORIGINAL)
     upload(restored, COPIED, 35)
 

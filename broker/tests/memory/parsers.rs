@@ -34,7 +34,7 @@ fn register(port: u16, subject: &str, body: &str) -> (u16, String) {
     stream.write_all(format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
-    (response[9..12].parse().unwrap(), response)
+    (response.split(' ').nth(1).unwrap().parse().unwrap(), response)
 }
 
 fn list(item: &str, count: usize) -> String {

@@ -40,9 +40,10 @@ fn the_chart_has_the_definitions() {
 }
 
 #[test]
-fn the_changelog_begins_with_the_version_of_the_workspace() {
+fn the_newest_version_in_the_changelog_is_that_of_the_workspace() {
     let changelog = fs::read_to_string(root().join("CHANGELOG.md")).unwrap();
-    assert_eq!(changelog.lines().find_map(|line| line.strip_prefix("## ")), Some(env!("CARGO_PKG_VERSION")));
+    let mut sections = changelog.lines().filter_map(|line| line.strip_prefix("## "));
+    assert_eq!(sections.find(|title| *title != "Unreleased"), Some(env!("CARGO_PKG_VERSION")));
 }
 
 #[test]

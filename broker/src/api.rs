@@ -11,16 +11,16 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_net::Peer;
+use milena_node::{
+    auth::{Requester, rights::Rights},
+    memory::{MemoryError, Reservation},
+    node::Node,
+};
 use milena_protocol::{ApiKey, DecodeError, EncodeError, HeadError, RequestHead, ResponseFrame};
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::{
-    auth::{Requester, rights::Rights},
-    broker::Broker,
-    memory::{MemoryError, Reservation},
-    node::Node,
-};
+use crate::broker::Broker;
 
 mod accounts;
 mod acls;
@@ -329,3 +329,6 @@ const MAX_WAIT: Duration = Duration::from_secs(300);
 fn request_wait(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).min(MAX_WAIT)
 }
+
+#[cfg(test)]
+mod takeover_tests;

@@ -4,20 +4,22 @@ use std::sync::Arc;
 
 use milena_config::BrokerConfig;
 use milena_control::ControlPlane;
+use milena_mirror_io::Mirrors;
+use milena_node::{
+    advertised::Advertised,
+    coordinators::{Coordinators, Lags},
+    memory::{self, ClientState},
+    metrics::Metrics,
+    node::Node,
+    peers::{Identity, Peers},
+};
+use milena_share_io::{QueueMetrics, Queues};
 use milena_storage::LogDirs;
 
 use crate::{
-    advertised::Advertised,
-    coordinators::{Coordinators, Lags},
     disks::Moves,
     fetch::{CacheLimits, SessionCache},
     login::Logins,
-    memory::{self, ClientState},
-    metrics::Metrics,
-    mirrors::Mirrors,
-    node::Node,
-    peers::{Identity, Peers},
-    queues::{QueueMetrics, Queues},
     schemas::{SchemaMetrics, Schemas},
 };
 
@@ -81,6 +83,12 @@ impl Broker {
         }
     }
 
+    /// Returns the parts that restore points and restores need.
+    pub fn archive_services(&self) -> milena_archive_io::Services {
+        let (node, peers, coordinators) = (self.node.clone(), self.peers.clone(), self.coordinators.clone());
+        milena_archive_io::Services { node, peers, coordinators }
+    }
+
     /// All metrics in the Prometheus text format.
     pub fn metrics_text(&self) -> String {
         self.lags.refresh(&self.coordinators);
@@ -104,6 +112,6 @@ impl Broker {
         // Reads every partition: when the metrics are read, and not as time passes.
         metrics.show_replicas(self.node.id, &view.hosted);
         metrics.show_replication(&view.hosted);
-        crate::archive::metrics_text(&self.node) + &metrics.text().unwrap_or_default()
+        milena_archive_io::metrics_text(&self.node) + &metrics.text().unwrap_or_default()
     }
 }

@@ -3,10 +3,12 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
 use clap::Parser;
+use milena_archive_io::ObjectStorageArgs;
 #[cfg(feature = "kubernetes")]
 use milena_control_kubernetes::KubernetesArgs;
+use milena_node::memory::SMALLEST_LIMIT;
 
-use crate::{archive::ObjectStorageArgs, login::Mechanism, memory::SMALLEST_LIMIT};
+use crate::login::Mechanism;
 
 /// A build without Kubernetes still notices that it is in a pod, and refuses to run there.
 #[cfg(not(feature = "kubernetes"))]

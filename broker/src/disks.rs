@@ -3,7 +3,6 @@
 
 mod away;
 mod cleaner;
-mod garbage;
 mod housekeeping;
 mod leftovers;
 mod manager;
@@ -14,8 +13,10 @@ mod removals;
 mod spelling;
 
 pub use away::sizes as sizes_of_deleted;
-pub use cleaner::limits as cleaner_limits;
-pub use housekeeping::retain;
 pub use leftovers::unserved;
-pub use manager::{Manager, generation};
+pub use manager::Manager;
+pub use milena_node::{
+    node::generation,
+    retention::{cleaner_limits, retain},
+};
 pub use moves::{Move, Moves};

@@ -6,9 +6,8 @@ use bytes::Bytes;
 use milena_control::embedded::kafka::quorum;
 use milena_control_kubernetes::memory::{Home, Memory};
 use milena_crds::partition::{Generation, Member};
+use milena_node::peers::{wire, wire::PartitionAnswer};
 use milena_protocol::{FramePiece, Records};
-
-use crate::peers::{wire, wire::PartitionAnswer};
 
 /// What another broker says: the first byte tells what it is taken for. What is understood is written as it came.
 ///

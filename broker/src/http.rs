@@ -12,11 +12,12 @@ use hyper::{
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
 use milena_net::{Listener, Places};
+use milena_node::memory::HTTP_RESPONSES;
 use milena_page::Page;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use crate::{memory::HTTP_RESPONSES, page::Served, process::BrokerProcess, traffic::Recorder};
+use crate::{page::Served, process::BrokerProcess, traffic::Recorder};
 
 /// Connections at a time: kubelet, a scraper or two, and browsers, which keep six each. One more takes the place of another: a
 /// probe is answered at once, however many others are open.

@@ -4,15 +4,10 @@
 //! [`milena_replicas::View`]: the picture of the cluster and this broker's replicas. The picture comes from
 //! [`milena_control`], which is Kubernetes or, embedded, this process itself.
 
-pub mod advertised;
 pub mod api;
-pub mod archive;
-mod assignments;
-pub mod auth;
 mod broker;
 pub mod cli;
 mod connections;
-mod coordinators;
 pub mod disks;
 mod fetch;
 #[cfg(feature = "fuzzing")]
@@ -20,14 +15,8 @@ pub mod fuzzing;
 pub mod http;
 pub mod logging;
 pub mod login;
-pub mod memory;
-pub mod metrics;
-pub mod mirrors;
-pub mod node;
 mod page;
-pub mod peers;
 mod process;
-mod queues;
 mod reassign;
 mod reports;
 pub mod run;
@@ -35,11 +24,10 @@ mod schemas;
 mod temporary;
 #[cfg(test)]
 mod testing;
-mod throttle;
-mod topics;
 mod traffic;
-mod trail;
-mod write;
 mod zookeeper;
 
+pub use milena_archive_io as archive;
+pub use milena_mirror_io as mirrors;
+pub use milena_node::{advertised, auth, memory, metrics, node, peers};
 pub use temporary::{StartError, TemporaryBroker, start_temporary, start_temporary_with};

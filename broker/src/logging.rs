@@ -2,27 +2,29 @@
 
 use std::{fs::OpenOptions, io, io::IsTerminal, path::Path};
 
-use milena_telemetry::levels::{self, Levels};
+use milena_node::trail::TARGET;
+use milena_telemetry::levels::{self, Aliases};
 use tracing::Subscriber;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     Layer, filter::filter_fn, fmt, layer::SubscriberExt, registry::LookupSpan, util::SubscriberInitExt,
 };
 
-use crate::{
-    cli::{Cli, LogFormat},
-    trail::TARGET,
-};
+use crate::cli::{Cli, LogFormat};
 
-/// Modules as `--log` has always taken them, and where their code is.
-const MODULE_ALIASES: [(&str, &str); 8] = [
+/// Logger names that `--log` and `kafka-configs.sh` accept, and the modules that they stand for.
+const MODULE_ALIASES: Aliases = &[
+    ("milena_broker", "milena_node"),
+    ("milena_broker::archive", "milena_archive_io"),
     ("milena_broker::auth::login", "milena_broker::login"),
     ("milena_broker::config", "milena_config"),
-    ("milena_broker::lag", "milena_broker::coordinators::lag"),
+    ("milena_broker::lag", "milena_node::coordinators::lag"),
+    ("milena_broker::mirrors", "milena_mirror_io"),
     ("milena_broker::net", "milena_broker::connections"),
     ("milena_broker::net", "milena_net"),
     ("milena_broker::partitions", "milena_replicas"),
     ("milena_broker::peers::port", "milena_broker::connections::internal_port"),
+    ("milena_broker::queues", "milena_share_io"),
     ("milena_broker::stalls", "milena_replicas::stalls"),
 ];
 
@@ -52,23 +54,10 @@ pub fn start(cli: &Cli) -> Result<Vec<WorkerGuard>, String> {
     let trail = lines(trail, format, true, colours && cli.audit_log.is_none())
         .with_filter(filter_fn(|event| event.target() == TARGET));
     tracing_subscriber::registry()
-        .with(levels::filter(with_aliases(levels)))
+        .with(levels::filter_with_aliases(levels, MODULE_ALIASES))
         .with(all.and_then(trail))
         .init();
     Ok([until_dropped].into_iter().chain(trail_until_dropped).collect())
-}
-
-/// The same levels, also for the modules that go by another name.
-fn with_aliases(given: Levels) -> Levels {
-    let mut levels = Levels::new();
-    for (module, level) in given.iter().filter(|(module, _)| !module.is_empty()) {
-        for (alias, path) in MODULE_ALIASES {
-            let inner = module.strip_prefix(alias).or(alias.starts_with(module).then_some(""));
-            levels.extend(inner.map(|inner| (format!("{path}{inner}"), *level)));
-        }
-    }
-    levels.extend(given);
-    levels
 }
 
 fn writer(to: impl io::Write + Send + 'static) -> (NonBlocking, WorkerGuard) {
@@ -107,12 +96,15 @@ mod tests {
     #[test]
     fn modules_are_found_by_the_names_of_earlier_releases() {
         for (given, module, level) in [
+            ("info,milena_broker::peers=debug", "milena_node::peers::isr", "debug"),
+            ("info,milena_broker::peers=debug", "milena_node::coordinators", "info"),
+            ("info,milena_broker::mirrors=debug", "milena_mirror_io::topics", "debug"),
             ("info,milena_broker=debug", "milena_replicas::read", "debug"),
             ("info,milena_broker::partitions::read=trace", "milena_replicas::read", "trace"),
             ("info,milena_broker::partitions::read=trace", "milena_replicas::role", "info"),
             ("milena_broker::net=debug,milena_net=warn", "milena_net::tls", "warn"),
         ] {
-            let levels = with_aliases(levels::parse(given).unwrap());
+            let levels = levels::expand(&levels::parse(given).unwrap(), MODULE_ALIASES);
             assert_eq!(levels::level_of(&levels, module).to_string(), level, "{given}");
         }
     }

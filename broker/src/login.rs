@@ -33,13 +33,13 @@ use milena_auth::{
 };
 use milena_crds::listeners::{AuthenticationType, ListenerAuthentication, ServedListener};
 use milena_net::{Limits, Peer, Places};
+use milena_node::node::Node;
 use milena_protocol::{
     ApiRequest, RequestHead, ResponseFrame, decode_request, gather::FrameWriter, response_frame,
 };
 use parking_lot::Mutex;
 use tracing::warn;
 
-use crate::node::Node;
 use exchange::{Exchange, Step};
 use passwords::Passwords;
 pub use tokens::Tokens;
@@ -80,7 +80,7 @@ impl Logins {
             tokens: Tokens::default(),
             mechanisms: OnceLock::new(),
             passwords: Passwords::default(),
-            memory: Limits::new(MEMORY.min(crate::memory::budgets().small_budget_bytes()), usize::MAX),
+            memory: Limits::new(MEMORY.min(milena_node::memory::budgets().small_budget_bytes()), usize::MAX),
             rules: Mutex::default(),
             readable: Once::new(),
         }

@@ -13,10 +13,11 @@ use hyper::{Request, body::Bytes, client::conn::http1, header::HOST};
 use hyper_util::rt::TokioIo;
 use milena_admin::{Config, host_and_port};
 use milena_crds::names;
+use milena_node::{memory, node::Node};
 use milena_page::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::{memory, node::Node, process::BrokerProcess, traffic::Recorder};
+use crate::{process::BrokerProcess, traffic::Recorder};
 use reach::{SameCluster, choose, login_ways, sasl_for};
 
 /// What another broker counted is waited for so long.

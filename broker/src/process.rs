@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::node::Node;
+use milena_node::node::Node;
 
 /// What is asked over HTTP.
 pub trait BrokerProcess: Send + Sync + 'static {

@@ -12,9 +12,8 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{moves::Moves, partition::MAX_REPLICAS};
+use milena_node::{assignments, node::Node};
 use milena_replicas::View;
-
-use crate::{assignments, node::Node};
 
 /// Has partitions of a topic moved: to the replicas that are named, or, where none are, back to where they were before
 /// they began to move. `may_change`: the number of replicas may change. Answers the partitions that do not move, and

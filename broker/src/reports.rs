@@ -13,6 +13,7 @@ use milena_crds::{
 use milena_internal::{
     Question, disk_topics, disk_topics::DiskTopic, known_states, known_states::Asked, log_ends, mirrors,
 };
+use milena_node::node::Node;
 use milena_replicas::View;
 use tokio::task::block_in_place;
 use tracing::{info, warn};
@@ -21,7 +22,6 @@ use uuid::Uuid;
 use crate::{
     broker::Broker,
     disks::{generation, unserved},
-    node::Node,
 };
 
 /// The frame of the answer to a question.

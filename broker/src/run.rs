@@ -9,6 +9,7 @@ use std::{
 
 use futures::future::OptionFuture;
 use milena_net::Listener;
+use milena_node::{coordinators, memory};
 use milena_replicas::stalls;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
@@ -21,13 +22,11 @@ use tokio::{
 use tracing::{info, warn};
 
 use crate::{
-    archive,
     broker::Broker,
     cli::Cli,
     connections::{serve_clients, serve_internal_port},
-    coordinators,
     disks::Manager,
-    http, memory,
+    http,
     process::BrokerProcess,
 };
 
@@ -128,8 +127,8 @@ impl Running {
         let members =
             internal.map(|listener| serve_internal_port(listener, broker.clone(), stop.subscribe()));
         let clients = serve_clients(listeners, broker.clone(), stop.subscribe());
-        archive::start(&broker, stop.subscribe());
-        let restored = archive::until_restored(broker.node.clone(), stop.subscribe());
+        milena_archive_io::start(broker.archive_services(), stop.subscribe());
+        let restored = milena_archive_io::until_restored(broker.node.clone(), stop.subscribe());
         let server = tokio::spawn(async {
             let clients = async {
                 restored.await;

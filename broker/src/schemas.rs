@@ -8,25 +8,25 @@ mod source;
 mod writer;
 
 use std::{
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicI64, AtomicU64},
-    },
+    sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 
-use arc_swap::ArcSwapOption;
 use milena_internal::schemas::{Answer, Question};
-use milena_registry::{Error, Method, Registry, Reply, Request};
+use milena_node::{
+    auth::Requester,
+    memory::MemoryError,
+    node::{Node, SchemaSnapshot},
+    peers::Peers,
+};
+use milena_registry::{Error, Method, Reply, Request};
 use milena_replicas::stalls::{aside, watched};
 use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
 use tokio::{
     sync::{Mutex, MutexGuard},
     time::{Instant, sleep},
 };
-use uuid::Uuid;
 
-use crate::{auth::Requester, memory::MemoryError, node::Node, peers::Peers};
 pub use demand::{Freshness, check_records};
 use reader::Reader;
 
@@ -43,29 +43,6 @@ static PARSING: Mutex<()> = Mutex::const_new(());
 /// Waits until no other request parses or lists schemas, if this request may do so. The guard is not held across I/O.
 async fn parsing_turn(request: &Request) -> Option<MutexGuard<'static, ()>> {
     if request.may_use_much_memory() { Some(PARSING.lock().await) } else { None }
-}
-
-/// What every room may see of the registry.
-#[derive(Default)]
-pub struct Shared {
-    /// The port on which this process serves it, and the only listener whose clients it takes, if one is named.
-    pub port: OnceLock<(u16, Option<String>)>,
-    /// None until somebody has asked.
-    snapshot: ArcSwapOption<Snapshot>,
-    /// Until when producers are checked against the snapshot without a look at the topic, by the steady clock.
-    trusted_until_ms: AtomicI64,
-}
-
-/// The registry at one place in its topic.
-#[derive(Clone, Default)]
-struct Snapshot {
-    registry: Registry,
-    /// Nil while there is no topic.
-    topic: Uuid,
-    /// Everything was read from the leader of this epoch.
-    leader_epoch: i32,
-    /// The offset of the next record.
-    end: i64,
 }
 
 /// The port on which this process serves the registry to clients of that Kafka listener.
@@ -166,7 +143,7 @@ impl Schemas {
         is_last: bool,
     ) -> Result<Reply, Error> {
         let is_long = question.body.len() > LONG_BODY;
-        let decide = async |snapshot: &Snapshot| {
+        let decide = async |snapshot: &SchemaSnapshot| {
             rights::decide(&self.node, requester, request, &|rights| {
                 aside(is_long, || watched(|| milena_registry::answer(&snapshot.registry, request, rights)))
             })

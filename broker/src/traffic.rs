@@ -63,7 +63,7 @@ async fn record(recorder: Weak<Recorder>, process: Arc<dyn BrokerProcess>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let count = || {
         let brokers = process.brokers();
-        let sum = |count: fn(&crate::metrics::Metrics) -> u64| {
+        let sum = |count: fn(&milena_node::metrics::Metrics) -> u64| {
             brokers.iter().map(|broker| count(&broker.metrics)).sum()
         };
         let (taken, given): (u64, u64) =

@@ -17,6 +17,11 @@ use std::{
 use bytes::Bytes;
 use milena_control::ControlPlane;
 use milena_net::{Listener, News};
+use milena_node::{
+    advertised::Advertised,
+    memory::{self, MemoryError, MemoryPool},
+    node::Node,
+};
 use milena_replicas::clock;
 use milena_zookeeper::{ConnectionId, Limits, Now, Output, Server};
 use parking_lot::Mutex;
@@ -26,11 +31,6 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use crate::{
-    advertised::Advertised,
-    memory::{self, MemoryError, MemoryPool},
-    node::Node,
-};
 use picture::Picture;
 
 /// Connections and sessions at a time.

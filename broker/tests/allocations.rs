@@ -2,8 +2,6 @@
 //! every call in its threads is counted.
 #![allow(unsafe_code, clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-mod support;
-
 use std::{
     alloc::{GlobalAlloc, Layout, System},
     cell::Cell,
@@ -20,7 +18,7 @@ use kafka_protocol::messages::{
 };
 use milena_broker::{cli::Cli, run};
 use milena_records::Batches;
-use support::{Client, TEST_TIMEOUT_MS, batch, create, frame, free_ports, name, wait_for};
+use milena_test_support::wire::{Client, TEST_TIMEOUT_MS, batch, create, frame, free_ports, name, wait_for};
 use tempfile::TempDir;
 use uuid::Uuid;
 

@@ -1,8 +1,6 @@
 //! A client that sends as fast as it can keeps no other waiting.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-mod support;
-
 use std::{
     io::{ErrorKind, Write},
     process::Command,
@@ -12,7 +10,7 @@ use kafka_protocol::{
     messages::{ProduceRequest, ProduceResponse, produce_request::*},
     protocol::Decodable as _,
 };
-use support::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, left_out, until};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, left_out, until};
 use uuid::Uuid;
 
 /// Bytes of each request of the one that sends much: a turn has one of them.

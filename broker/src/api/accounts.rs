@@ -1,9 +1,9 @@
 //! Counts the records that a request brings or takes, for its application and its zone.
 
+use milena_node::metrics::{Crossing, Direction};
 use milena_replicas::Partition;
 
 use super::Call;
-use crate::metrics::{Crossing, Direction};
 
 /// Kafka's name of a user that has not logged in.
 const ANONYMOUS: &str = "ANONYMOUS";

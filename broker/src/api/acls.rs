@@ -21,12 +21,12 @@ use milena_auth::acl::{
     AclOperation, AclPatternType, AclResourceType, Binding, Filter, PatternFilter, bindings,
 };
 use milena_control::{Refusal, Scope, cluster::Users, users::AclChanges};
-
-use super::{Call, group_text::text, memory::ENTRY_BYTES};
-use crate::auth::bindings::{
+use milena_node::auth::bindings::{
     ANY, KINDS, KINDS_OF_TOKENS, MATCH, OPERATIONS_OF_TOKENS, PATTERNS, PERMISSIONS, find, invalid,
     number_of, operation, operation_number, read,
 };
+
+use super::{Call, group_text::text, memory::ENTRY_BYTES};
 
 /// How long a change may take until this broker goes by it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);

@@ -9,9 +9,9 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::{ConfigChanges, Refusal};
+use milena_mirror_io::Mirrors;
 
 use super::{Call, config_changes, config_changes::Subject};
-use crate::mirrors::Mirrors;
 
 /// Answers one request.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest) -> AlterConfigsResponse {

@@ -11,10 +11,10 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::cluster::{Features, NEARBY_READS};
+use milena_mirror_io::coordinators::Relay;
 use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
 use super::{Answer, Call, Row, TABLE};
-use crate::mirrors::coordinators::Relay;
 
 /// Without and with the versions that are unstable.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {

@@ -9,6 +9,7 @@ use milena_coordinators::groups::{
     consumer::{Refusal, Topic},
     share::{Failure, OffsetsResponse, StartOffsets},
 };
+use milena_node::coordinators::{Coordinators, show_topics};
 use milena_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse,
@@ -26,7 +27,6 @@ use super::{
     group_text::text,
     share_groups::{admit, explain},
 };
-use crate::coordinators::{Coordinators, show_topics};
 
 /// Answers AlterShareGroupOffsets.
 pub async fn alter(

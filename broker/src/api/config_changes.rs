@@ -11,14 +11,12 @@ use milena_crds::{
         Config, Scope, Setting, SettingError, broker_setting, canonical, group_setting, topic_setting,
     },
 };
+use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_node::trail::{object_of_brokers, shown};
 
 use super::{
     Call, broker_loggers,
     describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_broker_name, check_rights},
-};
-use crate::{
-    mirrors::{Mirrors, TopicPassage},
-    trail::{object_of_brokers, shown},
 };
 
 /// How long a change may take until this broker goes by it.
@@ -95,8 +93,12 @@ async fn apply_to_topic(
     let mut changes = changes(&Subject { set: &topic.config, find: topic_setting })?;
     forget_what_is_not_set(&topic.config, &mut changes);
     settings::check_topic_config(&after(&topic.config, &changes)).map_err(invalid)?;
-    crate::topics::check_tier_settings(&call.node, Some(&topic.config), &after(&topic.config, &changes))?;
-    crate::topics::check_remote_deletion(&call.node, topic, &after(&topic.config, &changes))?;
+    milena_node::topics::check_tier_settings(
+        &call.node,
+        Some(&topic.config),
+        &after(&topic.config, &changes),
+    )?;
+    milena_node::topics::check_remote_deletion(&call.node, topic, &after(&topic.config, &changes))?;
     for (name, value) in &mut changes {
         *value = value.take().map(|value| canonical(name, &value));
     }

@@ -16,16 +16,14 @@ use milena_coordinators::groups::{
     consumer::{DescribedMember, Description},
     log::HeldPartitions,
 };
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::coordinators::Coordinators;
 use uuid::Uuid;
 
 use super::{
     Call,
     group_text::{nullable, text},
     operations,
-};
-use crate::{
-    coordinators::Coordinators,
-    mirrors::{Mirrors, coordinators::answered},
 };
 
 /// What members of either protocol are called from version 1 on (KIP-1099).

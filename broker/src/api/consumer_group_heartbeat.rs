@@ -13,32 +13,20 @@ use milena_coordinators::groups::{
     consumer::{Heartbeat, HeartbeatRequest, HeartbeatResponse, Refusal, TopicRegex, Viewer},
     log::Partitions,
 };
-use tokio::{runtime::Handle, sync::oneshot};
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::coordinators::{Coordinators, show_topics};
+use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::{
     Call,
     group_text::{client_host, owned, text},
 };
-use crate::{
-    auth::rights::Rights,
-    coordinators::{Coordinators, show_topics},
-    mirrors::{Mirrors, coordinators::answered},
-};
 
 /// From this version on members choose their ids themselves.
 const BRINGS_MEMBER_ID: i16 = 1;
 /// A client that says no rebalance timeout, for it has not changed.
 const SAME_TIMEOUT: i32 = -1;
-
-impl Viewer for Rights {
-    fn keep_visible(&self, topics: &mut BTreeSet<String>) {
-        let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-        // What a group has looked up has a thread of its own.
-        Handle::current().block_on(self.learn(describe, kind, topics.iter().map(String::as_str)));
-        topics.retain(|name| self.would_allow(describe, kind, name));
-    }
-}
 
 /// Answers one request.
 pub async fn handle(

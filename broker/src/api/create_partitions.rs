@@ -13,15 +13,10 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{Refusal, Scope};
 use milena_crds::moves::Moves;
+use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_node::{assignments, auth::rights::unauthorized, topics, trail::is_made};
 
 use super::{Call, create_topics::ids, request_wait};
-use crate::{
-    assignments,
-    auth::rights::unauthorized,
-    mirrors::{Mirrors, TopicPassage},
-    topics,
-    trail::is_made,
-};
 
 /// Answers one request.
 pub async fn handle(

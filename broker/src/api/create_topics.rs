@@ -21,15 +21,15 @@ use milena_crds::{
     ConfigValue,
     settings::{Config, TOPIC_SETTINGS},
 };
-
-use super::{Call, describe_configs, request_wait};
-use crate::{
+use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_node::{
     auth::rights::unauthorized,
-    mirrors::{Mirrors, TopicPassage},
     topics,
     topics::{TopicRequest, earlier::Wanted},
     trail::is_made,
 };
+
+use super::{Call, describe_configs, request_wait};
 
 /// Estimated bytes per topic config in a response, before and after encoding.
 const CONFIG_BYTES: usize = 192;

@@ -5,12 +5,10 @@ use kafka_protocol::messages::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, Response};
+use milena_mirror_io::{Mirrors, coordinators::group_outcome};
+use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{Call, group_text::code};
-use crate::{
-    coordinators::{Coordinators, show_topics},
-    mirrors::{Mirrors, coordinators::group_outcome},
-};
 
 /// Answers one request.
 pub async fn handle(

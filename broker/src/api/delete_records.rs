@@ -12,11 +12,11 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
+use milena_mirror_io::{Mirrors, TopicPassage};
 use milena_replicas::{Partition, PartitionError};
 use tokio::time::{Instant, sleep};
 
 use super::{Call, request_wait};
-use crate::mirrors::{Mirrors, TopicPassage};
 
 /// How often it is looked whether the other replicas have followed.
 const LOOKS: Duration = Duration::from_millis(2);

@@ -11,15 +11,11 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{Refusal, Scope};
+use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_node::{auth::rights::unauthorized, topics, trail::is_made};
 use uuid::Uuid;
 
 use super::{Call, metadata::topic_name, request_wait};
-use crate::{
-    auth::rights::unauthorized,
-    mirrors::{Mirrors, TopicPassage},
-    topics,
-    trail::is_made,
-};
 
 /// Answers one request.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteTopicsRequest) -> DeleteTopicsResponse {

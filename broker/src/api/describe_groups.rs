@@ -12,16 +12,14 @@ use milena_coordinators::groups::{
     Error,
     classic::{DescribedMember, Description, State},
 };
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::coordinators::Coordinators;
 
 use super::{
     Call,
     group_text::{nullable, text},
     memory::ENTRY_BYTES,
     operations,
-};
-use crate::{
-    coordinators::Coordinators,
-    mirrors::{Mirrors, coordinators::answered},
 };
 
 /// From this version on a group that does not exist is an error (KIP-1043).

@@ -9,6 +9,7 @@ use milena_coordinators::{
     groups::{Error, consumer::Refusal},
     share_state::SharePartitionKey,
 };
+use milena_node::coordinators::{Coordinators, SHARE_PARTITIONS_AT_A_TIME, log_ends};
 use milena_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
     describe_share_group_offsets_request::{
@@ -28,7 +29,6 @@ use super::{
     group_text::text,
     share_groups::{admit, explain},
 };
-use crate::coordinators::{Coordinators, SHARE_PARTITIONS_AT_A_TIME, log_ends};
 
 /// A start offset, or a count of completed deliveries, that is not known.
 const UNKNOWN: i64 = -1;

@@ -14,10 +14,11 @@ use milena_coordinators::{
     groups::consumer::name_filter,
     transactions::{Error, State, Transaction},
 };
+use milena_mirror_io::Mirrors;
+use milena_node::coordinators::Coordinators;
 use milena_replicas::clock;
 
 use super::{Call, group_text::text, memory::ENTRY_BYTES};
-use crate::{coordinators::Coordinators, mirrors::Mirrors};
 
 /// Answers DescribeTransactions.
 pub async fn describe(

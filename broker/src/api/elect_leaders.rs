@@ -20,9 +20,9 @@ use milena_crds::{
     elections::{ElectionType, Wish},
     partition::PartitionState,
 };
+use milena_node::node::Node;
 
 use super::{Call, request_wait};
-use crate::node::Node;
 
 /// Topics whose elections are asked for at a time.
 const AT_A_TIME: usize = 16;

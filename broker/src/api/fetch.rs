@@ -7,17 +7,14 @@ use std::sync::Arc;
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_net::{Limits, WaitingAnswer};
+use milena_node::{memory, metrics::OTHERS};
 use milena_protocol::{FetchAnswer, FetchedPartition, FetchedTopic, Records};
 use milena_replicas::{MOST_IN_MEMORY, PartitionError, Reach, View};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::{Call, endpoint, request_wait};
-use crate::{
-    fetch::{Answered, Asking, Nearby, SessionCache, TopicKey},
-    memory,
-    metrics::OTHERS,
-};
+use crate::fetch::{Answered, Asking, Nearby, SessionCache, TopicKey};
 use request::Fetch;
 
 /// From this version on batches are sent as they lie in the log.

@@ -10,14 +10,14 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::Refusal;
 use milena_coordinators::{groups::partition_for, share_state::SharePartitionKey};
-
-use super::{Call, endpoint};
-use crate::{
+use milena_node::{
     auth::rights::unauthorized,
     coordinators::KINDS,
     peers::{Peers, wait_for_next_leader},
     topics,
 };
+
+use super::{Call, endpoint};
 
 /// From this version on a request names several groups (KIP-699).
 const BATCHED: i16 = 4;

@@ -3,14 +3,12 @@
 use kafka_protocol::messages;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, classic::HeartbeatRequest};
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
     Call,
     group_text::{code, owned},
-};
-use crate::{
-    coordinators::{Coordinators, show_topics},
-    mirrors::{Mirrors, coordinators::answered},
 };
 
 /// Answers one request.

@@ -13,9 +13,9 @@ use kafka_protocol::{
 };
 use milena_control::{ConfigChanges, Refusal};
 use milena_crds::settings::SettingType;
+use milena_mirror_io::Mirrors;
 
 use super::{Call, config_changes, config_changes::Subject};
-use crate::mirrors::Mirrors;
 
 /// Answers one request.
 pub async fn handle(

@@ -6,13 +6,13 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Init, Producer};
-
-use super::{Call, transactions::code};
-use crate::{
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::{
     coordinators::{Coordinators, new_producer_id},
     memory::ClientState,
-    mirrors::{Mirrors, coordinators::answered},
 };
+
+use super::{Call, transactions::code};
 
 /// Below this version PRODUCER_FENCED is not understood.
 const KNOWS_FENCED: i16 = 4;

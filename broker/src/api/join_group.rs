@@ -8,15 +8,13 @@ use milena_coordinators::groups::{
     Error, Response,
     classic::{JoinRequest, JoinResponse, Protocol},
 };
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::coordinators::{Coordinators, show_topics};
 use uuid::Uuid;
 
 use super::{
     Call,
     group_text::{client_host, code, nullable, owned, text},
-};
-use crate::{
-    coordinators::{Coordinators, show_topics},
-    mirrors::{Mirrors, coordinators::answered},
 };
 
 /// From this version on a member without an id is sent back with one (KIP-394).

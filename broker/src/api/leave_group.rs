@@ -9,14 +9,12 @@ use milena_coordinators::groups::{
     Error,
     classic::{LeavingMember, LeftMember},
 };
+use milena_mirror_io::{Mirrors, coordinators::group_outcome};
+use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
     Call,
     group_text::{code, nullable, owned, text},
-};
-use crate::{
-    coordinators::{Coordinators, show_topics},
-    mirrors::{Mirrors, coordinators::group_outcome},
 };
 
 /// From this version on a request names several members (KIP-345).

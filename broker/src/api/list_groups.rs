@@ -6,9 +6,10 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::GroupListing;
+use milena_mirror_io::Mirrors;
+use milena_node::coordinators::Coordinators;
 
 use super::{Call, group_text::text};
-use crate::{coordinators::Coordinators, mirrors::Mirrors};
 
 /// Answers one request.
 pub async fn handle(

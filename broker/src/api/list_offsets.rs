@@ -18,14 +18,12 @@ use milena_control::cluster::Topic;
 use milena_protocol::legacy::max_num_offsets;
 use milena_replicas::{FoundOffset, Partition, PartitionError, Reach, View};
 
+use milena_archive_io::tiering::remote_failure;
+use milena_mirror_io::{Mirrors, wait_for_source_end};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Call, request_wait};
-use crate::{
-    archive::tiering::remote_failure,
-    fetch::Nearby,
-    mirrors::{Mirrors, wait_for_source_end},
-};
+use crate::fetch::Nearby;
 
 /// From this version on answers carry leader epochs (KIP-320).
 const TELLS_EPOCH: i16 = 4;

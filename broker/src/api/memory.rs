@@ -4,10 +4,10 @@ use std::pin::Pin;
 
 use futures::future::{JoinAll, join_all};
 use kafka_protocol::ResponseError;
+use milena_node::memory::{ClientState, MemoryError, REQUEST_BUDGET};
 use milena_replicas::{Partition, PartitionError};
 
 use super::{Call, CallError, table};
-use crate::memory::{ClientState, MemoryError, REQUEST_BUDGET};
 
 /// Estimated bytes for a small structure of a response: the structure, its allocations, and its encoding.
 pub const ENTRY_BYTES: usize = 256;

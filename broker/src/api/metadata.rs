@@ -18,15 +18,15 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_node::{
+    peers::{Peers, wait_for_next_leader},
+    topics,
+};
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{Call, endpoint, operations};
-use crate::{
-    mirrors::{Mirrors, TopicPassage},
-    peers::{Peers, wait_for_next_leader},
-    topics,
-};
 
 /// Maximum wait for current metadata. It is short because the same request may be looking for the leaders of other topics.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -14,6 +14,8 @@ use milena_coordinators::groups::{
     Error, Response,
     offsets::{CommitPartition, CommitRequest, CommitTopic, CommittedTopic},
 };
+use milena_mirror_io::{Mirrors, coordinators::NotPassed};
+use milena_node::coordinators::{Codes, Coordinators};
 use milena_replicas::View;
 use uuid::Uuid;
 
@@ -21,10 +23,6 @@ use super::{
     Call,
     group_text::{code, owned},
     metadata::topic_name,
-};
-use crate::{
-    coordinators::{Codes, Coordinators},
-    mirrors::{Mirrors, coordinators::NotPassed},
 };
 
 /// From this version on GROUP_ID_NOT_FOUND is understood (KIP-848).

@@ -13,15 +13,13 @@ use milena_coordinators::groups::{
     Error, Response,
     offsets::{DeleteOffsetsRequest, DeletedOffset},
 };
+use milena_mirror_io::{Mirrors, coordinators::NotPassed};
+use milena_node::coordinators::Coordinators;
 
 use super::{
     Call,
     group_text::code,
     offset_commit::{learn_to_read, may_not_read},
-};
-use crate::{
-    coordinators::Coordinators,
-    mirrors::{Mirrors, coordinators::NotPassed},
 };
 
 /// Answers one request.

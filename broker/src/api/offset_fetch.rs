@@ -20,6 +20,8 @@ use milena_coordinators::groups::{
     Error,
     offsets::{FetchTopic, FetchedOffset, FetchedTopic},
 };
+use milena_mirror_io::{Mirrors, coordinators::group_outcome};
+use milena_node::coordinators::Coordinators;
 use milena_replicas::View;
 
 use super::{
@@ -27,10 +29,6 @@ use super::{
     group_text::{code, text},
     memory::ENTRY_BYTES,
     offset_commit::name_by_id,
-};
-use crate::{
-    coordinators::Coordinators,
-    mirrors::{Mirrors, coordinators::group_outcome},
 };
 
 /// From this version on an error of the group has a place of its own in the answer.

@@ -12,6 +12,12 @@ use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{cluster::Topic, quotas::Quota};
 use milena_coordinators::Guard;
+use milena_mirror_io::Passed;
+use milena_node::{
+    auth::quotas::percent_seconds,
+    coordinators::{Codes, Coordinators, join},
+    memory::ClientState,
+};
 use milena_protocol::{
     EncodeError, PartitionAnswer, ProduceAnswer, ProduceRequest, ProducedPartition, ProducedTopic,
 };
@@ -21,13 +27,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::info;
 
 use super::{Call, CallError, endpoint, throttle};
-use crate::{
-    auth::quotas::percent_seconds,
-    coordinators::{Codes, Coordinators, join},
-    memory::ClientState,
-    mirrors::Passed,
-    schemas::{Freshness, check_records},
-};
+use crate::schemas::{Freshness, check_records};
 use transactions::Joins;
 
 /// From this version on topics are named by id (KIP-516).

@@ -16,12 +16,12 @@ use milena_protocol::{
     },
 };
 use milena_replicas::View;
+use milena_share_io::{
+    FINAL_EPOCH, INITIAL_EPOCH, PartitionId, Queues, Session, Settings, Unwritten, led_replica,
+};
 use uuid::Uuid;
 
 use super::{Call, endpoint};
-use crate::queues::{
-    FINAL_EPOCH, INITIAL_EPOCH, PartitionId, Queues, Session, Settings, Unwritten, led_replica,
-};
 
 /// As long as a UUID in writing.
 const MAX_MEMBER_ID_CHARS: usize = 36;

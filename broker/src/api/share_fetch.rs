@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::share_partition::Wish;
+use milena_node::{memory, metrics::OTHERS};
 use milena_protocol::{
     StrBytes,
     messages::{
@@ -13,6 +14,10 @@ use milena_protocol::{
             AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
         },
     },
+};
+use milena_share_io::{
+    Asking, ConnectionSessions, FINAL_EPOCH, INITIAL_EPOCH, Look, Outcome, PartitionId, Queues, Session,
+    Settings,
 };
 use tokio::{
     task::yield_now,
@@ -23,14 +28,6 @@ use super::{
     Call, endpoint, request_wait,
     share_acknowledge::{
         Taken, check_consumer, code_and_message, leader_for, learn_rights, read_batches, take_all, written,
-    },
-};
-use crate::{
-    memory,
-    metrics::OTHERS,
-    queues::{
-        Asking, ConnectionSessions, FINAL_EPOCH, INITIAL_EPOCH, Look, Outcome, PartitionId, Queues, Session,
-        Settings,
     },
 };
 

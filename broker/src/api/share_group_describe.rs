@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{Error, consumer::Refusal, share::DescribedMember};
+use milena_node::coordinators::Coordinators;
 use milena_protocol::messages::{
     ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
@@ -16,7 +17,6 @@ use super::{
     operations,
     share_groups::{admit, explain},
 };
-use crate::coordinators::Coordinators;
 
 /// Answers one request.
 pub async fn handle(

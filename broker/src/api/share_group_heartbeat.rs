@@ -6,6 +6,7 @@ use milena_coordinators::groups::{
     consumer::{Heartbeat, HeartbeatResponse, Refusal},
     share::HeartbeatRequest,
 };
+use milena_node::coordinators::{Coordinators, show_topics};
 use milena_protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     share_group_heartbeat_response::{Assignment, TopicPartitions},
@@ -17,7 +18,6 @@ use super::{
     group_text::{client_host, owned, text},
     share_groups::{admit, explain},
 };
-use crate::coordinators::{Coordinators, show_topics};
 
 /// Answers one request.
 pub async fn handle(

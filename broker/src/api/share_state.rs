@@ -5,11 +5,11 @@ use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::{Refusal, cluster::ClusterImage};
 use milena_coordinators::share_state::{Request, SharePartitionKey, State, StateBatch, Summary};
+use milena_node::{auth::rights::unauthorized, coordinators::Coordinators};
 use milena_protocol::{StrBytes, messages::*};
 use uuid::Uuid;
 
 use super::{Call, memory::ENTRY_BYTES};
-use crate::{auth::rights::unauthorized, coordinators::Coordinators};
 
 /// Defines a handler by what it asks for a partition, and by what it fills into that partition's result.
 macro_rules! handler {

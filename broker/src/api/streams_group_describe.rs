@@ -9,6 +9,8 @@ use milena_coordinators::groups::{
     log::streams::{self, InternalTopic, Pairs, Role, Tasks, by_subtopology},
     streams::{DescribedMember, Description, TaskOffsets},
 };
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::coordinators::Coordinators;
 use milena_protocol::messages::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
     streams_group_describe_response::{
@@ -23,10 +25,6 @@ use super::{
     operations,
     streams_group_heartbeat::may_describe,
     topology_description,
-};
-use crate::{
-    coordinators::Coordinators,
-    mirrors::{Mirrors, coordinators::answered},
 };
 
 /// The only assignor.

@@ -15,14 +15,12 @@ use milena_coordinators::groups::{
     streams::{HeartbeatRequest, HeartbeatResponse},
 };
 use milena_crds::names;
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::coordinators::{Coordinators, show_topics};
 use milena_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use tokio::sync::oneshot;
 
 use super::{Call, group_text::text};
-use crate::{
-    coordinators::{Coordinators, show_topics},
-    mirrors::{Mirrors, coordinators::answered},
-};
 
 /// Answers one request.
 pub async fn handle(

@@ -3,14 +3,12 @@
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, Response, classic::SyncRequest};
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
     Call,
     group_text::{code, nullable, owned},
-};
-use crate::{
-    coordinators::{Coordinators, show_topics},
-    mirrors::{Mirrors, coordinators::answered},
 };
 
 /// From this version on the protocol is told (KIP-559).

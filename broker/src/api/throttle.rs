@@ -6,13 +6,11 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use milena_control::{Refusal, quotas::Quota};
+use milena_node::auth::quotas::{Timed, percent_seconds};
 use milena_protocol::{ApiKey, ResponseFrame};
 
 use super::{Answer, Call, table::Handler};
-use crate::{
-    auth::quotas::{Timed, percent_seconds},
-    broker::Broker,
-};
+use crate::broker::Broker;
 
 /// APIs whose answers begin with `throttle_time_ms`: from which version on, and from which their headers have tagged fields.
 /// Clients of others only notice that they are answered later.

@@ -4,10 +4,10 @@ use std::{collections::HashSet, hash::Hash};
 
 use bytes::Bytes;
 use kafka_protocol::{ResponseError, protocol::Request as _};
+use milena_node::memory::MemoryError;
 use milena_protocol::{ApiRequest, decode_request, messages::*, response_frame};
 
 use super::{Answer, Call, group_text::text};
-use crate::memory::MemoryError;
 
 /// Clients do not retry after this error.
 const CODE: i16 = ResponseError::MessageTooLarge.code();

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use milena_coordinators::groups::{Error, consumer::Refusal};
+use milena_node::coordinators::Coordinators;
 use milena_protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response, streams_group_describe_response as shown,
@@ -10,7 +11,6 @@ use milena_protocol::messages::{
 };
 
 use super::{Call, group_text::text, streams_group_heartbeat::check_member};
-use crate::coordinators::Coordinators;
 
 /// A description is kept as the request that brought it, in this version.
 const KEPT_VERSION: i16 = 0;

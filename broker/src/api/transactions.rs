@@ -16,14 +16,14 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, Topics};
-
-use super::Call;
-use crate::{
+use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_node::{
     coordinators::{Coordinators, OFFSETS_TOPIC, new_producer_id},
     memory::ClientState,
-    mirrors::{Mirrors, coordinators::answered},
     topics,
 };
+
+use super::Call;
 
 /// From this version on brokers ask for several transactions at a time (KIP-890).
 const BATCHED: i16 = 4;

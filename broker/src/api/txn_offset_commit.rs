@@ -21,6 +21,11 @@ use milena_coordinators::{
     transactions,
     transactions::{Generation, Producer, Topics},
 };
+use milena_mirror_io::{
+    Mirrors,
+    coordinators::{InTransaction, NotPassed},
+};
+use milena_node::coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join};
 use milena_protocol::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse,
     txn_offset_commit_request::TxnOffsetCommitRequestTopic,
@@ -32,13 +37,6 @@ use super::{
     group_text::owned,
     offset_commit::{
         fill, fill_passed, has_partitions, learn_to_read, may_not_commit, name_by_id, retry_unknown, split,
-    },
-};
-use crate::{
-    coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join},
-    mirrors::{
-        Mirrors,
-        coordinators::{InTransaction, NotPassed},
     },
 };
 

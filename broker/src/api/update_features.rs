@@ -10,9 +10,9 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::{ConfigChanges, Refusal, cluster::Features};
+use milena_node::node::Node;
 
 use super::{Call, config_changes::apply_to_brokers};
-use crate::node::Node;
 
 /// From this version on there is one error for all features.
 const ONE_ERROR: i16 = 2;

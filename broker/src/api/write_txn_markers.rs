@@ -14,9 +14,9 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Marker, Producer, Topics};
+use milena_node::coordinators::{Codes, Coordinators, write_markers};
 
 use super::Call;
-use crate::coordinators::{Codes, Coordinators, write_markers};
 
 /// Answers one request.
 pub async fn handle(

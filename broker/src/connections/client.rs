@@ -5,7 +5,15 @@
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
+use milena_mirror_io::Relay;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader};
+use milena_node::{
+    auth::{Requester, quotas::Timed},
+    memory,
+    metrics::{RequestStage, RequestTimer},
+    peers,
+    write::{idle, write_bytes, write_frame},
+};
 use milena_replicas::clock::now_ms;
 use tokio::{
     sync::watch,
@@ -13,16 +21,7 @@ use tokio::{
 };
 
 use super::{invalid, login, pipeline::Pipeline};
-use crate::{
-    api,
-    auth::{Requester, quotas::Timed},
-    broker::Broker,
-    memory,
-    metrics::{RequestStage, RequestTimer},
-    mirrors::Relay,
-    peers, reports,
-    write::{idle, write_bytes, write_frame},
-};
+use crate::{api, broker::Broker, reports};
 
 /// How often it is asked whether a client whose request takes long is still there.
 const STILL_THERE: Duration = Duration::from_secs(1);

@@ -4,26 +4,24 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use milena_archive_io::answer_restore_point;
 use milena_internal::{Member, Question, lag, restore_points, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
-use tokio::{sync::watch, task::JoinSet, time::sleep};
-use tracing::{debug, warn};
-
-use super::{invalid, stopped};
-use crate::{
-    api,
-    archive::answer_restore_point,
+use milena_node::{
     auth::Requester,
-    broker::Broker,
     coordinators::answer_on_lag,
     peers::{
         frame::Frames,
         identity::{Proven, receive, until_replaced},
         session, wire,
     },
-    reports,
     write::{write_bytes, write_frame},
 };
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+use tracing::{Instrument as _, debug, info_span, warn};
+
+use super::{invalid, stopped};
+use crate::{api, broker::Broker, reports};
 
 /// Connections that have not proven anything yet: in all, and from one address. Those from addresses of other brokers do not
 /// count.
@@ -42,7 +40,9 @@ pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: 
             accepted = listener.accept() => match accepted {
                 Ok(connection) => {
                     let Some(slot) = admit(&unproven, &connection, &broker) else { continue };
-                    connections.spawn(serve(connection, slot, unproven.clone(), broker.clone(), stop.clone()));
+                    let span = info_span!("internal_connection", peer = %connection.peer().remote);
+                    let serve = serve(connection, slot, unproven.clone(), broker.clone(), stop.clone());
+                    connections.spawn(serve.instrument(span));
                 }
                 Err(error) => {
                     warn!(%error, "cannot accept a connection of a broker; trying again in {ACCEPT_RETRY_DELAY:?}");
@@ -138,7 +138,7 @@ async fn serve_member(
             }
             Member::Broker(_) if restore_points::is_question(&frame) => {
                 let question = restore_points::Question::decode(&frame).map_err(invalid)?;
-                let answer = Box::pin(answer_restore_point(&broker, &question)).await;
+                let answer = Box::pin(answer_restore_point(&broker.archive_services(), &question)).await;
                 connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await?;
             }
             Member::Broker(_) => answer_broker(&connection, frame, &broker).await?,

@@ -4,6 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use milena_auth::Denied;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, Limits};
+use milena_node::{auth::Requester, write::write_frame};
 use milena_protocol::FrameError;
 use tokio::{
     io::{AsyncReadExt as _, join, split},
@@ -12,10 +13,8 @@ use tokio::{
 
 use crate::{
     api,
-    auth::Requester,
     broker::Broker,
     login::{Login, silent, token_endpoint},
-    write::write_frame,
 };
 
 /// Lets the client of a new connection log in, where its listener wants that. Gives none back where it has got what it wanted

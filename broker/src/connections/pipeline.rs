@@ -3,13 +3,11 @@
 
 use std::{collections::VecDeque, future::pending, sync::Arc};
 
+use milena_node::metrics::RequestTimer;
 use milena_replicas::Waiter;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::{
-    api::{Appended, CallError, Outcomes},
-    metrics::RequestTimer,
-};
+use crate::api::{Appended, CallError, Outcomes};
 
 /// Most requests of a connection that wait; then it is read no further.
 const MAX_WAITING_PRODUCES: usize = 16;

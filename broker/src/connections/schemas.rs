@@ -15,6 +15,7 @@ use hyper::{
 use hyper_util::rt::{TokioIo, TokioTimer};
 use milena_internal::schemas::Question;
 use milena_net::{Connection, Listener, Places};
+use milena_node::memory::{self, HTTP_RESPONSES, MemoryError};
 use milena_registry::{Error, Reply};
 use serde_json::json;
 use tokio::{
@@ -23,10 +24,7 @@ use tokio::{
 };
 use tracing::debug;
 
-use crate::{
-    broker::Broker,
-    memory::{self, HTTP_RESPONSES, MemoryError},
-};
+use crate::broker::Broker;
 use door::{Doors, Visitor};
 
 /// Connections at a time. One more takes the place of another, whose client connects again.

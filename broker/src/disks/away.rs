@@ -8,13 +8,12 @@ use std::{
 
 use milena_coordinators::transactions::{Marker, Producer};
 use milena_crds::deleted::DeletedTopic;
+use milena_node::node::Node;
+use milena_node::retention;
 use milena_replicas::{Hosted, Partition, View};
 use milena_storage::{Bounds, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{error, info, warn};
 use uuid::Uuid;
-
-use super::garbage;
-use crate::node::Node;
 
 /// Closes a replica whose topic was deleted, and leaves its log where it is.
 pub fn put_away(replica: &Partition, dir: &LogDir) {
@@ -120,7 +119,7 @@ pub fn make_room(dirs: &LogDirs, node: &Node) {
     let view = node.view();
     let mut short = dirs.in_service().filter(|dir| dir.is_short_of_room()).peekable();
     // What was to go just now may not have given its room back yet.
-    if view.image.away.is_empty() || short.peek().is_none() || garbage::is_being_removed() {
+    if view.image.away.is_empty() || short.peek().is_none() || retention::is_being_removed() {
         return;
     }
     for dir in short {

@@ -14,15 +14,16 @@ use std::{
 };
 
 use milena_config::BrokerConfig;
+use milena_node::{
+    metrics::CleanerMetrics,
+    retention::{cleaner_limits, remove_after, retain},
+};
 use milena_replicas::{Hosted, Partition, clock};
 use milena_storage::{CleanStats, Cleanable, CleanerLimits, Pace, StorageError, Throttle};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 use uuid::Uuid;
-
-use super::{garbage::remove_after, housekeeping::retain};
-use crate::metrics::CleanerMetrics;
 
 /// A cleaner that waits looks this often whether it is to stop.
 const NAP: Duration = Duration::from_millis(200);
@@ -110,7 +111,7 @@ impl Cleaner {
         metrics: &Arc<CleanerMetrics>,
         first: impl FnOnce(&Pool, &CleanerMetrics) + Send + 'static,
     ) {
-        let limits = limits(config);
+        let limits = cleaner_limits(config);
         let (pool, metrics) = (self.pool.clone(), metrics.clone());
         let runtime = tokio::runtime::Handle::current();
         pool.threads.fetch_add(1, Ordering::AcqRel);
@@ -120,18 +121,6 @@ impl Cleaner {
             pool.work(&limits, &metrics);
             pool.threads.fetch_sub(1, Ordering::AcqRel);
         });
-    }
-}
-
-/// A thread's share of the pool's memory.
-pub fn limits(config: &BrokerConfig) -> CleanerLimits {
-    let threads = config.cleaner_threads.max(1);
-    let percent = usize::try_from(config.cleaner_load_factor.0 / 10_000).unwrap_or(100).min(100);
-    CleanerLimits {
-        map_bytes: config.cleaner_dedupe_bytes / threads,
-        map_load_percent: percent,
-        // Half for reading, half for writing.
-        io_bytes: config.cleaner_io_bytes / threads / 2,
     }
 }
 

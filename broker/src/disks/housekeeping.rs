@@ -2,13 +2,14 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use milena_node::node::Node;
+use milena_node::retention::retain;
 use milena_replicas::{Partition, clock};
 use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition, clock as doubts};
 use parking_lot::Mutex;
-use tracing::{debug, error, info, warn};
+use tracing::{error, info};
 
-use super::{away::make_room, cleaner::Cleaner, garbage::remove_after};
-use crate::node::Node;
+use super::{away::make_room, cleaner::Cleaner};
 
 /// How often the time is written down, by which the next start tells whether the clock has jumped.
 const NOTE_TIME: Duration = Duration::from_secs(300);
@@ -148,32 +149,6 @@ impl Housekeeping {
 
 fn name(replica: &Partition) -> TopicPartition {
     TopicPartition::new(replica.topic.clone(), replica.index)
-}
-
-/// Lets old segments go.
-pub fn retain(replica: &Arc<Partition>) {
-    // What the bucket may lack stays, however old: only what lies below the log's start goes (rule 18).
-    let by_retention = !replica.copies_to_bucket() && !replica.remote().is_present();
-    let (now_ms, high_watermark) = (clock::now_ms(), if by_retention { replica.high_watermark() } else { 0 });
-    let config = replica.config();
-    if by_retention
-        && config.log.cleanup_delete
-        && let Err(error) = replica.reader().prepare_retention(now_ms, config.log.retention_ms)
-    {
-        debug!(partition = %replica.name(), %error, "not all times are known");
-    }
-    let done = replica.with_log(|log| {
-        log.close_idle_files();
-        log.retention(now_ms, high_watermark)
-    });
-    match done {
-        Some(Ok(garbage)) if garbage.segments() > 0 => {
-            info!(partition = %replica.name(), segments = garbage.segments(), "segments beyond retention go");
-            remove_after(garbage, replica.config().log.file_delete_delay);
-        }
-        Some(Err(error)) => warn!(partition = %replica.name(), %error, "retention failed"),
-        Some(Ok(_)) | None => {}
-    }
 }
 
 fn checkpoint(dir: &LogDir, all: &[Arc<Partition>]) -> Result<(), StorageError> {

@@ -4,12 +4,11 @@
 use std::collections::HashSet;
 
 use milena_control::cluster::ClusterImage;
+use milena_node::retention::remove_later;
 use milena_replicas::Hosted;
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{info, warn};
 use uuid::Uuid;
-
-use super::garbage::remove_later;
 
 /// What became of the logs that no topic has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,9 +6,17 @@ use std::{
     time::Duration,
 };
 
+use milena_archive_io::tiering::give_bucket;
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::{ClusterImage, Topic};
-use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState};
+use milena_crds::partition::{Member, PartitionKey, PartitionState};
+use milena_node::retention::remove_later;
+use milena_node::{
+    coordinators,
+    coordinators::Coordinators,
+    node::{Node, generation},
+    peers::Peers,
+};
 use milena_replicas::{Hosted, HostedTopic, Partition, View};
 use milena_replication::Source;
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, TopicPartition};
@@ -22,16 +30,12 @@ use uuid::Uuid;
 use super::{
     Moves,
     away::{end_open_transactions, put_away},
-    garbage::remove_later,
     housekeeping::Housekeeping,
     leftovers,
     open::{Opener, Opening},
     placement::Placement,
     removals,
     spelling::refuse_twins,
-};
-use crate::{
-    archive::tiering::give_bucket, coordinators, coordinators::Coordinators, node::Node, peers::Peers,
 };
 
 /// Leaders begin to lead by so many threads at a time.
@@ -477,12 +481,6 @@ fn interrupted_moves(dirs: &LogDirs) -> Vec<(Arc<LogDir>, PartitionDir)> {
 fn show_out_of_service(dirs: &LogDirs, node: &Node) {
     let count = i64::try_from(dirs.out_of_service().count()).unwrap_or(i64::MAX);
     node.metrics.offline_log_directories.set(count);
-}
-
-/// The generation of a broker's data directories, as partition states have it.
-pub fn generation(dirs: &LogDirs) -> Generation {
-    let Some(generation) = dirs.generation() else { return Generation::default() };
-    Generation { disk: generation.disk_id.as_fields().0, unclean_starts: generation.unclean_starts }
 }
 
 /// Has the replicas of these topics lead or follow, by several threads where they are many: a new leader writes that

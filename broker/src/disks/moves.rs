@@ -11,6 +11,7 @@ use std::{
 };
 
 use milena_crds::partition::PartitionKey;
+use milena_node::throttle::Throttle;
 use milena_records::{Batch, RecordsError};
 use milena_replicas::{Partition, clock};
 use milena_storage::{
@@ -19,8 +20,6 @@ use milena_storage::{
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::{error, info};
-
-use crate::throttle::Throttle;
 
 /// So much is copied with one read, unless the rate is low.
 const CHUNK: usize = 1 << 20;

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use milena_crds::partition::PartitionState;
+use milena_node::retention::remove_later;
 use milena_replicas::Hosted;
 use milena_storage::{LogDir, LogDirs, TopicPartition};
 use tracing::{error, info};
-
-use super::garbage::remove_later;
 
 /// Directories whose logs differ by less count as equally full: then the number of partitions decides.
 const UNIT: u64 = 64 << 20;

@@ -4,11 +4,11 @@ use std::sync::{Arc, Weak};
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_node::auth::rights::Rights;
 use milena_replicas::{FetchFrom, Fetched, Mailbox, Partition, PartitionError, Reach, ReadLimits, View};
 use uuid::Uuid;
 
 use super::{Nearby, convert};
-use crate::auth::rights::Rights;
 
 /// How a request names a topic: by id from Fetch 13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -5,9 +5,8 @@ use std::{sync::Arc, time::Instant};
 use milena_config::ReplicaSelector;
 use milena_control::cluster::NEARBY_READS;
 use milena_net::Peer;
+use milena_node::node::Node;
 use milena_replicas::{Partition, PartitionError, View};
-
-use crate::node::Node;
 
 /// The client libraries that need more than KIP-392 says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,11 +5,11 @@ use std::{
     sync::Arc,
 };
 
+use milena_node::auth::rights::{Rights, Stamp};
 use milena_protocol::Records;
 use milena_replicas::{Fetched, MOST_IN_MEMORY, Mailbox, ReadLimits, View};
 
 use super::entry::{Asking, Entry, Outcome, TopicKey, Wanted, Watch};
-use crate::auth::rights::{Rights, Stamp};
 
 /// From this version on an answer holds one whole batch even where it is larger than the limits (KIP-74).
 const FIRST_BATCH_WHOLE: i16 = 3;

@@ -13,13 +13,13 @@ use milena_auth::{
     jwt::{Jwks, Jwt, TokenError},
     listener::check_https,
 };
+use milena_node::auth::ApiClient;
 use serde::Deserialize;
 use thiserror::Error;
 use tokio::{sync::Mutex, task::spawn_blocking, time::timeout};
 use tracing::{debug, warn};
 
 use super::https::Https;
-use crate::auth::ApiClient;
 
 /// Keys are asked for no more often, whatever tokens name.
 const BETWEEN_QUESTIONS: Duration = Duration::from_secs(10);

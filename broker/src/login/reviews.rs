@@ -12,12 +12,12 @@ use milena_auth::{
     Denied, Principal,
     jwt::{Identity, Jwt},
 };
+use milena_node::auth::ApiClient;
 use parking_lot::Mutex;
 use tokio::{sync::Semaphore, time::timeout};
 use tracing::{info, warn};
 
 use super::issuer::{Issuer, Unproven};
-use crate::auth::ApiClient;
 
 /// Questions at a time: the API server has others to serve.
 const AT_A_TIME: usize = 16;

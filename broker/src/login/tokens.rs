@@ -12,6 +12,7 @@ use milena_auth::{
     jwt::{Expected, Identity, Jwt, TokenError},
 };
 use milena_crds::listeners::{AuthenticationType, ListenerAuthentication, ServedListener};
+use milena_node::auth::ApiClient;
 use parking_lot::Mutex;
 use ring::digest;
 
@@ -20,7 +21,6 @@ use super::{
     issuer::Issuer,
     reviews::{ApiServer, Checked},
 };
-use crate::auth::ApiClient;
 
 /// Tokens have to be made for this audience where a listener does not say.
 const AUDIENCE: &str = "milena";

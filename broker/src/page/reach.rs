@@ -9,6 +9,7 @@ use std::{
 use futures::future::BoxFuture;
 use milena_admin::{Dial, Endpoint, Sasl, Stream};
 use milena_crds::listeners::{AuthenticationType, ServedListener};
+use milena_node::node::Node;
 use milena_page::{Credentials, LogIn, LoginWays};
 use milena_tls::{
     config::{provider, read_certificates},
@@ -21,8 +22,6 @@ use milena_tls::{
 };
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-
-use crate::node::Node;
 
 /// The listener for a person with these credentials, or without any.
 pub fn choose<'a>(

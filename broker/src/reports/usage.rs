@@ -4,10 +4,9 @@ use std::{os::unix::fs::MetadataExt as _, sync::Arc, time::Instant};
 
 use milena_config::ReplicaSelector;
 use milena_internal::usage::{Answer, Disk, Origin, PartitionUsage, heaviest, notable};
+use milena_node::node::{Geography, Node};
 use milena_replicas::{Partition, TrafficRates};
 use milena_storage::LogDirs;
-
-use crate::node::{Geography, Node};
 
 /// The figures as they are, and the traffic since the last call. Asks the file systems.
 pub fn measure(node: &Node) -> Answer {

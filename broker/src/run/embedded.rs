@@ -28,6 +28,7 @@ use milena_control::{
 use milena_crds::{cluster::ZooKeeper, partition::Member, settings::Config};
 use milena_internal::{Endpoint, KeyPair};
 use milena_net::Listener;
+use milena_node::{advertised::Advertised, peers::Identity};
 use milena_storage::{LogDir, LogDirs, OpenMode, Owner, node_id};
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -36,10 +37,7 @@ use super::{
     Running, StopSignals, USUAL_PAGE, announce_schemas, control, former_rates::FormerRates, listen_http,
     listen_zookeeper, serve_http, settings::Started,
 };
-use crate::{
-    advertised::Advertised, api, archive, broker::Broker, cli::Cli, connections::serve_schemas,
-    disks::generation, peers::Identity, zookeeper,
-};
+use crate::{api, broker::Broker, cli::Cli, connections::serve_schemas, disks::generation, zookeeper};
 use fleet::Fleet;
 use greeting::{greeting, tell_page};
 use identity::NewIds;
@@ -344,14 +342,14 @@ async fn start_all(
         // A copy gets new epochs, so that its records can be told from the original's in the bucket (rule 20).
         let same_life = in_order
             && (alone || dirs.kafka_metadata().is_some())
-            && !archive::is_copy_of_bucket_owner(&dirs);
+            && !milena_archive_io::is_copy_of_bucket_owner(&dirs);
         let epoch = embedded.register(id, info, generation(&dirs), same_life);
         let (broker, started) = broker(id, values, embedded, dirs, identity);
         broker.node.set_epoch(epoch);
         broker.logins.mechanisms.get_or_init(|| cli.mechanisms.clone());
         announce_schemas(&broker, cli);
         let sibling = starting.first().map(|(first, ..)| &*first.node);
-        archive::open_with_sibling(&broker.node, &cli.archive, None, sibling).await?;
+        milena_archive_io::open_with_sibling(&broker.node, &cli.archive, None, sibling).await?;
         starting.push((broker, started, ports, internal));
     }
     let decided = match (adopted, starting.first()) {

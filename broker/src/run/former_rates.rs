@@ -9,10 +9,9 @@ use std::{
 
 use milena_config::Values;
 use milena_crds::settings::{Config, Scope, check_dynamic};
+use milena_node::node::Node;
 use tokio::time::sleep;
 use tracing::{info, warn};
-
-use crate::node::Node;
 
 /// File in the first data directory, `name=value` a line.
 const FILE: &str = "dynamic-settings";

@@ -19,6 +19,7 @@ use milena_control_kubernetes::{Kubernetes, Place, StartError};
 use milena_crds::names;
 use milena_kubeclient::Access;
 use milena_net::{Listener, with_both_families};
+use milena_node::{advertised::Advertised, auth::rights, node::Node, peers::Identity};
 use milena_storage::{LogDirs, Owner};
 use tokio::{
     task::{JoinSet, block_in_place},
@@ -31,8 +32,8 @@ use super::{
     listen_zookeeper, serve_http, settings::Started,
 };
 use crate::{
-    advertised::Advertised, api, archive, auth::rights, broker::Broker, cli::Cli, connections::serve_schemas,
-    disks::generation, node::Node, peers::Identity, process::BrokerProcess, zookeeper,
+    api, broker::Broker, cli::Cli, connections::serve_schemas, disks::generation, process::BrokerProcess,
+    zookeeper,
 };
 use readiness::CatchUp;
 
@@ -102,16 +103,16 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     ));
     // Set once, here.
     let _ = probes.broker.set(broker.clone());
-    let claimant = archive::Claimant::new(name, kubernetes.lineage());
+    let claimant = milena_archive_io::Claimant::new(name, kubernetes.lineage());
     tokio::select! {
-        opened = archive::open(&broker.node, &cli.archive, Some(claimant)) => opened?,
+        opened = milena_archive_io::open(&broker.node, &cli.archive, Some(claimant)) => opened?,
         signal = signals.wait() => {
             info!("{signal}: stopping, before the cluster has begun from its origin");
             kubernetes.release().await;
             return Ok(());
         }
     }
-    let copy = broker.node.object_storage.get().filter(|storage| storage.is_copy());
+    let copy = milena_archive_io::Storage::of(&broker.node).filter(|storage| storage.is_copy());
     let copy_watch = OptionFuture::from(copy.map(|_| kubernetes.watch_copy(&cluster))).await;
     let running = Running::start(broker.clone(), started, vec![listener], Some(internal)).await;
     if let Some(listener) = for_schemas {
@@ -140,7 +141,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     if let Some(left) = left {
         left.await;
     }
-    archive::write_last_moment(&broker).await;
+    milena_archive_io::write_last_moment(&broker.archive_services()).await;
     running.stop().await;
     if let Some((copy, watch)) = copy.zip(copy_watch)
         && watch.is_deleted().await

@@ -9,11 +9,11 @@ use std::{
 use milena_config::{BrokerConfig, Layers, Values};
 use milena_control::cluster::ClusterImage;
 use milena_crds::settings::{Config, Effect, Update, broker_setting, check_group, shown};
+use milena_node::node::Node;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::former_rates::FormerRates;
-use crate::node::Node;
 
 /// What a broker was started with, over which the cluster's settings are laid.
 pub struct Started {

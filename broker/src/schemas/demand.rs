@@ -4,6 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use kafka_protocol::ResponseError;
 use milena_config::{SchemaDemands, SubjectStrategy};
+use milena_node::node::Node;
 use milena_records::{Batch, Record, RecordFault, RecordsError, RefusedRecords};
 use milena_registry::{SchemaId, Strategy};
 use milena_replicas::{Partition, PartitionError, clock::steady_ms};
@@ -11,7 +12,6 @@ use milena_schemas::wire;
 use tokio::time::timeout;
 
 use super::Schemas;
-use crate::node::Node;
 
 /// So long after a look at the registry, a schema that was deleted at another broker may still be taken.
 const TRUST_MS: i64 = 1000;

@@ -10,7 +10,7 @@ use milena_registry::{Error, TOPIC};
 use milena_replicas::{clock::steady_ms, stalls::aside};
 use tracing::warn;
 
-use super::{Schemas, Snapshot, source::Source, unavailable};
+use super::{SchemaSnapshot, Schemas, source::Source, unavailable};
 
 /// What a batch may decompress to.
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
@@ -21,29 +21,28 @@ const LONG_READ: usize = 64 * 1024;
 #[derive(Default)]
 pub struct Reader {
     /// As far as it has come. Others see it once it has reached the end.
-    read: Snapshot,
+    read: SchemaSnapshot,
     /// When it read last, by the steady clock.
     read_at_ms: i64,
     /// The number of the last look that has ended, and what came of it.
-    last: Option<(u64, Result<Arc<Snapshot>, Error>)>,
+    last: Option<(u64, Result<Arc<SchemaSnapshot>, Error>)>,
 }
 
-impl Snapshot {
-    fn is_from(&self, source: &Source) -> bool {
-        self.topic == source.topic.id && self.leader_epoch == source.leader_epoch
-    }
+fn is_from(snapshot: &SchemaSnapshot, source: &Source) -> bool {
+    snapshot.topic == source.topic.id && snapshot.leader_epoch == source.leader_epoch
 }
 
 impl Schemas {
     /// The registry with all that was committed when this was called.
-    pub(super) async fn catch_up(&self) -> Result<Arc<Snapshot>, Error> {
+    pub(super) async fn catch_up(&self) -> Result<Arc<SchemaSnapshot>, Error> {
         if Source::find(&self.node)?.is_none() {
             // Another broker may just have created the topic for the first schema.
             self.node.catch_up(Scope::Topics).await.map_err(|refusal| unavailable(refusal.message))?;
         }
         // The leader sees without a lock that nothing is new.
         if let Some(source) = Source::find(&self.node)?.filter(|source| source.replica.is_some())
-            && let Some(known) = self.node.schemas.snapshot.load_full().filter(|known| known.is_from(&source))
+            && let Some(known) =
+                self.node.schemas.snapshot.load_full().filter(|known| is_from(known, &source))
             && source.committed_end(&self.peers).await? == known.end
         {
             return Ok(known);
@@ -66,22 +65,25 @@ impl Schemas {
 
     async fn read_to_end(&self, reader: &mut Reader) -> Result<(), Error> {
         let Some(source) = Source::find(&self.node)? else {
-            reader.read = Snapshot::default();
+            reader.read = SchemaSnapshot::default();
             return Ok(());
         };
         let end = source.committed_end(&self.peers).await?;
-        if reader.read.is_from(&source) && reader.read.end == end {
+        if is_from(&reader.read, &source) && reader.read.end == end {
             return Ok(());
         }
         let log = TopicConfig::resolve(&self.node.config(), &source.topic.config).log;
         // Another leader may have another log (an unclean election), and compaction may have dropped a tombstone since.
         let may_miss_tombstones = steady_ms() - reader.read_at_ms > (log.delete_retention_ms / 2).max(1000);
-        if !reader.read.is_from(&source) || reader.read.end > end || may_miss_tombstones {
+        if !is_from(&reader.read, &source) || reader.read.end > end || may_miss_tombstones {
             if log.cleanup_delete && reader.read.topic != source.topic.id {
                 warn!("retention deletes schemas: set cleanup.policy=compact on the topic {TOPIC}");
             }
-            reader.read =
-                Snapshot { topic: source.topic.id, leader_epoch: source.leader_epoch, ..Snapshot::default() };
+            reader.read = SchemaSnapshot {
+                topic: source.topic.id,
+                leader_epoch: source.leader_epoch,
+                ..SchemaSnapshot::default()
+            };
         }
         reader.read_at_ms = steady_ms();
         reader.read.end = reader.read.end.max(source.start(&self.peers).await?);
@@ -98,7 +100,7 @@ impl Schemas {
     }
 }
 
-fn apply_batches(snapshot: &mut Snapshot, batches: &[u8]) -> Result<(), RecordsError> {
+fn apply_batches(snapshot: &mut SchemaSnapshot, batches: &[u8]) -> Result<(), RecordsError> {
     for batch in Batches::new(batches) {
         let batch = match batch {
             // An answer may end within a batch.

@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use milena_node::{auth::Requester, node::Node};
 use milena_registry::{Access, Method, Outcome, Request, Rights, topic_of};
 
 use super::parsing_turn;
-use crate::{auth::Requester, node::Node};
 
 /// A request needs more rights the further it comes. So often the API server is asked for them.
 const MAX_ROUNDS: usize = 5;

@@ -13,11 +13,11 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::cluster::Topic;
+use milena_node::{node::Node, peers::Peers};
 use milena_registry::{Error, TOPIC};
 use milena_replicas::{FetchFrom, Partition, Reach, ReadLimits};
 
 use super::unavailable;
-use crate::{node::Node, peers::Peers};
 
 /// How long the leader may take to answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_internal::schemas::{Answer, Question};
+use milena_node::{peers::Unanswered, topics};
 use milena_records::BatchBuilder;
 use milena_registry::{Error, Outcome, Record, Reply, Request, TOPIC};
 use milena_replicas::{Partition, clock::now_ms, stalls::aside};
 use tokio::time::timeout;
 
-use super::{Schemas, Snapshot, parsing_turn, source::Source, unavailable};
-use crate::{peers::Unanswered, topics};
+use super::{SchemaSnapshot, Schemas, parsing_turn, source::Source, unavailable};
 
 /// How long the leader waits for its turn, and then for the followers.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ impl Schemas {
         &self,
         question: &Question,
         request: &Request,
-        snapshot: &Snapshot,
+        snapshot: &SchemaSnapshot,
         outcome: Outcome,
     ) -> Result<Reply, Error> {
         topics::ensure(&self.node, TOPIC).await.map_err(|refusal| unavailable(refusal.message))?;
@@ -66,7 +66,7 @@ impl Schemas {
     async fn write_in_turn(
         &self,
         request: &Request,
-        decided: Option<(&Snapshot, Outcome)>,
+        decided: Option<(&SchemaSnapshot, Outcome)>,
     ) -> Result<Reply, Error> {
         let turn = timeout(COMMIT_TIMEOUT, self.writing.lock()).await;
         let _turn = turn.map_err(|_| unavailable("other writes take too long"))?;
@@ -74,7 +74,7 @@ impl Schemas {
         let source = Source::find(&self.node)?.filter(|source| source.topic.id == now.topic);
         let replica =
             source.and_then(|source| source.replica).ok_or_else(|| unavailable("its leader has changed"))?;
-        let place = |snapshot: &Snapshot| (snapshot.topic, snapshot.leader_epoch, snapshot.end);
+        let place = |snapshot: &SchemaSnapshot| (snapshot.topic, snapshot.leader_epoch, snapshot.end);
         let Outcome { reply, records } = match decided {
             Some((then, outcome)) if place(then) == place(&now) => outcome,
             _ => {

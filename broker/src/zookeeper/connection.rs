@@ -11,6 +11,7 @@ use std::{
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use milena_net::Connection;
+use milena_node::memory::Reservation;
 use milena_zookeeper::{Asked, Client, Code, ConnectionId, MAX_FRAME, PING};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -19,7 +20,6 @@ use tokio::{
 };
 
 use super::{Room, UNSENT, fulfil::fulfil};
-use crate::memory::Reservation;
 
 /// A client that takes nothing for so long is gone: no session lasts longer.
 const ZOOKEEPER_WRITE_TIMEOUT: Duration = Duration::from_secs(40);

@@ -6,17 +6,17 @@ use kafka_protocol::ResponseError;
 use milena_auth::{Principal, acl::AclOperation};
 use milena_control::{ConfigChanges, Refusal, Scope as Metadata};
 use milena_crds::{settings, settings::Scope};
-use milena_zookeeper::{Assignment, Code, Config, Wish};
-use tracing::info;
-
-use super::picture::to_settings;
-use crate::{
+use milena_node::{
     assignments,
     node::Node,
     topics,
     topics::TopicRequest,
     trail::{is_made, object_of_brokers, shown},
 };
+use milena_zookeeper::{Assignment, Code, Config, Wish};
+use tracing::info;
+
+use super::picture::to_settings;
 
 /// A client is not kept waiting for longer than that for what the control plane has taken: one with a session of four seconds
 /// would take the server for dead.

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use milena_control::{ControlPlane, cluster::ClusterImage};
 use milena_crds::{partition::PartitionState, settings, settings::Config as Settings};
 use milena_net::{Entrance, Peer};
+use milena_node::advertised::Advertised;
 use milena_zookeeper as zookeeper;
 use zookeeper::{Client, Cluster, Config, Endpoint, Partition};
-
-use crate::advertised::Advertised;
 
 /// One picture, and how clients are told of brokers.
 pub struct Picture {

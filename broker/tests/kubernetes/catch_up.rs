@@ -29,6 +29,10 @@ use milena_protocol::messages::{
     initialize_share_group_state_request::{InitializeStateData, PartitionData},
     share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
 };
+use milena_test_support::{
+    control_plane,
+    wire::{Client, Process, batch, name, produce},
+};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy},
@@ -38,11 +42,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::{
-    control_plane,
-    scene::{Scene, wait_for},
-    support::{Client, Process, batch, name, produce},
-};
+use crate::scene::{Scene, wait_for};
 
 /// Resource types of configs.
 const TOPIC: i8 = 2;

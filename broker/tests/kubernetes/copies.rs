@@ -7,12 +7,10 @@ use kube::{
 };
 use milena_control::ControlPlane as _;
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, names};
+use milena_test_support::wire::{Process, create, free_ports};
 use serde_json::{Value, json};
 
-use crate::{
-    scene::{Scene, topic, wait_for},
-    support::{Process, create, free_ports},
-};
+use crate::scene::{Scene, topic, wait_for};
 
 /// Brokers take the URLs from their environment, and never reach these.
 fn copy_spec() -> Value {

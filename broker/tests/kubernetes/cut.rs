@@ -15,6 +15,7 @@ use kafka_protocol::{
 };
 use kube::ResourceExt as _;
 use milena_crds::{KafkaTopic, names};
+use milena_test_support::wire::{Client, Process, batch, name};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -22,10 +23,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::{
-    scene::{Scene, wait_for},
-    support::{Client, Process, batch, name},
-};
+use crate::scene::{Scene, wait_for};
 
 /// The leader, the one after it, and a third broker.
 const BROKERS: [i32; 3] = [3, 4, 5];

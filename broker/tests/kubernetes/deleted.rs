@@ -10,14 +10,14 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams},
 };
 use milena_crds::{KafkaPartitions, KafkaPartitionsSpec, KafkaTopic, deleted::DeletedTopic, names};
+use milena_test_support::{
+    control_plane,
+    wire::{Client, Process, batch, free_ports, name, produce},
+};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::{
-    control_plane,
-    scene::{Scene, wait_for},
-    support::{Client, Process, batch, free_ports, name, produce},
-};
+use crate::scene::{Scene, wait_for};
 
 /// Error and latest offset of the first partition of a topic.
 fn latest(client: &mut Client, topic: &str) -> (i16, i64) {

@@ -10,10 +10,11 @@ use kube::{
 };
 use milena_broker::login::Tokens;
 use milena_crds::listeners::ServedListener;
+use milena_test_support::{control_plane, control_plane::ControlPlane};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::{control_plane, control_plane::ControlPlane, scene::wait_for};
+use crate::scene::wait_for;
 
 const ORDERS: &str = "system:serviceaccount:default:orders";
 

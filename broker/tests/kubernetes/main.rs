@@ -2,8 +2,6 @@
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod catch_up;
-#[path = "../../../crds/tests/api/control_plane.rs"]
-mod control_plane;
 mod copies;
 mod cut;
 mod deleted;
@@ -17,8 +15,6 @@ mod scene;
 mod schemas;
 mod snapshots;
 mod strangers;
-#[path = "../support/mod.rs"]
-mod support;
 mod usage;
 mod users;
 mod zones;
@@ -47,11 +43,12 @@ use milena_crds::{
     partition::{PartitionKey, PartitionState},
 };
 use milena_replication::{Change, Outcome};
+use milena_test_support::control_plane;
+use milena_test_support::wire::TEST_TIMEOUT;
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use scene::{Scene, sees, topic, wait_for};
-use support::TEST_TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_takes_its_place_in_a_cluster() {

@@ -3,12 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 
 use kafka_protocol::messages::MetadataRequest;
+use milena_test_support::wire::{Client, Process, free_ports};
 use socket2::{Domain, Socket, Type};
 
-use crate::{
-    scene::{Scene, wait_for},
-    support::{Client, Process, free_ports},
-};
+use crate::scene::{Scene, wait_for};
 
 const BROKER: i32 = 9;
 const ISTIO: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);

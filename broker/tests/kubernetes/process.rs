@@ -15,15 +15,13 @@ use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, names};
 use milena_internal::{
     Introduction, KeyPair, MAX_FRAME, Member, Tls, disk_topics, introduce, operator_annotation, read_frame,
 };
+use milena_test_support::wire::{Client, Process, free_ports};
 use serde_json::json;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 use tokio_rustls::TlsConnector;
 use uuid::Uuid;
 
-use crate::{
-    scene::{Scene, wait_for},
-    support::{Client, Process, free_ports},
-};
+use crate::scene::{Scene, wait_for};
 
 impl Scene {
     /// It registers, leads, goes on leading when it is killed and started again without the API server, and gives its

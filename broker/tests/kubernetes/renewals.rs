@@ -14,12 +14,10 @@ use milena_control_kubernetes::{Kubernetes, Place};
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 use milena_internal::introduction::members;
 use milena_storage::{LogDirs, Owner};
+use milena_test_support::control_plane;
 use serde_json::json;
 
-use crate::{
-    control_plane,
-    scene::{GENERATION, Scene, sees, wait_for},
-};
+use crate::scene::{GENERATION, Scene, sees, wait_for};
 
 /// What the API server has counted.
 #[derive(Clone, Copy, Debug)]

@@ -14,12 +14,11 @@ use milena_crds::{
     partition::Generation,
 };
 use milena_storage::{LogDirs, Owner};
+use milena_test_support::{control_plane::ControlPlane, wire::TEST_TIMEOUT};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
-
-use crate::{control_plane::ControlPlane, support::TEST_TIMEOUT};
 
 pub const GENERATION: Generation = Generation { disk: 0x9f2c_41d7, unclean_starts: 0 };
 

@@ -15,13 +15,12 @@ use kube::{
 };
 use milena_crds::{KafkaCluster, KafkaTopic, listeners::LISTENERS_KEY, names};
 use milena_internal::schemas::{Answer, Question};
+use milena_test_support::{control_plane, wire::free_ports};
 use serde_json::{Value, from_value, json};
 
 use crate::{
-    control_plane,
     logins::{make_account, token},
     scene::{Scene, wait_for},
-    support::free_ports,
 };
 
 /// Status and JSON of the answer; null where there is none yet.

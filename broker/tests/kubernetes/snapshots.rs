@@ -9,14 +9,14 @@ use kafka_protocol::messages::{
 };
 use kube::{ResourceExt as _, api::DeleteParams};
 use milena_crds::{KafkaTopic, names};
+use milena_test_support::{
+    control_plane,
+    wire::{Process, batch, free_ports, name, produce},
+};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::{
-    control_plane,
-    scene::{Scene, wait_for},
-    support::{Process, batch, free_ports, name, produce},
-};
+use crate::scene::{Scene, wait_for};
 
 const METRIC: &str = "milena_restored_from_snapshot";
 

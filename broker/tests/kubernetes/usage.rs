@@ -7,11 +7,9 @@ use kafka_protocol::messages::{
 use kube::ResourceExt as _;
 use milena_crds::{KafkaTopic, names};
 use milena_internal::usage::{Answer, Question};
+use milena_test_support::wire::{Client, batch, free_ports, produce};
 
-use crate::{
-    scene::{Scene, wait_for},
-    support::{Client, batch, free_ports, produce},
-};
+use crate::scene::{Scene, wait_for};
 
 impl Scene {
     /// Of two partitions one is written to, and the other one is read.

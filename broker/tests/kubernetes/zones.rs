@@ -7,13 +7,11 @@ use kube::{
 };
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 use milena_internal::usage::{Answer, Question};
+use milena_test_support::wire::{Client, batch, produce};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::{
-    scene::{Scene, wait_for},
-    support::{Client, batch, produce},
-};
+use crate::scene::{Scene, wait_for};
 
 impl Scene {
     /// Broker 1 leads that topic, and answers the operator at that port. It and the client come to be in zone a.

@@ -13,12 +13,10 @@ use kafka_protocol::{
     protocol::{Decodable as _, StrBytes},
 };
 use milena_records::{BatchBuilder, Compression};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, name, until};
 use uuid::Uuid;
 
-use super::{
-    everything, fill, legacy_fetch, read_answer,
-    support::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, name, until},
-};
+use super::{everything, fill, legacy_fetch, read_answer};
 
 pub const LIMIT_KIB: u64 = 128 * 1024;
 

@@ -7,12 +7,10 @@ use std::{
     thread,
 };
 
+use milena_test_support::wire::{Process, TEST_TIMEOUT, free_ports, until, wait_for};
 use serde_json::{Value, json};
 
-use super::{
-    limit::{LIMIT_KIB, peak_kib},
-    support::{Process, TEST_TIMEOUT, free_ports, until, wait_for},
-};
+use super::limit::{LIMIT_KIB, peak_kib};
 
 /// Starts a broker with one more listener, and returns its port.
 fn start_with_listener(flag: &str) -> (Process, u16) {

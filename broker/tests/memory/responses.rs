@@ -3,11 +3,9 @@
 use bytes::Bytes;
 use kafka_protocol::{ResponseError, protocol::Request};
 use milena_protocol::{StrBytes, messages::*};
+use milena_test_support::wire::{Client, Process, create, name, wait_for};
 
-use super::{
-    limit::{LIMIT_KIB, peak_kib, start},
-    support::{Client, Process, create, name, wait_for},
-};
+use super::limit::{LIMIT_KIB, peak_kib, start};
 
 const TOO_LARGE: i16 = ResponseError::MessageTooLarge.code();
 const REPEATS: usize = 30_000;

@@ -5,11 +5,11 @@ use kafka_protocol::{
     messages::{add_partitions_to_txn_request::AddPartitionsToTxnTopic, produce_request::*, *},
 };
 use milena_records::BatchBuilder;
-
-use super::{
-    responses::text,
-    support::{Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce, until, wait_for},
+use milena_test_support::wire::{
+    Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce, until, wait_for,
 };
+
+use super::responses::text;
 
 /// An eighth of the limit in `start`.
 const BUDGET: u64 = 4 << 20;

@@ -1,6 +1,7 @@
 //! What administrators' tools ask for and there is none of, or not all: ACLs, a quorum, offsets of unknown partitions.
 
-use crate::support::{Process, create, name, until};
+use milena_test_support::wire::{Process, create, name, until};
+
 use kafka_protocol::{
     ResponseError,
     messages::*,

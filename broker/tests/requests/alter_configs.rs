@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Client, Process, create};
+use milena_test_support::wire::{Client, Process, create};
+
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -131,7 +132,7 @@ fn settings_of_one_broker_go_before_those_of_all_and_are_kept() {
         std::fs::write(data.join("dynamic-settings"), format!("{rate}=77\n")).unwrap()
     });
     let second = |process: &Process| {
-        crate::support::wait_for("the second broker serves", || Client::connect(process.port + 1))
+        milena_test_support::wire::wait_for("the second broker serves", || Client::connect(process.port + 1))
     };
     let (mut first, mut other) = (process.connect(), second(&process));
     done(&mut first, BROKER, "", &[(NAME, SET, " 2000")]);
@@ -180,7 +181,7 @@ fn a_rate_that_an_earlier_release_kept_counts_until_it_is_changed() {
     });
     let mut client = process.connect();
     assert_eq!(describe(&mut client, BROKER, "0")[rate].0, "5");
-    crate::support::until("it is kept with the objects", || {
+    milena_test_support::wire::until("it is kept with the objects", || {
         !process.data.path().join("dynamic-settings").exists()
     });
     assert_eq!(describe(&mut client, BROKER, "0")[rate].0, "5");

@@ -1,9 +1,10 @@
 //! Partitions on the brokers that a client names for them.
 
-use crate::support::{
+use milena_test_support::wire::{
     TEST_TIMEOUT_MS,
     three::{Three, Writer, name, read},
 };
+
 use kafka_protocol::messages::{
     create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
     create_topics_request::{CreatableReplicaAssignment, CreatableTopic},

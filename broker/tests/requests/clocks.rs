@@ -6,10 +6,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use milena_test_support::wire::{Process, produce, until};
+
 use crate::{
     alter_configs::{SET, done},
     retention::{create, now_ms, record, span, until_span},
-    support::{Process, produce, until},
 };
 
 const TOPIC: i8 = 2;

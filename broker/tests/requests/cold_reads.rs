@@ -2,7 +2,8 @@
 
 use std::{fs::File, io::IoSliceMut, path::PathBuf};
 
-use crate::support::{Process, create, produce};
+use milena_test_support::wire::{Process, create, produce};
+
 use kafka_protocol::messages::{FetchRequest, fetch_request::*};
 use rustix::{
     fs::{Advice, fadvise},

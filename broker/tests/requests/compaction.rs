@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, until};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, until};
+
 use kafka_protocol::{
     messages::{
         create_topics_request::{CreatableTopic, CreatableTopicConfig},

@@ -1,6 +1,7 @@
 //! Groups of the consumer protocol (KIP-848): what members, administrators and old clients are told.
 
-use crate::support::{Client, Process, create, name, wait_for};
+use milena_test_support::wire::{Client, Process, create, name, wait_for};
+
 use kafka_protocol::{
     ResponseError,
     messages::{

@@ -3,11 +3,11 @@
 use std::{fs, path::PathBuf};
 
 use kafka_protocol::messages::BrokerId;
+use milena_test_support::wire::{produce, three::Three, until, wait_for};
 
 use crate::{
     alter_configs::{SET, done},
     retention::{now_ms, record},
-    support::{produce, three::Three, until, wait_for},
 };
 
 const TOPIC: i8 = 2;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Client, Process, wait_for};
+use milena_test_support::wire::{Client, Process, wait_for};
+
 use kafka_protocol::{
     messages::{DescribeConfigsRequest, describe_configs_request::*, describe_configs_response::*},
     protocol::StrBytes,

@@ -6,9 +6,10 @@ use std::{
     process::Command,
 };
 
-use crate::support::{
+use milena_test_support::wire::{
     Client, Process, TEST_TIMEOUT_MS, batch, name, produce, three::PATIENT, until, wait_for,
 };
+
 use kafka_protocol::{
     ResponseError,
     messages::{

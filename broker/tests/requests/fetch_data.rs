@@ -1,6 +1,7 @@
 //! What was produced comes out again: from files and from memory, within any limits, in any version.
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce};
+
 use bytes::Bytes;
 use kafka_protocol::messages::{FetchRequest, fetch_request::*};
 use rand::{Rng, SeedableRng, rngs::StdRng};

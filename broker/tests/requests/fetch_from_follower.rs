@@ -1,8 +1,9 @@
 //! Consumers that read from followers (KIP-392).
 
-use crate::support::{
+use milena_test_support::wire::{
     Client, Process, TEST_TIMEOUT_MS, batch, name, produce, three::PATIENT, until, wait_for,
 };
+
 use kafka_protocol::messages::{FetchRequest, fetch_request::*};
 use uuid::Uuid;
 

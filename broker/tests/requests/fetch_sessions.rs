@@ -2,9 +2,10 @@
 
 use std::{thread, time::Duration};
 
-use crate::support::{
+use milena_test_support::wire::{
     Client, Process, TEST_TIMEOUT, TEST_TIMEOUT_MS, batch, create, name, produce, until, wait_for,
 };
+
 use kafka_protocol::{
     ResponseError,
     messages::{delete_topics_request::DeleteTopicState, fetch_request::*, fetch_response::PartitionData, *},

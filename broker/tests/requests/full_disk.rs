@@ -8,10 +8,11 @@ use std::{
     process::Command,
 };
 
-use crate::support::{
+use milena_test_support::wire::{
     TEST_TIMEOUT_MS, left_out,
     three::{Three, name},
 };
+
 use kafka_protocol::messages::{produce_request::*, *};
 use milena_records::BatchBuilder;
 

@@ -4,11 +4,11 @@ use kafka_protocol::{
     ResponseError,
     messages::{ConsumerGroupHeartbeatRequest, ListConfigResourcesRequest},
 };
+use milena_test_support::wire::{Client, Process, create, until};
 
 use crate::{
     alter_configs::{DELETE, SET, alter, describe, done, replace},
     consumer_groups::{beat, joining},
-    support::{Client, Process, create, until},
 };
 
 const GROUP: i8 = 32;

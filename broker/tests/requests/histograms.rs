@@ -1,6 +1,6 @@
 //! Where requests spend their time, as /metrics tells it.
 
-use crate::support::{Process, batch, create, produce, until};
+use milena_test_support::wire::{Process, batch, create, produce, until};
 
 #[test]
 fn each_request_is_counted_once_in_each_of_its_stages() {

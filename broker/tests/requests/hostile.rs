@@ -2,7 +2,8 @@
 
 use std::io::{Read, Write};
 
-use crate::support::{Process, until};
+use milena_test_support::wire::{Process, until};
+
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 

@@ -1,10 +1,11 @@
 //! ListOffsets and OffsetForLeaderEpoch: special timestamps, isolation, epochs, and their errors.
 
-use crate::support::{
+use milena_test_support::wire::{
     Client, Process, TEST_TIMEOUT_MS, create, name, produce,
     three::{self, Three, Writer},
     until,
 };
+
 use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::{
     ResponseError,

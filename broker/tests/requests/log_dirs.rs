@@ -6,7 +6,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, create, name, three, until, wait_for};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, create, name, three, until, wait_for};
+
 use kafka_protocol::{
     ResponseError,
     messages::{

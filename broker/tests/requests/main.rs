@@ -37,8 +37,6 @@ mod retention;
 mod rights;
 mod spelling;
 mod strangers;
-#[path = "../support/mod.rs"]
-mod support;
 mod temporary;
 mod topic_ids;
 mod trail;

@@ -3,7 +3,10 @@
 
 use std::fs;
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, create, name, three::PATIENT, until, wait_for};
+use milena_test_support::wire::{
+    Client, Process, TEST_TIMEOUT_MS, create, name, three::PATIENT, until, wait_for,
+};
+
 use kafka_protocol::{
     ResponseError,
     messages::{

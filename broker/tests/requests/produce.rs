@@ -2,11 +2,12 @@
 
 use std::{io::Write, thread};
 
-use crate::support::{
+use milena_test_support::wire::{
     Client, Process, TEST_TIMEOUT_MS, batch, create, frame, name,
     three::{self, Three},
     until,
 };
+
 use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,
@@ -219,14 +220,14 @@ fn idempotent_producers_are_told_of_with_what_they_wrote_last() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
-    crate::support::produce(&mut client, topic, 0, batch(10));
+    milena_test_support::wire::produce(&mut client, topic, 0, batch(10));
     assert!(
         producers(&mut client, "t").active_producers.is_empty(),
         "a producer without an id is not among them"
     );
     let mut batch = BatchBuilder::new(0).producer(77, 3, 0);
     [1_000, 2_000].iter().for_each(|time| batch.append(*time, None, Some(b"v"), &[]).unwrap());
-    crate::support::produce(&mut client, topic, 0, batch.build().unwrap());
+    milena_test_support::wire::produce(&mut client, topic, 0, batch.build().unwrap());
     let found = producers(&mut client, "t").active_producers;
     let [one] = found.as_slice() else { panic!("{found:?}") };
     assert_eq!((one.producer_id.0, one.producer_epoch, one.last_sequence), (77, 3, 1));

@@ -1,6 +1,7 @@
 //! Quotas: a client that uses more is served and told to wait; one that makes too many partitions is refused.
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, batch, create, name};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, name};
+
 use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,

@@ -9,11 +9,12 @@ use std::{
     thread,
 };
 
-use crate::support::{
+use milena_test_support::wire::{
     TEST_TIMEOUT_MS, create,
     three::{Three, Writer, name, read},
     until,
 };
+
 use kafka_protocol::messages::{
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
     metadata_response::MetadataResponsePartition,

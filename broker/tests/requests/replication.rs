@@ -9,11 +9,12 @@ use std::{
     thread,
 };
 
-use crate::support::{
+use milena_test_support::wire::{
     Client, TEST_TIMEOUT_MS,
     three::{Three, Writer, name, read, read_from},
     until, wait_for,
 };
+
 use kafka_protocol::{
     messages::{metadata_response::MetadataResponsePartition, produce_request::*, *},
     protocol::StrBytes,

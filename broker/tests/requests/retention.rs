@@ -2,7 +2,8 @@
 
 use std::{path::Path, time::SystemTime};
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, name, produce, wait_for};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, name, produce, wait_for};
+
 use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,

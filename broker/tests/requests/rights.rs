@@ -8,7 +8,6 @@ mod refused;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs as _};
 
 use crate::consumer_groups::{beat, joining};
-use crate::support::{Client, Process, TEST_TIMEOUT, batch, create, name, produce, wait_for};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -17,6 +16,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT, batch, create, name, produce, wait_for};
 use socket2::{Domain, Socket, Type};
 use uuid::Uuid;
 

@@ -6,11 +6,11 @@ use kafka_protocol::{
     ResponseError,
     messages::{CreateTopicsRequest, DeleteTopicsRequest, create_topics_request::CreatableTopic},
 };
-
-use crate::{
-    retention::{now_ms, record, span, until_span},
-    support::{Client, Process, TEST_TIMEOUT_MS, create, free_ports, left_out, name, produce, until},
+use milena_test_support::wire::{
+    Client, Process, TEST_TIMEOUT_MS, create, free_ports, left_out, name, produce, until,
 };
+
+use crate::retention::{now_ms, record, span, until_span};
 
 /// Has `Orders-0` and what the broker probes answer to their other spellings. Where the file system does, there are no links.
 fn ignore_case(data: &Path) {

@@ -19,13 +19,12 @@ use kafka_protocol::{
 };
 use milena_crds::partition::PartitionKey;
 use milena_internal::{Introduction, KeyPair, Member, Tls, disk_topics, introduce, known_states, log_ends};
-use uuid::Uuid;
-
-use crate::support::{
+use milena_test_support::wire::{
     Process,
     three::{Three, Writer, name, read},
     wait_for,
 };
+use uuid::Uuid;
 
 /// A partition, as everybody may know it.
 struct Known {

@@ -1,6 +1,7 @@
 //! Topics that are named by their ids where names would do, too (KIP-516).
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, create, name};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, create, name};
+
 use kafka_protocol::{
     ResponseError,
     messages::{

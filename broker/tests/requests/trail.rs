@@ -2,7 +2,8 @@
 
 use std::{fs, path::PathBuf};
 
-use crate::support::{Client, Process, create, name, wait_for};
+use milena_test_support::wire::{Client, Process, create, name, wait_for};
+
 use kafka_protocol::{
     ResponseError,
     messages::{

@@ -4,11 +4,12 @@ mod client;
 
 use std::collections::BTreeSet;
 
-use crate::support::{
+use milena_test_support::wire::{
     Process, create, name,
     three::{self, PATIENT, Three},
     wait_for,
 };
+
 use client::{
     Cluster, Producer, TRANSACTION, committed, committed_offset, is_passing, read, transactional,
     until_committed,

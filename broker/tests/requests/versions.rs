@@ -1,7 +1,8 @@
 //! Every version of every API that is offered is answered in a form that its clients can read, for things that
 //! there are and for things that there are not.
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, wait_for};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, wait_for};
+
 use kafka_protocol::{
     ResponseError,
     messages::{

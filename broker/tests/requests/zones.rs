@@ -17,12 +17,11 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use serde_json::{Value, json};
-use socket2::{Domain, Socket, Type};
-
-use crate::support::{
+use milena_test_support::wire::{
     Client, Process, TEST_TIMEOUT, TEST_TIMEOUT_MS, batch, create, name, produce, three::PATIENT, until,
 };
+use serde_json::{Value, json};
+use socket2::{Domain, Socket, Type};
 
 const RANGES: &str =
     "ranges: {a: [127.0.1.0/24], b: [127.0.2.0/24], c: ['::ffff:127.0.3.0/120'], d: [127.0.4.0/24]}";

@@ -1,10 +1,8 @@
 //! The operations against a real broker.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-mod support;
-
 use milena_admin::{Cluster, Config, NewRecord, NewTopic, Options, Query, Reader, Record, Start, Writer};
-use support::Broker;
+use milena_test_support::standalone::Broker;
 
 async fn connect(broker: &Broker) -> Cluster {
     Cluster::connect(Config::new(&broker.address())).await.unwrap()

@@ -16,9 +16,6 @@ mod lease;
 mod listeners;
 pub mod memory;
 mod mirrors;
-#[cfg(test)]
-#[path = "../../milena-storage/tests/support/mutate.rs"]
-mod mutate;
 mod outage;
 mod picture;
 mod place;

@@ -40,9 +40,6 @@ mod lineage;
 pub mod listeners;
 pub mod mirrored;
 pub mod mirrors;
-#[cfg(test)]
-#[path = "../../milena-storage/tests/support/mutate.rs"]
-mod mutate;
 pub mod private_file;
 pub mod quotas;
 mod spelling;

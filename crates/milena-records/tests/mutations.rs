@@ -1,14 +1,11 @@
 //! Batches and message sets that are nearly right, their checksums often right as well.
 #![allow(missing_docs, clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
-#[path = "../../milena-storage/tests/support/mutate.rs"]
-mod mutate;
-
 use milena_records::{
     Batch, BatchBuilder, BatchHeader, Batches, Compression, HEADER_LEN, Header, MessageFormat, ProduceRules,
     down_convert, up_convert, validate_produce,
 };
-use mutate::{Random, cases, mutate};
+use milena_test_support::mutate::{Random, cases, mutate};
 
 const LIMIT: usize = 1 << 20;
 

@@ -8,13 +8,11 @@
     clippy::cast_possible_truncation
 )]
 
-mod support;
-
 use std::{env, process::Command, sync::Arc};
 
 use milena_storage::{Log, LogConfig, OpenMode, StorageError};
+use milena_test_support::log::{NOW, append, batch, open, placed, read_all, scratch, start};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use support::{NOW, append, batch, placed, read_all, start};
 
 const LIMITED: &str = "MILENA_TEST_LIMITED";
 const NAME: &str = "appends_fail_until_there_is_room";
@@ -37,7 +35,7 @@ fn appends_fail_until_there_is_room() {
     if env::var_os(LIMITED).is_none() {
         return run_limited();
     }
-    let dir = support::scratch();
+    let dir = scratch();
     let config = Arc::new(LogConfig { index_interval_bytes: 100, ..LogConfig::default() });
     let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
     let value = vec![7; 3000];
@@ -69,7 +67,7 @@ fn appends_fail_until_there_is_room() {
     expected.extend(placed(&bytes, info.base_offset, 0));
     assert_eq!(read_all(&log, 0, 1 << 20), expected);
     drop(log);
-    let (log, report) = support::open(dir.path(), &config, start(OpenMode::SameBoot, 0, 0));
+    let (log, report) = open(dir.path(), &config, start(OpenMode::SameBoot, 0, 0));
     assert!(!report.lost_bytes(), "{report:?}");
     assert_eq!(read_all(&log, 0, 1 << 20), expected);
 }

@@ -2,10 +2,10 @@
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod cases;
-mod control_plane;
 mod converted;
 
-use control_plane::ControlPlane;
+use milena_test_support::control_plane::{self, ControlPlane};
+
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, ResourceExt as _};

@@ -8,10 +8,10 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{Api, DeleteParams, ListParams};
 use kube::{Resource, ResourceExt as _};
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names, rules};
+use milena_test_support::control_plane::{self, ControlPlane};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::control_plane::{self, ControlPlane};
 use crate::operator::{Operator, apply, text, until};
 
 const ID: &str = "11111111-2222-3333-4444-555555555555";

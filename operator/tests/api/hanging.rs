@@ -15,13 +15,13 @@ use kube::{Api, Client};
 use milena_certificates::{Authority, read_certificates, read_private_key};
 use milena_crds::partition::PartitionState;
 use milena_crds::{KafkaPartitions, names};
+use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::{ServerConfig, crypto::ring};
 
-use crate::control_plane::{self, ControlPlane};
 use crate::now;
 use crate::operator::{Operator, apply, until};
 

@@ -9,11 +9,11 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::ResourceExt as _;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
 use kube::core::GroupVersionKind;
+use milena_test_support::control_plane::ControlPlane;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::control_plane::ControlPlane;
 use crate::operator::until;
 
 /// kube-controller-manager. It runs until it is dropped.

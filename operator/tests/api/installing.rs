@@ -14,10 +14,10 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, ResourceExt as _};
 use milena_crds::names;
+use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::control_plane::{self, ControlPlane};
 use crate::operator::{Operator, apply, until};
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena");

@@ -3,8 +3,6 @@
 
 mod backup;
 mod connect;
-#[path = "../../../crds/tests/api/control_plane.rs"]
-mod control_plane;
 mod definitions;
 mod hanging;
 mod installed;
@@ -29,9 +27,9 @@ use kube::{Api, ResourceExt as _};
 use milena_certificates::{Authority, judge};
 use milena_crds::KafkaCluster;
 use milena_crds::listeners::{LISTENERS_KEY, ServedListener, ServedListeners};
+use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 
-use control_plane::ControlPlane;
 use operator::{Operator, text, until};
 
 /// One API server for all of it: it takes longer to start than everything else here.

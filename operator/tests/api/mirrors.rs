@@ -12,9 +12,9 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use milena_crds::mirror::{MIRRORS_KEY, MirrorRecords, Phase, Serving};
 use milena_crds::{KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names};
+use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 
-use crate::control_plane::{self, ControlPlane};
 use crate::installed::{has_programs, install_rights};
 use crate::operator::{Operator, apply, text, until};
 

@@ -11,9 +11,9 @@ use kube::Api;
 use kube::api::DeleteParams;
 use milena_crds::namespaces::DELEGATE_OF;
 use milena_crds::{names, rules};
+use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 
-use crate::control_plane::{self, ControlPlane};
 use crate::operator::{Operator, until};
 use world::{TOPIC, USER, World, kubeconfig_of_chart, message, place, scram};
 

@@ -5,10 +5,10 @@ mod space;
 use kube::Client;
 use kube::api::DeleteParams;
 use milena_crds::names;
+use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 
 use crate::backup::{self, Tool};
-use crate::control_plane::{self, ControlPlane};
 use crate::installed::{Controllers, has_programs, install_rights};
 use crate::operator::Operator;
 use space::{Identity, PARTITION, PARTS, Space, annotation, cluster, owners};

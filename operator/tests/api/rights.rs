@@ -6,9 +6,9 @@ use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role};
 use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use milena_crds::KafkaCluster;
+use milena_test_support::control_plane::ControlPlane;
 use serde_json::{Value, json};
 
-use super::control_plane::ControlPlane;
 use super::operator::{Operator, apply, until};
 
 /// What the operator of the first release may do.

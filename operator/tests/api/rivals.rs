@@ -6,9 +6,9 @@ use k8s_openapi::api::core::v1::{Event, Namespace};
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use milena_crds::KafkaCluster;
+use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::json;
 
-use crate::control_plane::{self, ControlPlane};
 use crate::operator::{Operator, until};
 
 /// The Lease by which a namespace is claimed.

@@ -7,9 +7,9 @@ use milena_auth::scram::{Decoys, is_password};
 use milena_certificates::Authority;
 use milena_crds::KafkaUser;
 use milena_crds::credentials::{UserCredentials, entry_key};
+use milena_test_support::control_plane::ControlPlane;
 use serde_json::{Value, json};
 
-use super::control_plane::ControlPlane;
 use super::operator::{apply, text, until};
 
 struct World {

@@ -7,9 +7,6 @@
 mod files;
 mod logs;
 mod memory;
-#[cfg(test)]
-#[path = "../../../crates/milena-storage/tests/support/mutate.rs"]
-mod mutate;
 mod registry;
 mod repair;
 mod samples;

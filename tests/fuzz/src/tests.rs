@@ -1,6 +1,8 @@
 //! Without libFuzzer: every target on its seeds, and on what is nearly like them.
 
-use crate::{mutate, targets::TARGETS};
+use milena_test_support::mutate;
+
+use crate::targets::TARGETS;
 
 #[test]
 fn seeds_and_what_is_nearly_like_them_are_survived() {

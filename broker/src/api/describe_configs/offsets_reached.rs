@@ -10,12 +10,12 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
+use milena_node::{auth::rights::unauthorized, coordinators::Coordinators};
 
 use super::{
     Call, GROUP,
     json_list::{is_asked_alone, json_list},
 };
-use crate::{auth::rights::unauthorized, coordinators::Coordinators};
 
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
 

@@ -7,12 +7,12 @@ use kafka_protocol::messages::{
 };
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_mirror::topics::active_mirror;
+use milena_mirror_io::PEER_SETTING;
 
 use super::{
     Call, TOPIC,
     json_list::{is_asked_alone, json_list},
 };
-use crate::mirrors::PEER_SETTING;
 
 /// Whether that setting of a topic is asked for, and no other.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {

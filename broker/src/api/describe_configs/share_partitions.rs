@@ -8,13 +8,14 @@ use kafka_protocol::messages::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
 use milena_coordinators::share_partition::{RecordState, Run};
+use milena_node::auth::rights::unauthorized;
+use milena_share_io::Queues;
 use serde::Serialize;
 
 use super::{
     Call, GROUP,
     json_list::{is_asked_alone, json_list},
 };
-use crate::{auth::rights::unauthorized, queues::Queues};
 
 const SHARE_PARTITIONS_SETTING: &str = "milena.share.partitions";
 

@@ -6,13 +6,13 @@ use kafka_protocol::messages::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
+use milena_node::metrics::OTHERS;
 use serde_json::json;
 
 use super::{
     BROKER, Call, check_broker_name, check_rights,
     json_list::{is_asked_alone, json_list},
 };
-use crate::metrics::OTHERS;
 
 const TRAFFIC_SETTING: &str = "milena.traffic";
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
+use milena_node::auth::rights::Rights;
 use milena_replicas::{Mailbox, View, clock};
 
 use crate::{
     api::Call,
-    auth::rights::Rights,
     fetch::{Answered, Asking, Kept, Session, SessionCache, TopicKey, Wanted, next_epoch},
 };
 

@@ -7,6 +7,8 @@ use std::{borrow::Cow, time::Duration};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_coordinators::Guard;
+use milena_mirror_io::{Admission, Mirrors, Outgoing, Passage, Relay, Terms};
+use milena_node::coordinators::{Codes, Coordinators, join};
 use milena_records::{
     BatchHeader, MAGIC_V2, ProduceRules, RecordsError, magic_of, up_convert, validate_produce,
 };
@@ -14,11 +16,7 @@ use milena_replicas::{PartitionError, ProduceVersion, clock::now_ms};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Appended, Outcome, append, find, transactions};
-use crate::{
-    coordinators::{Codes, Coordinators, join},
-    mirrors::{Admission, Mirrors, Outgoing, Passage, Relay, Terms},
-    schemas::{Freshness, Schemas},
-};
+use crate::schemas::{Freshness, Schemas};
 
 /// Every request has so long, for producers that want no answer name no time; and no batch waits longer for the source.
 const SHORT_WAIT: Duration = Duration::from_secs(5);

@@ -9,12 +9,12 @@ use milena_coordinators::{
     Guard,
     transactions::{Error, Generation, Producer, Topics},
 };
+use milena_node::coordinators::{Codes, Membership};
 use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError};
 
 use super::{super::Call, find, rights::transactional_id};
-use crate::coordinators::{Codes, Membership};
 
 /// From this version on the first write makes a partition part of the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 12;

@@ -15,12 +15,10 @@ use milena_coordinators::groups::{
     log::streams::InternalTopic,
     streams::{Heartbeat, HeartbeatRequest, StatusCode},
 };
+use milena_mirror_io::Mirrors;
 use tokio::time::timeout;
 
-use crate::{
-    api::{Call, create_topics, group_text::text},
-    mirrors::Mirrors,
-};
+use crate::api::{Call, create_topics, group_text::text};
 
 /// How long a heartbeat waits to tell why topics could not be made. They are made without it, too.
 const WAIT: Duration = Duration::from_secs(1);

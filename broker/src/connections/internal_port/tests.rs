@@ -5,6 +5,11 @@ use milena_crds::partition::Generation;
 use milena_internal::{
     Endpoint, Introduction, KeyPair, PublicKey, Tls, introduce, known_states, log_ends, read_frame,
 };
+use milena_node::peers::{
+    probe::reach,
+    serve_first_release,
+    wire::{Ask, Asks, Hello},
+};
 use milena_replicas::{
     Partition,
     testing::{TEST_TIMEOUT, leads, until},
@@ -19,14 +24,7 @@ use tokio::{
 use tokio_rustls::client::TlsStream;
 
 use super::*;
-use crate::{
-    peers::{
-        probe::reach,
-        serve_first_release,
-        wire::{Ask, Asks, Hello},
-    },
-    testing,
-};
+use crate::testing;
 
 const FOLLOWER: &str = "1.00000002-0";
 const LOOPBACK: [u8; 4] = [127, 0, 0, 1];

@@ -11,11 +11,12 @@ use milena_auth::Denied;
 use milena_control::cluster::Users;
 use milena_crds::listeners::{AuthenticationType, ServedListener, ServedListeners};
 use milena_net::{Connection, Entrance, Peer};
+use milena_node::{auth::Requester, node::Node};
 use milena_tls::{config::server_config_for_all, rustls::ServerConfig};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::{auth::Requester, broker::Broker, login::http::Shown, node::Node};
+use crate::{broker::Broker, login::http::Shown};
 
 /// The first byte of a TLS handshake. No method of HTTP begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;

@@ -12,6 +12,7 @@ use milena_config::Values;
 use milena_control::embedded::Embedded;
 use milena_controller::Liveness;
 use milena_net::Listener;
+use milena_node::node::Node;
 use milena_storage::LogDirs;
 use parking_lot::Mutex;
 use tracing::{error, info, warn};
@@ -21,7 +22,6 @@ use crate::{
     broker::Broker,
     cli::Cli,
     disks::generation,
-    node::Node,
     process::BrokerProcess,
     reports,
     run::{Running, announce_schemas, control::Order},
@@ -168,7 +168,8 @@ impl Fleet {
             warn!(%error, "decisions wait for the next change");
         }
         let sibling = self.running.values().next().map(|running| running.broker().node.clone());
-        crate::archive::open_with_sibling(&broker.node, &self.cli.archive, None, sibling.as_deref()).await?;
+        milena_archive_io::open_with_sibling(&broker.node, &self.cli.archive, None, sibling.as_deref())
+            .await?;
         let running = Running::start(broker, started, vec![listener], internal).await;
         self.running.insert(id, running);
         self.stopped.retain(|stopped| *stopped != id);
@@ -195,7 +196,8 @@ impl Fleet {
 
     /// Stops all of them in order.
     pub async fn stop_all(self) {
-        join_all(self.running.values().map(|one| crate::archive::write_last_moment(one.broker()))).await;
+        let brokers: Vec<_> = self.running.values().map(|one| one.broker().archive_services()).collect();
+        join_all(brokers.iter().map(milena_archive_io::write_last_moment)).await;
         join_all(self.running.into_values().map(Running::stop)).await;
     }
 }

@@ -3,10 +3,9 @@
 
 use std::time::{Duration, Instant};
 
+use milena_node::node::Node;
 use milena_replicas::Partition;
 use parking_lot::Mutex;
-
-use crate::node::Node;
 
 /// One that gets no further for so long is taken for ready: a roll may be what mends it.
 const STALLED_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::support::{Client, Process, TEST_TIMEOUT_MS, name, wait_for};
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, name, wait_for};
+
 use kafka_protocol::{
     ResponseError,
     messages::{

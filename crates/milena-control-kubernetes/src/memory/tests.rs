@@ -4,11 +4,11 @@ use std::{fs, io::Write as _, path::PathBuf};
 
 use milena_control::cluster::BrokerInfo;
 use milena_crds::deleted::DeletedTopic;
+use milena_test_support::mutate;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::*;
-use crate::mutate;
 
 const GENERATION: Generation = Generation { disk: 10, unclean_starts: 0 };
 const LOST: Generation = Generation { disk: 10, unclean_starts: 1 };

@@ -2,11 +2,11 @@ use milena_auth::acl::{AclOperation, AclPatternType, AclPermission, AclResourceT
 use milena_auth::scram;
 use milena_crds::credentials::{ScramCredential, UserCredentials};
 use milena_storage::{Owner, TopicPartition};
+use milena_test_support::mutate;
 
 use super::*;
 use crate::{
     embedded::manifest::Manifest,
-    mutate,
     quotas::{self, Quota, Whose},
 };
 

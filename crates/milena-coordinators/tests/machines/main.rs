@@ -14,8 +14,6 @@ mod consumers;
 mod copies;
 mod interleavings;
 mod large_group;
-#[path = "../../../milena-storage/tests/support/mutate.rs"]
-mod mutate;
 mod mutations;
 mod scripts;
 mod share_groups;

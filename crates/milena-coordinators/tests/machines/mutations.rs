@@ -3,8 +3,7 @@
 
 use bytes::Bytes;
 use milena_coordinators::groups::log::{GroupValue, MemberValue, OffsetKey, OffsetValue, Record};
-
-use crate::mutate::{Random, cases, mutate};
+use milena_test_support::mutate::{Random, cases, mutate};
 
 fn samples() -> Vec<(Vec<u8>, Vec<u8>)> {
     let key = OffsetKey { group_id: "group".into(), topic: "topic".into(), partition: 3 };

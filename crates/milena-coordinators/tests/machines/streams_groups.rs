@@ -12,8 +12,8 @@ use milena_coordinators::groups::streams::{
     Description, GroupConfig, HeartbeatRequest, HeartbeatResponse, StatusCode, TaskOffsets,
 };
 use milena_coordinators::groups::{Config, Error, Response};
+use milena_test_support::mutate::{Random, cases, mutate};
 
-use crate::mutate::{Random, cases, mutate};
 use crate::support::{TopicList, World};
 
 const GROUP: &str = "app";
@@ -235,7 +235,7 @@ fn tasks_with_much_state_are_warmed_up_two_at_a_time() {
     app.report("b-1", 3, 9, 9);
     app.report("b-1", 5, 9, 9);
     assert_eq!((app.has("a-1", Role::Active), app.has("b-1", Role::Active)), (vec![0, 1, 2], vec![3, 4, 5]));
-    assert_eq!(app.has("b-1", Role::Warmup), []);
+    assert!(app.has("b-1", Role::Warmup).is_empty());
 }
 
 #[test]

@@ -7,7 +7,8 @@ use std::{
     sync::Arc,
 };
 
-use crate::support::{NOW, append_in, batch, idempotent, scratch};
+use milena_test_support::log::{NOW, append_in, batch, idempotent, scratch};
+
 use milena_records::Batches;
 use milena_storage::{Log, LogConfig, LogDir, Owner, StorageError, TopicPartition};
 use uuid::Uuid;
@@ -49,7 +50,7 @@ fn sample(stop: Stop) -> Sample {
     let mut batches = Vec::new();
     let mut put = |log: &mut Log, bytes: &[u8], epoch| {
         let info = append_in(log, bytes, epoch).unwrap();
-        batches.push(crate::support::placed(bytes, info.base_offset, epoch));
+        batches.push(milena_test_support::log::placed(bytes, info.base_offset, epoch));
     };
     put(&mut log, &batch(NOW, &[b"a", b"b"]), 0);
     log.roll(NOW).unwrap();

@@ -2,7 +2,8 @@
 
 use std::{fs::File, io::IoSliceMut, path::Path, sync::Arc};
 
-use crate::support::{NOW, append, batch, left_out};
+use milena_test_support::log::{NOW, append, batch, left_out};
+
 use milena_storage::{Log, LogConfig};
 use rustix::{
     fs::{Advice, fadvise},

@@ -7,7 +7,8 @@ use std::{
     sync::Arc,
 };
 
-use crate::support::{NOW, append, open, read_all, scratch, start};
+use milena_test_support::log::{NOW, append, open, read_all, scratch, start};
+
 use milena_records::{Batch, BatchBuilder, Batches, Compression};
 use milena_storage::{CleanerLimits, Log, LogConfig, OpenMode, Pace, StorageError};
 use proptest::prelude::*;

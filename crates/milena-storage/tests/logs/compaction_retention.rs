@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, collections::VecDeque, path::PathBuf, sync::Arc};
 
-use crate::support::{NOW, append, open, read_all, scratch, start};
+use milena_test_support::log::{NOW, append, open, read_all, scratch, start};
+
 use milena_records::{BatchBuilder, Batches, Compression};
 use milena_storage::{Cleaned, CleanerLimits, Log, LogConfig, OpenMode};
 use proptest::prelude::*;

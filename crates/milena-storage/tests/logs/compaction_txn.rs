@@ -7,7 +7,8 @@ use std::{
     sync::Arc,
 };
 
-use crate::support::{NOW, open, read_all, scratch, start};
+use milena_test_support::log::{NOW, open, read_all, scratch, start};
+
 use milena_records::{Batch, BatchBuilder, Batches, Compression};
 use milena_storage::{AbortedTransaction, CleanerLimits, Log, LogConfig, OpenMode, Origin, StorageError};
 use proptest::prelude::*;

@@ -2,7 +2,8 @@
 
 use std::{os::unix::fs::FileExt, path::Path, sync::Arc};
 
-use crate::support::{NOW, append, batch, last_batch, open, scratch, start};
+use milena_test_support::log::{NOW, append, batch, last_batch, open, scratch, start};
+
 use milena_storage::{Log, LogConfig, LogReader, OpenMode, StorageError};
 
 const BATCHES: i64 = 100;

@@ -8,9 +8,10 @@ use std::{
     sync::Arc,
 };
 
-use crate::support::{
+use milena_test_support::log::{
     NOW, abort, append_in, batch, commit, compressed, idempotent, in_transaction, left_out,
 };
+
 use milena_records::{BatchBuilder, Compression};
 use milena_storage::{CleanerLimits, Log, LogConfig};
 

@@ -10,7 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{NOW, append, batch, placed, read_all};
+use milena_test_support::log::{NOW, append, batch, placed, read_all};
+
 use milena_storage::{Log, LogConfig, LogDir, OpenMode, Origin, Owner, StorageError, TopicPartition, ids};
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 0 };
@@ -163,15 +164,15 @@ fn what_is_reserved_is_for_the_broker_itself() {
 #[test]
 fn what_a_dead_process_wrote_is_durable_once_it_is_synced() {
     for flush_messages in [1, i64::MAX] {
-        let dir = crate::support::scratch();
+        let dir = milena_test_support::log::scratch();
         let config = Arc::new(LogConfig { flush_messages, ..LogConfig::default() });
         let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
         append(&mut log, &batch(NOW, &[b"synced"])).unwrap();
         let point = log.flush().unwrap();
         append(&mut log, &batch(NOW, &[b"only written"])).unwrap();
         drop(log);
-        let start = crate::support::start(OpenMode::SameBoot, point, 0);
-        let (mut log, _) = crate::support::open(dir.path(), &config, start);
+        let start = milena_test_support::log::start(OpenMode::SameBoot, point, 0);
+        let (mut log, _) = milena_test_support::log::open(dir.path(), &config, start);
         assert_eq!(log.durable_end(), if flush_messages == 1 { 1 } else { 2 });
         log.flush().unwrap();
         assert_eq!(log.durable_end(), 2);

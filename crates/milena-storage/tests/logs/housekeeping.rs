@@ -2,7 +2,8 @@
 
 use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 
-use crate::support::{NOW, append, append_in, batch, last_batch, open, read_all, scratch, start};
+use milena_test_support::log::{NOW, append, append_in, batch, last_batch, open, read_all, scratch, start};
+
 use milena_records::{BatchBuilder, Compression};
 use milena_storage::{Log, LogConfig, OpenMode, StorageError};
 

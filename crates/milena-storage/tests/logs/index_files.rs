@@ -2,7 +2,8 @@
 
 use std::{fs, path::Path, sync::Arc};
 
-use crate::support::{NOW, append, batch, open, scratch, start};
+use milena_test_support::log::{NOW, append, batch, open, scratch, start};
+
 use milena_storage::{Log, LogConfig, OpenMode};
 
 /// What is in a directory.
@@ -26,7 +27,7 @@ fn a_short_segment_has_its_index_files_after_a_clean_stop() {
         let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
         let files = index_files(dir.path());
         log.close_clean().unwrap();
-        assert_eq!(files.each_ref().map(|file| fs::read(file).unwrap()), [vec![], vec![]]);
+        assert_eq!(files.each_ref().map(|file| fs::read(file).unwrap().len()), [0, 0]);
         let mut point = 0;
         for (timestamp, last) in [(NOW + 5, 0), (NOW + 3, 0), (NOW + 9, 2)] {
             let (mut log, _) = open(dir.path(), &config, start(OpenMode::Clean, point, 0));

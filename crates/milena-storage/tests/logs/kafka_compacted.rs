@@ -1,6 +1,7 @@
 //! A directory that Apache Kafka compacted and did not stop in order: its cleaner leaves gaps where segments end.
 
-use crate::support::{NOW, batch, placed, scratch, start};
+use milena_test_support::log::{NOW, batch, placed, scratch, start};
+
 use milena_storage::{LogConfig, LogDir, LogDirs, OpenMode, Owner, TopicPartition};
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 1 };
@@ -80,8 +81,11 @@ fn without_kafka_a_gap_is_what_a_power_cut_took() {
     let folder = scratch();
     let partition = folder.path().join("sample-0");
     write_segments(&partition);
-    let opened =
-        crate::support::open(&partition, &LogConfig::default().into(), start(OpenMode::Recover, 0, 0));
+    let opened = milena_test_support::log::open(
+        &partition,
+        &LogConfig::default().into(),
+        start(OpenMode::Recover, 0, 0),
+    );
     assert_eq!(opened.0.log_end_offset(), 2);
     assert!(opened.1.lost_bytes());
 }

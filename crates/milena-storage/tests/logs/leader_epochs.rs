@@ -6,7 +6,8 @@ use std::{
     sync::Arc,
 };
 
-use crate::support::{NOW, append_in, batch, open, scratch, start};
+use milena_test_support::log::{NOW, append_in, batch, open, scratch, start};
+
 use milena_storage::{Log, LogConfig, OpenMode};
 
 const SECTOR: usize = 512;

@@ -11,10 +11,11 @@ use std::{
     thread,
 };
 
-use crate::support::{
+use milena_test_support::log::{
     NOW, append, append_in, batch, built, compressed, idempotent, last_batch, open, placed, read_all,
     scratch, start,
 };
+
 use milena_records::{Batch, BatchBuilder, Compression};
 use milena_storage::{
     EpochEnd, Log, LogConfig, OpenMode, Origin, ProducerError, StorageError, TimestampOffset,

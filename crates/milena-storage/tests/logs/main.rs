@@ -28,15 +28,11 @@ mod leader_epochs;
 mod log;
 mod model;
 mod moves;
-#[path = "../support/mutate.rs"]
-mod mutate;
 mod mutations;
 mod newer_format;
 mod old_formats;
 mod remote;
 mod set_aside;
-#[path = "../support/mod.rs"]
-mod support;
 mod transactions;
 #[cfg(target_os = "linux")]
 mod volumes;

@@ -8,7 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use crate::support::{NOW, append_in, batch, idempotent, placed, read_all, start};
+use milena_test_support::log::{NOW, append_in, batch, idempotent, placed, read_all, start};
+
 use milena_records::Batch;
 use milena_storage::{Log, LogConfig, OpenMode, Origin};
 use proptest::prelude::*;
@@ -280,7 +281,8 @@ impl Model {
         if let Some((offset, _)) = lost_from {
             self.keep_below(offset);
         }
-        let (log, report) = crate::support::open(&self.dir, &self.config, start(mode, point, self.log_start));
+        let (log, report) =
+            milena_test_support::log::open(&self.dir, &self.config, start(mode, point, self.log_start));
         self.log = log;
         assert_eq!(
             report.lost_bytes(),
@@ -291,8 +293,11 @@ impl Model {
 
     fn close_and_open(&mut self) {
         let point = self.log.close_clean().unwrap();
-        let (log, report) =
-            crate::support::open(&self.dir, &self.config, start(OpenMode::Clean, point, self.log_start));
+        let (log, report) = milena_test_support::log::open(
+            &self.dir,
+            &self.config,
+            start(OpenMode::Clean, point, self.log_start),
+        );
         assert_eq!(report.verified_bytes, 0);
         assert!(!report.lost_bytes());
         self.log = log;
@@ -308,8 +313,11 @@ impl Model {
                 _ => {}
             }
         }
-        let (log, _) =
-            crate::support::open(&self.dir, &self.config, start(OpenMode::Clean, point, self.log_start));
+        let (log, _) = milena_test_support::log::open(
+            &self.dir,
+            &self.config,
+            start(OpenMode::Clean, point, self.log_start),
+        );
         self.log = log;
     }
 
@@ -386,7 +394,7 @@ proptest! {
 
     #[test]
     fn a_log_holds_what_it_acknowledged(ops in prop::collection::vec(op(), 1..60)) {
-        let dir = crate::support::scratch();
+        let dir = milena_test_support::log::scratch();
         let mut model = Model::new(dir.path());
         model.append(1, 10, None, 0);
         for op in ops {

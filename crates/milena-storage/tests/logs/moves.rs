@@ -2,7 +2,8 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use crate::support::{NOW, append, batch, read_all};
+use milena_test_support::log::{NOW, append, batch, read_all};
+
 use milena_storage::{Log, LogConfig, LogDir, LogDirs, Owner, TopicPartition, ids};
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 0 };
@@ -16,7 +17,7 @@ struct Scene {
 impl Scene {
     /// Two directories, and a log in the first.
     fn new() -> (Scene, LogDirs, Log) {
-        let folder = crate::support::scratch();
+        let folder = milena_test_support::log::scratch();
         let tp = TopicPartition::new("sample", 0);
         let scene = Scene { folder, tp, content: Vec::new() };
         let dirs = scene.open();

@@ -9,12 +9,9 @@ use std::{
 
 use milena_records::{BatchBuilder, Batches};
 use milena_storage::{LogConfig, LogDir, Origin, Owner, ProducerState, StorageError, TopicPartition};
+use milena_test_support::log::{NOW, append, batch, built, idempotent, scratch};
+use milena_test_support::mutate::{Random, cases, mutate};
 use uuid::Uuid;
-
-use crate::{
-    mutate::{Random, cases, mutate},
-    support::{NOW, append, batch, built, idempotent, scratch},
-};
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 3 };
 

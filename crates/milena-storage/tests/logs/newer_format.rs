@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 
-use crate::support::{NOW, append, batch, scratch, start};
+use milena_test_support::log::{NOW, append, batch, scratch, start};
+
 use milena_storage::{Log, LogConfig, LogDir, OpenMode, Owner, StorageError, TopicPartition};
 use uuid::Uuid;
 

@@ -2,7 +2,8 @@
 
 use std::{fs, path::Path, sync::Arc};
 
-use crate::support::{NOW, append_in, batch, messages, open, read_all, scratch, start};
+use milena_test_support::log::{NOW, append_in, batch, messages, open, read_all, scratch, start};
+
 use milena_records::{Batch, Batches, Compression, MessageFormat};
 use milena_storage::{CleanerLimits, Log, LogConfig, OpenMode, StorageError};
 
@@ -27,7 +28,7 @@ fn written(dir: &Path, formats: &[Option<MessageFormat>]) -> Vec<u8> {
             let values: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
             segment.extend(match format {
                 Some(format) => messages(*format, codec, offset, NOW + offset, &values).to_vec(),
-                None => crate::support::placed(&batch(NOW + offset, &values), offset, 3),
+                None => milena_test_support::log::placed(&batch(NOW + offset, &values), offset, 3),
             });
             offset += 10;
         }

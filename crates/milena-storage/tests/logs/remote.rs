@@ -3,8 +3,7 @@
 use std::{io, path::Path, sync::Arc};
 
 use milena_storage::{LogReader, RemoteSegment, SegmentSource, StorageError};
-
-use crate::support::{NOW, batch, placed, scratch};
+use milena_test_support::log::{NOW, batch, placed, scratch};
 
 #[derive(Debug)]
 struct InMemory(Vec<u8>);

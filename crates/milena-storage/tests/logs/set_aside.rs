@@ -2,7 +2,8 @@
 
 use std::{fs, path::Path, sync::Arc};
 
-use crate::support::{NOW, append, batch, open, read_all, scratch, start};
+use milena_test_support::log::{NOW, append, batch, open, read_all, scratch, start};
+
 use milena_storage::{Log, LogConfig, OpenMode};
 
 const DAY: i64 = 24 * 3_600_000;

@@ -2,7 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
-use crate::support::{NOW, abort, append, batch, commit, in_transaction, open, scratch, start};
+use milena_test_support::log::{NOW, abort, append, batch, commit, in_transaction, open, scratch, start};
+
 use milena_storage::{Log, LogConfig, OpenMode};
 
 fn config() -> Arc<LogConfig> {

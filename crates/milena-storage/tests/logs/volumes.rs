@@ -7,8 +7,7 @@ use std::{
 };
 
 use milena_storage::{LogDir, LogDirs, OpenMode, Owner, TopicPartition, Whereabouts, ids};
-
-use crate::support::{NOW, append, batch, left_out};
+use milena_test_support::log::{NOW, append, batch, left_out};
 
 /// A file system that is mounted until it is dropped.
 struct Mounted(PathBuf);

@@ -2,7 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
-use crate::support::{NOW, append, open, scratch, start};
+use milena_test_support::log::{NOW, append, open, scratch, start};
+
 use milena_records::{BatchBuilder, Compression, HEADER_LEN, TimestampType, restamped_header};
 use milena_storage::{Log, LogConfig, OpenMode};
 

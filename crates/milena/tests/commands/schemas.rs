@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use milena_test_support::standalone::free_ports;
 use serde_json::{Value, json};
 
-use super::{Broker, columns, done, milena, support::free_ports};
+use super::{Broker, columns, done, milena};
 
 const TOTAL: &str = r#"{"name": "total", "type": "int"}"#;
 const NOTE: &str = r#"{"name": "note", "type": ["null", "string"], "default": null}"#;

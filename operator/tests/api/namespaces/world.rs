@@ -14,10 +14,10 @@ use milena_auth::scram::{Decoys, is_password};
 use milena_crds::credentials::{UserCredentials, entry_key};
 use milena_crds::names;
 use milena_crds::namespaces::DELEGATE_OF;
+use milena_test_support::control_plane::ControlPlane;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use crate::control_plane::ControlPlane;
 use crate::operator::{text, until};
 
 pub const TOPIC: &str = "KafkaTopic";

@@ -1,0 +1,241 @@
+//! Memory is bounded whatever clients do: many connections, many partitions, clients that read slowly or not at all,
+//! huge fetches, requests without end.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+
+mod limit;
+mod parsers;
+mod responses;
+mod state;
+
+use std::{
+    io::{self, Read, Write},
+    net::TcpStream,
+};
+
+use kafka_protocol::{
+    messages::{
+        ConsumerGroupHeartbeatRequest, FetchRequest, FindCoordinatorRequest, GroupId, MetadataRequest,
+        OffsetCommitRequest, fetch_request::*, offset_commit_request::*,
+    },
+    protocol::StrBytes,
+};
+use milena_test_support::wire::{Client, Process, batch, create, frame, name, produce, until, wait_for};
+use uuid::Uuid;
+
+const MIB: u64 = 1024;
+
+/// Waits until the broker takes no more memory than it may, beyond what it took before. Nobody waits for it meanwhile.
+fn takes_at_most(broker: &Process, before: u64, kib: u64, what: &str) {
+    let taken = || broker.resident_kib().saturating_sub(before);
+    println!("{what}: {} KiB taken, {kib} allowed", taken());
+    until(what, || taken() <= kib);
+    broker.connect().ask(12, &MetadataRequest::default().with_topics(Some(Vec::new())));
+}
+
+/// Asks, and leaves the answer where it is.
+fn ask_and_read_nothing(broker: &Process, request: &[u8]) -> TcpStream {
+    let mut stream = broker.connect().stream;
+    stream.write_all(request).unwrap();
+    stream
+}
+
+/// Waits for the first byte of the answer: the broker has made it.
+fn begins_to_arrive(stream: &TcpStream) {
+    assert_eq!(stream.peek(&mut [0]).unwrap(), 1);
+}
+
+/// Reads an answer to its end; how long it was.
+fn read_answer(stream: &mut TcpStream) -> io::Result<u64> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let length = u64::try_from(i32::from_be_bytes(length)).unwrap();
+    match io::copy(&mut stream.take(length), &mut io::sink())? {
+        read if read == length => Ok(length),
+        _ => Err(io::ErrorKind::UnexpectedEof.into()),
+    }
+}
+
+fn fill(client: &mut Client, topic: Uuid, mib: usize) {
+    for _ in 0..mib {
+        produce(client, topic, 0, batch(1_000_000));
+    }
+}
+
+/// Everything from the start, in one answer if it may be.
+fn everything(topic: Uuid, by_name: Option<&str>) -> FetchRequest {
+    let asked = FetchPartition::default().with_partition_max_bytes(i32::MAX);
+    let topic = match by_name {
+        Some(text) => FetchTopic::default().with_topic(name(text)),
+        None => FetchTopic::default().with_topic_id(topic),
+    };
+    FetchRequest::default()
+        .with_max_bytes(i32::MAX)
+        .with_session_epoch(-1)
+        .with_topics(vec![topic.with_partitions(vec![asked])])
+}
+
+#[test]
+fn idle_connections() {
+    const COUNT: u32 = 5_000;
+    let broker = Process::start(&[]);
+    let mut client = broker.connect();
+    create(&mut client, "t", 1);
+    let before = broker.resident_kib();
+    let held: Vec<TcpStream> = (0..COUNT)
+        .map(|_| {
+            let mut client = broker.connect();
+            client.ask(12, &MetadataRequest::default().with_topics(Some(Vec::new())));
+            client.stream
+        })
+        .collect();
+    takes_at_most(&broker, before, u64::from(COUNT) * 16, "idle connections");
+    drop(held);
+}
+
+#[test]
+fn idle_partitions() {
+    const COUNT: i32 = 2_000;
+    let broker = Process::start(&[]);
+    let mut client = broker.connect();
+    create(&mut client, "warm", 10);
+    let before = broker.resident_kib();
+    create(&mut client, "many", COUNT);
+    takes_at_most(&broker, before, u64::try_from(COUNT).unwrap() * 8, "idle partitions");
+}
+
+/// A consumer joins the group, commits an offset, and leaves.
+fn pass_through(client: &mut Client, group: &str) {
+    let group = GroupId(StrBytes::from_string(group.to_owned()));
+    let beat = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(group.clone())
+        .with_member_id(StrBytes::from_static_str("a member with an id as long as an uuid"));
+    let join = beat
+        .clone()
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![name("t")]))
+        .with_topic_partitions(Some(Vec::new()));
+    let epoch = wait_for("it joins", || {
+        client.ask(3, &FindCoordinatorRequest::default().with_key(group.0.clone()));
+        let joined = client.ask(1, &join);
+        if joined.error_code == 0 { Ok(joined.member_epoch) } else { Err(joined.error_code) }
+    });
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(1);
+    let topic = OffsetCommitRequestTopic::default().with_name(name("t")).with_partitions(vec![partition]);
+    let commit = OffsetCommitRequest::default()
+        .with_group_id(group)
+        .with_generation_id_or_member_epoch(epoch)
+        .with_member_id(beat.member_id.clone())
+        .with_topics(vec![topic]);
+    assert_eq!(client.ask(9, &commit).topics[0].partitions[0].error_code, 0);
+    assert_eq!(client.ask(1, &beat.with_member_epoch(-1)).error_code, 0);
+}
+
+#[test]
+fn groups_without_members() {
+    const COUNT: u32 = 2_000;
+    let broker = Process::start(&[]);
+    let mut client = broker.connect();
+    create(&mut client, "t", 1);
+    (0..100).for_each(|group| pass_through(&mut client, &format!("warm-{group}")));
+    let before = broker.resident_kib();
+    (0..COUNT).for_each(|group| pass_through(&mut client, &format!("group-{group}")));
+    takes_at_most(&broker, before, u64::from(COUNT) * 3, "groups without members");
+}
+
+#[test]
+fn huge_fetches_that_nobody_reads_wait_on_disk() {
+    let broker = Process::start(&[]);
+    let mut client = broker.connect();
+    let topic = create(&mut client, "t", 1);
+    fill(&mut client, topic, 60);
+    let before = broker.resident_kib();
+    let request = frame(16, 1, &everything(topic, None));
+    let mut held: Vec<TcpStream> = (0..50).map(|_| ask_and_read_nothing(&broker, &request)).collect();
+    held.iter().for_each(begins_to_arrive);
+    takes_at_most(&broker, before, 16 * MIB, "50 answers of 55 MiB");
+    // A client that reads gets all of it.
+    assert!(read_answer(&mut held[49]).unwrap() > 50_000_000);
+}
+
+/// Beyond the budget no large answer is begun and small ones are, and a client that reads nothing is in no other's way for long.
+#[test]
+fn answers_that_wait_in_memory_have_a_budget() {
+    const BUDGET: u64 = 1_048_576;
+    let broker = Process::start(&["--config", &format!("milena.queued.max.response.bytes={BUDGET}")]);
+    let mut client = broker.connect();
+    let topic = create(&mut client, "t", 1);
+    fill(&mut client, topic, 8);
+    let mut unread = wait_for("an answer takes the budget", || {
+        // Clients of old versions get message sets, which are made in memory.
+        let stream = ask_and_read_nothing(&broker, &legacy_fetch());
+        begins_to_arrive(&stream);
+        let queued = broker.metric("milena_queued_response_bytes");
+        if queued >= BUDGET { Ok(stream) } else { Err(queued) }
+    });
+    let mut next = ask_and_read_nothing(&broker, &legacy_fetch());
+    produce(&mut client, topic, 0, batch(10));
+    assert!(read_answer(&mut next).is_ok());
+    assert!(read_answer(&mut unread).is_err(), "it was given up before the next one began");
+    until("the memory is free again", || broker.metric("milena_queued_response_bytes") == 0);
+}
+
+/// Fetch 3 of everything, which the schemas no longer have.
+fn legacy_fetch() -> Vec<u8> {
+    let mut body: Vec<u8> = Vec::new();
+    body.extend(1_i16.to_be_bytes());
+    body.extend(3_i16.to_be_bytes());
+    body.extend(7_i32.to_be_bytes());
+    body.extend((-1_i16).to_be_bytes());
+    body.extend((-1_i32).to_be_bytes());
+    body.extend(100_i32.to_be_bytes());
+    body.extend(1_i32.to_be_bytes());
+    body.extend(i32::MAX.to_be_bytes());
+    body.extend(1_i32.to_be_bytes());
+    body.extend(1_i16.to_be_bytes());
+    body.extend(b"t");
+    body.extend(1_i32.to_be_bytes());
+    body.extend(0_i32.to_be_bytes());
+    body.extend(0_i64.to_be_bytes());
+    body.extend(i32::MAX.to_be_bytes());
+    let mut frame = u32::try_from(body.len()).unwrap().to_be_bytes().to_vec();
+    frame.extend(body);
+    frame
+}
+
+#[test]
+fn requests_without_end_wait_in_the_socket() {
+    const CLIENTS: u64 = 20;
+    let broker = Process::start(&[]);
+    let mut client = broker.connect();
+    let topic = create(&mut client, "t", 1);
+    fill(&mut client, topic, 4);
+    let before = broker.asked("Fetch");
+    let requests = frame(16, 1, &everything(topic, None)).repeat(100);
+    let held: Vec<TcpStream> = (0..CLIENTS).map(|_| ask_and_read_nothing(&broker, &requests)).collect();
+    held.iter().for_each(begins_to_arrive);
+    produce(&mut client, topic, 0, batch(10));
+    assert_eq!(broker.asked("Fetch"), before + CLIENTS, "one of each is answered");
+}
+
+/// How much has to arrive in which time is in `server/frames.rs`.
+#[test]
+fn a_request_that_does_not_arrive_gives_its_memory_back() {
+    let settings = ["queued.max.request.bytes=2097152", "milena.request.progress.ms=2000"];
+    let broker = Process::start(&["--config", settings[0], "--config", settings[1]]);
+    let mut client = broker.connect();
+    let topic = create(&mut client, "t", 1);
+    let mut stalled = half_a_request(&broker, 2_000_000);
+    // There is no memory for another one until that one is given up.
+    produce(&mut client, topic, 0, batch(1_000_000));
+    assert_eq!(stalled.read(&mut [0; 1]).unwrap_or(0), 0, "it is closed");
+    let mut dripping = half_a_request(&broker, 2_000_000);
+    until("one that drips is given up, too", || dripping.write_all(&[0; 100]).is_err());
+}
+
+/// A connection on which the beginning of a request of that size was sent.
+fn half_a_request(broker: &Process, size: u32) -> TcpStream {
+    let mut stream = broker.connect().stream;
+    stream.write_all(&size.to_be_bytes()).unwrap();
+    stream.write_all(&vec![0; 100_000]).unwrap();
+    stream
+}

@@ -1,0 +1,213 @@
+//! One broker takes the cluster's restore points: at intervals, and soon after topics, configuration or ACLs have changed.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use backon::BackoffBuilder as _;
+use bytes::Bytes;
+use milena_archive::catalog::{Catalog, CatalogTopic, Cluster, ClusterMetadata, GroupOffsets};
+use milena_config::BrokerConfig;
+use milena_control::cluster::{ClusterImage, OBJECT_STORAGE, Topic, User};
+use milena_crds::{
+    KafkaUserSpec,
+    partition::PartitionKey,
+    settings::{effective, topic_setting},
+};
+use milena_internal::restore_points::{Answer, Question};
+use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use milena_storage::clock::believed;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, warn};
+
+use super::{RETRY_DELAYS, Storage, answer_restore_point, has_turn, now_ms, offsets};
+use crate::Services;
+
+/// Interval between checks for changes, and between attempts after a failure.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// If no cut can be taken for this long, restore points are written without one, so that newer records can still be restored.
+const FALLBACK_DELAY: Duration = Duration::from_secs(10 * 60);
+/// Timeout for a step that needs no request to the bucket.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a broker's uploads.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// The level of [`OBJECT_STORAGE`] from which a broker takes part in cuts.
+const CUTS_LEVEL: i16 = 2;
+
+/// Takes and expires restore points whenever it is this broker's turn.
+pub(super) async fn keep(storage: &Storage, broker: &Services) {
+    let node = &broker.node;
+    let (mut last, mut failing_since) = (None::<(Instant, Catalog)>, None::<Instant>);
+    let (mut looked_at, mut expiry_failed) = (Arc::<ClusterImage>::default(), false);
+    let mut delays = RETRY_DELAYS.build();
+    loop {
+        let (config, image) = (node.config(), node.view().image.clone());
+        let has_changed =
+            |written: &Catalog| !Arc::ptr_eq(&image, &looked_at) && *written != describe(&image, &config);
+        let is_due = |(at, written): &(Instant, Catalog)| {
+            at.elapsed() >= config.backup_interval || has_changed(written)
+        };
+        let mut expires = storage.has_deleted_topics.swap(false, Ordering::AcqRel);
+        if !has_turn(node) {
+            (last, failing_since, *storage.missed_moment.lock(), expires) = (None, None, None, false);
+        } else if last.as_ref().is_none_or(is_due) {
+            let begun = Instant::now();
+            let failure = write(storage, broker).await.err();
+            let mut is_written = failure.is_none();
+            failing_since = failure.as_ref().map(|_| failing_since.unwrap_or(begun));
+            if let Some(error) = &failure {
+                debug!(error, "failed to take a restore point");
+                let is_overdue = failing_since.is_some_and(|since| since.elapsed() >= FALLBACK_DELAY);
+                is_written = is_overdue && write_without_cut(storage, broker).await.is_ok();
+            }
+            *storage.missed_moment.lock() =
+                failure.map(|error| format!("no consistent restore point: {error}"));
+            last = is_written.then(|| (begun, describe(&image, &config)));
+            expires |= is_written;
+        }
+        looked_at = image;
+        if expires {
+            let failure = expire(storage, broker).await.err();
+            if let Some(error) = failure.as_ref().filter(|_| !expiry_failed) {
+                warn!(error, "failed to delete expired restore points; retrying after the next one");
+            }
+            expiry_failed = failure.is_some();
+        }
+        sleep(config.backup_interval.min(LOOK_INTERVAL)).await;
+        if storage.missed_moment.lock().is_some() {
+            sleep(delays.next().unwrap_or_default()).await;
+        } else {
+            delays = RETRY_DELAYS.build();
+        }
+    }
+}
+
+/// Writes one restore point. It is a consistent cut unless a broker still runs a release that cannot take part.
+pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), String> {
+    if !takes_cuts(broker) {
+        return write_without_cut(storage, broker).await;
+    }
+    let mut points = storage.restore_points.lock().await;
+    points.take(&Brokers(broker)).await.map(drop).map_err(|error| error.to_string())
+}
+
+fn takes_cuts(broker: &Services) -> bool {
+    broker.node.view().image.features().level(OBJECT_STORAGE) >= CUTS_LEVEL
+}
+
+async fn write_without_cut(storage: &Storage, broker: &Services) -> Result<(), String> {
+    let mut catalog = describe(&broker.node.view().image, &broker.node.config());
+    catalog.groups = offsets::gather(broker).await?;
+    catalog.write(&storage.bucket, now_ms()).await.map_err(|error| error.to_string())
+}
+
+/// Deletes expired restore points, and finds the deleted topics that no remaining restore point has.
+async fn expire(storage: &Storage, broker: &Services) -> Result<(), String> {
+    let (node, mut points) = (&broker.node, storage.restore_points.lock().await);
+    let brokers = if takes_cuts(broker) { live_brokers(&node.view().image) } else { Vec::new() };
+    let (now_ms, retention_ms) = (believed(now_ms()), node.config().backup_retention_ms);
+    points
+        .expire(&Brokers(broker), &brokers, now_ms, retention_ms)
+        .await
+        .map_err(|error| error.to_string())?;
+    let topics = points.unreferenced_topics().await.map_err(|error| error.to_string())?;
+    *storage.unreferenced_topics.lock() = topics;
+    Ok(())
+}
+
+fn live_brokers(image: &ClusterImage) -> Vec<i32> {
+    image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, _)| *id).collect()
+}
+
+/// The cluster, reached through one of its brokers.
+struct Brokers<'a>(&'a Services);
+
+impl Cluster for Brokers<'_> {
+    fn metadata(&self) -> Result<ClusterMetadata, String> {
+        let image = self.0.node.view().image.clone();
+        let catalog = describe(&image, &self.0.node.config());
+        let mut metadata = ClusterMetadata { brokers: live_brokers(&image), catalog, ..Default::default() };
+        for topic in image.topics.values() {
+            let name = &*topic.name;
+            let is_coordinator = name == OFFSETS_TOPIC || name == TRANSACTIONS_TOPIC;
+            if !is_coordinator && !metadata.catalog.topics.get(name).is_some_and(|topic| topic.tiered) {
+                continue;
+            }
+            for partition in 0..topic.partition_count() {
+                let is_held = image.held.contains(&PartitionKey { topic_id: topic.id, partition });
+                let state = topic.partition(partition);
+                if is_held || state.is_some_and(|state| state.leader.is_none()) {
+                    return Err(format!("{name}-{partition} has no leader"));
+                } else if state.is_none() {
+                    metadata.unplaced.insert((topic.id, partition));
+                } else if is_coordinator {
+                    metadata.coordinators.insert((topic.id, partition));
+                }
+            }
+        }
+        Ok(metadata)
+    }
+
+    async fn ask(&self, broker: i32, question: &Question) -> Answer {
+        if broker == self.0.node.id {
+            return answer_restore_point(self.0, question).await;
+        }
+        let timeout = if matches!(question, Question::Save(_)) { SAVE_TIMEOUT } else { STEP_TIMEOUT };
+        let frame = Bytes::from(question.encode()).split_off(size_of::<u32>());
+        let answer = tokio::select! {
+            answer = self.0.peers.ask_frame(broker, frame, timeout) => answer.map_err(|error| error.to_string()),
+            // A machine that fails silently would otherwise hold up restore points for the whole timeout.
+            Some(()) = self.0.node.wait_for(timeout, |view| view.image.live_broker(broker).is_none().then_some(())) => {
+                Err("it is down".to_owned())
+            }
+        };
+        answer
+            .and_then(|frame| Answer::decode(&frame).map_err(|error| error.to_string()))
+            .unwrap_or_else(Answer::Failed)
+    }
+
+    async fn group_offsets(&self) -> Result<BTreeMap<String, GroupOffsets>, String> {
+        offsets::gather(self.0).await
+    }
+
+    fn now_ms(&self) -> i64 {
+        now_ms()
+    }
+}
+
+fn describe(image: &ClusterImage, config: &BrokerConfig) -> Catalog {
+    let settings = config.layers.start.with(&config.layers.all).all().clone();
+    let tiering = topic_setting("remote.storage.enable");
+    let describe_topic = |topic: &Arc<Topic>| {
+        let tiered = tiering
+            .is_some_and(|row| effective(row, &topic.config, &settings).trim().eq_ignore_ascii_case("true"));
+        let (partitions, config) = (topic.partition_count(), topic.config.clone());
+        (
+            topic.name.to_string(),
+            CatalogTopic {
+                id: topic.id,
+                partitions,
+                replicas: topic.replicas,
+                config,
+                tiered,
+                ..CatalogTopic::default()
+            },
+        )
+    };
+    let describe_user = |user: &Arc<User>| KafkaUserSpec {
+        user_name: Some(user.name.to_string()),
+        authentication: None,
+        ..user.spec.clone()
+    };
+    Catalog {
+        topics: image.topics.values().filter(|topic| !topic.is_internal()).map(describe_topic).collect(),
+        group_settings: image.settings.groups.clone(),
+        checks_rights: image.users.authorization.is_some(),
+        users: image.users.objects.values().map(describe_user).collect(),
+        quotas: image.users.quotas.as_ref().clone(),
+        settings,
+        ..Catalog::default()
+    }
+}

@@ -1,0 +1,311 @@
+//! A prefix is one cluster's. A broker finds out whether it is its own before it writes anything else there, and keeps a copy
+//! of the claim on its disk, so that it can start while the bucket is away.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use backon::BackoffBuilder as _;
+use milena_archive::{
+    bucket::{Bucket, BucketError, Location},
+    catalog::{Beginning, Catalog, Claim, Filter, find_moment},
+};
+use milena_control::{Lineage, cluster::Topic, private_file};
+use milena_crds::partition::Member;
+use milena_node::{
+    coordinators::OFFSETS_TOPIC,
+    node::{Node, generation},
+};
+use tokio::{
+    sync::watch,
+    task::block_in_place,
+    time::{Instant, sleep, timeout_at},
+};
+use tracing::{debug, warn};
+use uuid::Uuid;
+
+use super::{Claimed, RETRY_DELAYS, Storage, has_turn, tiering::check_prefix, tokens::RENEW_INTERVAL};
+
+/// In the first log directory: the URL and the claim.
+const FILE: &str = "object-storage";
+/// In bytes; a claim names every topic that its cluster began with.
+const MAX_FILE: u64 = 256 << 20;
+/// The claim is read again so often, which also shows whether the bucket answers.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of attempts per call to write the claim. Brokers of one cluster race each other for it.
+const MAX_ATTEMPTS: u32 = 8;
+/// Pause after a change in the control plane. A broker writes a token to its Lease shortly before it writes it to the bucket.
+const CHANGE_DELAY: Duration = Duration::from_millis(500);
+
+impl Storage {
+    pub(super) fn take_claim(&self, claim: Claim) -> Result<(), String> {
+        let open =
+            |beginning: &Beginning| Ok::<_, String>(self.ungated.at(&beginning.url.parse()?)?.read_only());
+        let origin = claim.beginning.as_ref().map(open).transpose()?;
+        self.claimed.send_replace(Some(Arc::new(Claimed { claim, origin })));
+        Ok(())
+    }
+}
+
+fn file(node: &Node) -> Option<PathBuf> {
+    Some(node.dirs.in_service().next()?.path().join(FILE))
+}
+
+/// The claim to that prefix as this broker read it last.
+pub(super) fn remembered(node: &Node, url: &Location) -> Option<Claim> {
+    let bytes = private_file::read(&file(node)?, MAX_FILE).ok()??;
+    let (of, claim): (String, Claim) = serde_json::from_slice(&bytes).ok()?;
+    (of == url.to_string()).then_some(claim)
+}
+
+fn remember(node: &Node, url: &Location, claim: &Claim) {
+    let (Some(file), Ok(bytes)) = (file(node), serde_json::to_vec(&(url.to_string(), claim))) else { return };
+    if let Err(error) = block_in_place(|| private_file::replace(&file, &bytes)) {
+        warn!(file = %file.display(), %error, "the next start has to read the claim from the bucket");
+    }
+}
+
+/// Returns whether this data directory has been used with a bucket.
+pub(super) fn has_had_bucket(node: &Node) -> bool {
+    node.dirs.in_service().any(|dir| dir.path().join(FILE).exists())
+}
+
+/// Whether any partition lies in the log directories.
+pub(super) fn has_logs(node: &Node) -> bool {
+    let mut names = node.dirs.in_service().flat_map(|dir| dir.partition_names().unwrap_or_default());
+    // Without Kubernetes the objects lie in a folder that is named like a partition.
+    names.any(|name| name.topic() != "__cluster_metadata")
+}
+
+/// Reads the claim to the prefix, which it writes where there is none, and takes it if it is this cluster's.
+pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, BucketError> {
+    let (bucket, url) = (&storage.ungated, storage.ungated.location());
+    let cluster_id = node.control.image().borrow().cluster_id.to_string();
+    if cluster_id.is_empty() {
+        return Err(BucketError::Unavailable("the cluster has no id yet".to_owned()));
+    }
+    let claimant = storage.claimant.as_ref();
+    let own = Claim {
+        cluster_id,
+        name: claimant.map(|claimant| claimant.name.clone()).unwrap_or_default(),
+        uids: claimant.map(|claimant| claimant.uids()).transpose()?.unwrap_or_default(),
+        incarnation: Some(Uuid::new_v4()),
+        beginning: None,
+    };
+    let known = storage.claimed.borrow().as_ref().map(|claimed| claimed.claim.clone());
+    let mut attempts = 0;
+    let claim = loop {
+        let (claim, version) = match Claim::read(bucket).await? {
+            Some((claim, version)) => {
+                check_owner(storage, &claim, &own)
+                    .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
+                if known.is_none() {
+                    check_prefix(bucket, node).await?;
+                }
+                // A restore that finds the claim changed is done once more.
+                let may_wait = claim.is_restoring() && claim.belongs_to(&own);
+                if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
+                    break claim;
+                }
+                let is_takeover = claimant.is_some_and(|claimant| !claimant.has_objects_of(&claim));
+                let incarnation = if is_takeover { own.incarnation } else { claim.incarnation };
+                (Claim { uids: own.uids.clone(), incarnation, ..claim }, Some(version))
+            }
+            None => match known.clone().filter(|known| known.has_same_names(&own)) {
+                Some(known) => {
+                    // A copy empties its prefix when it is deleted.
+                    if !known.is_copy() {
+                        check_not_empty(bucket)
+                            .await
+                            .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
+                    }
+                    // Deleting the claim is how an administrator lets a fenced cluster take the prefix over.
+                    let is_owner =
+                        storage.was_open.load(Ordering::Relaxed) && storage.ownership.fenced().is_none();
+                    let incarnation = if is_owner { known.incarnation } else { own.incarnation };
+                    (Claim { uids: own.uids.clone(), incarnation, ..known }, None)
+                }
+                None => (Claim { beginning: plan_beginning(storage, node).await?, ..own.clone() }, None),
+            },
+        };
+        if version.is_none() {
+            check_prefix(bucket, node).await?;
+        }
+        attempts += 1;
+        match claim.write(bucket, version.as_ref()).await {
+            Err(BucketError::LostRace) if attempts < MAX_ATTEMPTS => {
+                sleep(Duration::from_millis(50) * attempts).await
+            }
+            Err(BucketError::LostRace) => {
+                return Err(BucketError::Unavailable(format!(
+                    "{url}/cluster.json changed during each of {MAX_ATTEMPTS} attempts to write it"
+                )));
+            }
+            written => break written.map(|()| claim)?,
+        }
+    };
+    if let Some(claimant) = claimant {
+        claimant.note_held(&claim);
+    }
+    if known.as_ref() != Some(&claim) {
+        remember(node, url, &claim);
+        storage.take_claim(claim.clone()).map_err(BucketError::Denied)?;
+    }
+    Ok(claim)
+}
+
+/// Refuses a prefix that this cluster has claimed before and that is now empty. Segments uploaded to the mount point of a missing
+/// volume would disappear when the volume is mounted.
+async fn check_not_empty(bucket: &Bucket) -> Result<(), BucketError> {
+    if !bucket.folders("").await?.is_empty() || !bucket.list("").await?.is_empty() {
+        return Ok(());
+    }
+    Err(BucketError::Denied(format!(
+        "{} is empty, although this cluster has written to it: check the endpoint and the volume mount. If its objects are \
+         permanently gone, use a new prefix",
+        bucket.location()
+    )))
+}
+
+/// Refuses the claim of another cluster, and says what to do.
+fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), BucketError> {
+    let url = storage.ungated.location();
+    if claim.has_same_names(own) {
+        return storage.claimant.as_ref().map_or(Ok(()), |claimant| claimant.check_objects(claim, url));
+    }
+    Err(BucketError::Denied(format!(
+        "{url} belongs to the cluster {} {}: give this one another prefix. To begin with that cluster's records, name \
+         {url} in restoreFrom (--restore-from). If this one has that cluster's volumes, and that one runs no more, keep \
+         the prefix and delete {url}/cluster.json",
+        claim.name, claim.cluster_id
+    ).replace("  ", " ")))
+}
+
+/// What a new cluster begins with. One that has served clients begins with nothing, whatever it is told now.
+async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginning>, BucketError> {
+    let args = &storage.args;
+    let me = Member { broker: node.id, generation: generation(&node.dirs) };
+    let offsets = node.control.image().borrow().topic(OFFSETS_TOPIC).cloned();
+    let has_served = has_logs(node) || offsets.is_some_and(|topic| !was_placed_on(&topic, me));
+    let Some(url) = args.origin().filter(|_| !has_served) else { return Ok(None) };
+    let origin = storage.ungated.at(url).map_err(BucketError::Denied)?.read_only();
+    let catalog_ms = find_moment(&origin, args.moment).await?;
+    let filter = Filter { topics: &args.topics, excluded: &args.exclude_topics };
+    let catalog = Catalog::read(&origin, catalog_ms).await?;
+    let topics = catalog.choose(filter).map_err(BucketError::Denied)?;
+    let is_copy = args.copy_of.is_some();
+    if is_copy {
+        Claim::check_unused(&storage.ungated).await?;
+    }
+    let mut beginning = Beginning {
+        url: url.to_string(),
+        is_copy,
+        catalog_ms,
+        until_ms: args.moment,
+        topics,
+        ..Beginning::default()
+    };
+    beginning.verify(&catalog, &origin).await?;
+    Ok(Some(beginning))
+}
+
+/// Whether a topic counts on this broker's disk. While that has no logs, the topic's partitions were made only now: from a
+/// KafkaTopic that a deleted cluster of the same name has left.
+fn was_placed_on(topic: &Topic, me: Member) -> bool {
+    topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
+}
+
+/// Lets writes pass if the claim is this cluster's, the server obeys conditions, and no copy of the cluster has taken the prefix.
+pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
+    let verdict = async {
+        let claim = settle(storage, node).await?;
+        claim.check_conditions(&storage.ungated).await?;
+        storage.ownership.acquire(claim.incarnation).await
+    };
+    let verdict = verdict.await;
+    storage.gate.set(verdict.clone());
+    storage.was_open.fetch_or(verdict.is_ok(), Ordering::Relaxed);
+    verdict
+}
+
+/// Lets writes pass for as long as the prefix is this cluster's.
+pub(super) async fn keep(storage: &Storage, node: &Node) {
+    let mut changes = storage.claimant.as_ref().map(|claimant| claimant.changes());
+    loop {
+        let mut delays = RETRY_DELAYS.build();
+        while let Err(error) = open_gate(storage, node).await {
+            storage.note_obstacle(Some(error.to_string()));
+            wait_for_change(&mut changes, Instant::now() + delays.next().unwrap_or_default()).await;
+        }
+        storage.note_obstacle(None);
+        let refusal = hold(storage, node, &mut changes).await;
+        storage.gate.set(Err(refusal));
+    }
+}
+
+/// Checks the claim and renews the token until either is refused, and returns the refusal.
+async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiver<Lineage>>) -> BucketError {
+    let (mut renew_at, mut settle_at) = (Instant::now() + RENEW_INTERVAL, Instant::now() + CHECK_INTERVAL);
+    loop {
+        wait_for_change(changes, renew_at).await;
+        let now = Instant::now();
+        let renews = now >= renew_at && has_turn(node);
+        if now >= renew_at {
+            renew_at = now + RENEW_INTERVAL;
+        }
+        let check = async {
+            // A new object is added to the claim at once, because it may soon be the only one that is left.
+            if now >= settle_at
+                || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_new_objects())
+            {
+                settle(storage, node).await?;
+                settle_at = now + CHECK_INTERVAL;
+            }
+            if renews { storage.ownership.renew().await } else { storage.ownership.verify().await }
+        };
+        match check.await {
+            Err(refusal @ BucketError::Denied(_)) => return refusal,
+            // A failing bucket is reported by the condition, and a failing API server by the Lease.
+            Err(error) => debug!(%error, "cannot check the ownership of the prefix; retrying"),
+            Ok(()) => {}
+        }
+    }
+}
+
+/// Waits until `deadline`, or until the control plane changes something that ownership depends on.
+async fn wait_for_change(changes: &mut Option<watch::Receiver<Lineage>>, deadline: Instant) {
+    let changed = async {
+        let Some(changes) = changes else { return std::future::pending().await };
+        if changes.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        sleep(CHANGE_DELAY).await;
+    };
+    let _ = timeout_at(deadline, changed).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_crds::partition::{Generation, PartitionState};
+
+    use super::*;
+
+    #[test]
+    fn a_topic_on_an_earlier_disk_or_on_other_brokers_is_not_new() {
+        let member = |broker, disk| Member { broker, generation: Generation { disk, unclean_starts: 0 } };
+        let topic = Topic {
+            id: uuid::Uuid::from_u128(1),
+            name: OFFSETS_TOPIC.into(),
+            config: Default::default(),
+            replicas: None,
+            partitions: vec![None, Some(PartitionState::create(vec![0], vec![member(0, 7)]).unwrap())],
+            mirror: None,
+            origin: None,
+            remote: Default::default(),
+        };
+        let placed = [member(0, 7), member(0, 8), member(1, 7)].map(|me| was_placed_on(&topic, me));
+        assert_eq!(placed, [true, false, false]);
+    }
+}

@@ -1,0 +1,169 @@
+//! What a broker tells the operator of its bucket, for the condition ObjectStorage: `Reason: message`.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use milena_admin::{
+    BrokerCondition,
+    units::{bytes, duration},
+};
+use milena_archive::bucket::BucketError;
+use milena_config::compacted_deletion_refusal;
+use milena_node::node::Node;
+use tokio::{
+    task::block_in_place,
+    time::{Instant, sleep},
+};
+use tracing::{info, warn};
+
+use super::{
+    Storage,
+    tiering::{self, Status},
+};
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Figures in a message are renewed so often: each change of a Lease is news to all brokers.
+const RENEW_INTERVAL: Duration = Duration::from_secs(30);
+/// Closed segments that have waited for so long are worth telling, in seconds, although the bucket answers.
+const BEHIND_SECONDS: u64 = 15 * 60;
+/// A coordinator that moves keeps a moment from being written for less than this.
+const MISSED_MOMENTS: Duration = Duration::from_secs(60);
+/// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
+const FAILING_PARTITIONS: Duration = Duration::from_secs(5);
+/// The reason of a broker with which all is well.
+const READY: &str = "Ready";
+const RESTORING: &str = "Restoring";
+
+/// What the alerts and `milena health` read.
+#[derive(Clone, Default)]
+pub(super) struct Outlook {
+    /// The condition, while it is false.
+    pub condition: Option<BrokerCondition>,
+    /// When a disk is full, if it goes on filling as it has since the trouble began.
+    pub until_full_ms: Option<i64>,
+}
+
+/// Tells the operator and the log whenever the state changes.
+pub(super) async fn report(storage: &Storage, node: &Node) {
+    let (mut told, mut told_at) = ("", Instant::now());
+    let mut free_before: Option<(Instant, Vec<u64>)> = None;
+    let (mut missing_since, mut failing_since) = (None, None);
+    loop {
+        let missed = lasting(storage.missed_moment.lock().clone(), &mut missing_since, MISSED_MOMENTS);
+        let Status { lag_bytes, lag_seconds, trouble, bad_manifest, kept_compacted, .. } =
+            block_in_place(|| tiering::status(node));
+        let failing = lasting(trouble, &mut failing_since, FAILING_PARTITIONS);
+        let failing = failing.filter(|_| bad_manifest.is_none());
+        let state = judge(storage, lag_seconds, failing, missed)
+            .or_else(|| Some(("RemoteDataUnavailable", bad_manifest?)))
+            .or_else(|| Some(("DeletionRefused", compacted_deletion_refusal(&kept_compacted?))));
+        if state.is_none() && !storage.was_open.load(Ordering::Relaxed) {
+            sleep(LOOK_INTERVAL).await;
+            continue;
+        }
+        let reason = state.as_ref().map_or(READY, |(reason, _)| reason);
+        match state {
+            None if reason != told => {
+                if free_before.take().is_some() {
+                    info!(url = %storage.bucket.location(), "all is well with the bucket");
+                }
+                *storage.outlook.lock() = Outlook::default();
+                node.control.report_object_storage(READY.to_owned());
+            }
+            Some((_, mut message)) if reason != told || told_at.elapsed() >= RENEW_INTERVAL => {
+                let mut until_full_ms = None;
+                if reason != RESTORING {
+                    let free = block_in_place(|| free_space(node));
+                    let (since, before) = free_before.get_or_insert_with(|| (Instant::now(), free.clone()));
+                    until_full_ms = time_until_full(before, &free, since.elapsed());
+                    message += &tell_outlook(lag_bytes, lag_seconds, until_full_ms);
+                    warn!(url = %storage.bucket.location(), reason, "{message}");
+                }
+                node.control.report_object_storage(format!("{reason}: {message}"));
+                let (kind, reason) = ("ObjectStorage".to_owned(), reason.to_owned());
+                let condition = Some(BrokerCondition { broker: node.id, kind, reason, message });
+                *storage.outlook.lock() = Outlook { condition, until_full_ms };
+                told_at = Instant::now();
+            }
+            _ => {}
+        }
+        told = reason;
+        sleep(LOOK_INTERVAL).await;
+    }
+}
+
+/// Returns `problem` once there has been one for `duration` without interruption.
+fn lasting(problem: Option<String>, since: &mut Option<Instant>, duration: Duration) -> Option<String> {
+    *since = problem.as_ref().map(|_| since.unwrap_or_else(Instant::now));
+    problem.filter(|_| since.is_some_and(|since| since.elapsed() >= duration))
+}
+
+/// The first thing that is not well.
+fn judge(
+    storage: &Storage,
+    lag_seconds: u64,
+    failing_partition: Option<String>,
+    missed_moment: Option<String>,
+) -> Option<(&'static str, String)> {
+    let obstacle = storage.obstacle.lock().clone();
+    if storage.is_restoring() {
+        return Some((
+            RESTORING,
+            obstacle.unwrap_or_else(|| "topics, rights and offsets are being made".to_owned()),
+        ));
+    }
+    if let Some(trouble) = storage.bucket.trouble() {
+        let reason = if matches!(trouble.error, BucketError::Denied(_)) { "Denied" } else { "Unavailable" };
+        return Some((reason, trouble.error.to_string()));
+    }
+    let behind = || {
+        (lag_seconds >= BEHIND_SECONDS).then(|| "segments are closed faster than they are copied".to_owned())
+    };
+    let refusal = obstacle.or_else(|| Some(storage.ownership.fenced()?.reason));
+    (refusal.map(|why| ("PrefixRefused", why)))
+        .or_else(|| Some(("PartitionFailing", failing_partition?)))
+        .or_else(|| Some(("Behind", behind()?)))
+        .or_else(|| Some(("NoMoment", missed_moment?)))
+        .or_else(|| Some(("RestoreIncomplete", super::restore::incomplete_topics(storage)?)))
+        .or_else(|| {
+            Some(("OriginIgnored", ignored_origin(storage).filter(|_| storage.claimed.borrow().is_some())?))
+        })
+}
+
+/// Why the cluster has not begun from the origin that it is told.
+pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
+    let origin = storage.args.origin()?.to_string();
+    let began = storage
+        .claimed
+        .borrow()
+        .as_ref()
+        .and_then(|claimed| Some(claimed.claim.beginning.as_ref()?.url.clone()));
+    (began.as_ref() != Some(&origin)).then(|| {
+        format!(
+            "only a new cluster can begin from {origin}, and this one has run before: make one with empty volumes (another \
+             --data-dir) and a new prefix, and without the KafkaPartitions that a deleted cluster of its name has left"
+        )
+    })
+}
+
+fn free_space(node: &Node) -> Vec<u64> {
+    node.dirs.opened().iter().map(|dir| dir.space().map_or(u64::MAX, |space| space.free)).collect()
+}
+
+/// When the first disk is full, if each goes on filling as it has; none where no disk does.
+fn time_until_full(before: &[u64], now: &[u64], elapsed: Duration) -> Option<i64> {
+    let of_disk = |(before, now): (&u64, &u64)| {
+        let used = before.checked_sub(*now).filter(|used| *used > 0)?;
+        i64::try_from(u128::from(*now) * elapsed.as_millis() / u128::from(used)).ok()
+    };
+    before.iter().zip(now).filter_map(of_disk).min()
+}
+
+fn tell_outlook(lag_bytes: u64, lag_seconds: u64, until_full_ms: Option<i64>) -> String {
+    let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    let (size, age) = (bytes(signed(lag_bytes)), duration(signed(lag_seconds).saturating_mul(1000)));
+    let disks = match until_full_ms {
+        Some(time_ms) => format!("at this rate a disk is full in {}", duration(time_ms)),
+        None => "disks have not filled since".to_owned(),
+    };
+    format!("; the bucket is {size} and {age} behind, and {disks}")
+}

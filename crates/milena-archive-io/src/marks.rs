@@ -1,0 +1,244 @@
+//! This broker's part in a restore point (rule 23): it pauses its transaction coordinators, and marks and saves the partitions
+//! that it leads.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use milena_archive::{
+    catalog::CutError,
+    threads,
+    tier::{Bounds, Mark, Scope},
+};
+use milena_crds::mirror::ReadyPartition;
+use milena_internal::restore_points::{Answer, LedPartition, Question};
+use milena_node::{coordinators::Coordinators, node::Node};
+use milena_replicas::{Partition, Reach};
+use tokio::{
+    sync::oneshot,
+    task::block_in_place,
+    time::{Instant, sleep},
+};
+
+use super::{Storage, now_ms};
+use crate::Services;
+
+/// Longest time for which commit markers are held back, in milliseconds.
+const MAX_PAUSE_MS: u32 = 2000;
+/// Interval between checks for the markers of earlier commits.
+const DRAIN_POLL: Duration = Duration::from_millis(1);
+/// Marks that are neither saved nor canceled are dropped after this time, because they hold up compaction.
+const MARK_LIFETIME: Duration = Duration::from_secs(15);
+/// Maximum number of partitions that are saved concurrently.
+const CONCURRENCY: usize = 16;
+/// No restore point is taken while a partition has more overdue bytes than this, because they would be uploaded twice.
+const MAX_BACKLOG_BYTES: u64 = 2 << 30;
+
+/// The newest attempt that this broker has taken part in.
+#[derive(Default)]
+pub(super) struct Attempt {
+    sequence: u64,
+    /// The partitions that have to be saved, with their names. None before they are marked and after they are taken.
+    marks: Option<Vec<(String, Mark)>>,
+}
+
+/// Carries out one step for the broker that takes a restore point.
+pub async fn answer_restore_point(broker: &Services, question: &Question) -> Answer {
+    let Some(storage) = Storage::of(&broker.node) else {
+        return Answer::Failed("it has no object storage".to_owned());
+    };
+    let none = |()| Vec::<LedPartition>::new();
+    let outcome = match question {
+        Question::Prepare => block_in_place(|| prepare(broker)).map(none),
+        Question::Pause(sequence) => pause(storage, &broker.coordinators, *sequence).await,
+        Question::Mark(sequence) => block_in_place(|| mark(storage, &broker.node, *sequence)),
+        Question::Resume(sequence) => resume(&broker.coordinators, *sequence),
+        Question::Save(sequence) => save(storage, *sequence).await.map(none),
+        Question::Cancel(sequence) => {
+            take_marks(storage, *sequence);
+            Ok(Vec::new())
+        }
+        Question::Retain(sequences) => {
+            retain(storage, &broker.node, sequences);
+            Ok(Vec::new())
+        }
+    };
+    match outcome {
+        Ok(partitions) => Answer::Done(partitions),
+        Err(CutError::Superseded(sequence)) => Answer::Superseded(sequence),
+        Err(CutError::Failed(reason)) => Answer::Failed(reason),
+    }
+}
+
+fn prepare(broker: &Services) -> Result<(), CutError> {
+    coordinator_partitions(&broker.coordinators)?;
+    let mut slow = None;
+    broker.coordinators.transactions.act_on_each(&mut |coordinator, now_ms, _| {
+        slow = slow.take().or_else(|| coordinator.slow_commit(now_ms.saturating_sub(MAX_PAUSE_MS.into())));
+    });
+    if let Some(id) = slow {
+        return Err(CutError::Failed(format!("transactional id {id} cannot write its commit markers")));
+    }
+    let view = broker.node.view();
+    for replica in view.hosted.replicas().filter(|replica| replica.is_leader() && replica.is_tiered()) {
+        if replica.manifest().is_none() {
+            return Err(not_ready(replica));
+        }
+        let backlog = replica.backlog();
+        if backlog.waited_ms > 0 && backlog.segments > 1 && backlog.bytes > MAX_BACKLOG_BYTES {
+            return Err(CutError::Failed(format!("{} is too far behind with its uploads", replica.name())));
+        }
+    }
+    Ok(())
+}
+
+fn not_ready(replica: &Partition) -> CutError {
+    CutError::Failed(format!(
+        "the leader of {} has not read its manifest or high watermark yet",
+        replica.name()
+    ))
+}
+
+fn coordinator_partitions(coordinators: &Coordinators) -> Result<Vec<LedPartition>, CutError> {
+    let loaded = coordinators.transactions.loaded().zip(coordinators.groups.loaded());
+    let (transactions, groups) =
+        loaded.ok_or_else(|| CutError::Failed("a coordinator is loading".to_owned()))?;
+    let describe = |ReadyPartition(topic_id, partition, leader_epoch)| LedPartition {
+        topic_id,
+        partition,
+        leader_epoch,
+        end: 0,
+        is_consistent: true,
+    };
+    Ok(transactions.into_iter().chain(groups).map(describe).collect())
+}
+
+async fn pause(
+    storage: &Storage,
+    coordinators: &Coordinators,
+    sequence: u64,
+) -> Result<Vec<LedPartition>, CutError> {
+    {
+        let mut attempt = storage.attempt.lock();
+        if sequence <= attempt.sequence {
+            return Err(CutError::Superseded(attempt.sequence));
+        }
+        *attempt = Attempt { sequence, marks: None };
+    }
+    let partitions = coordinator_partitions(coordinators)?;
+    coordinators.transactions.act_on_each(&mut |coordinator, now_ms, effects| {
+        coordinator.pause_commits(sequence, now_ms.saturating_add(MAX_PAUSE_MS.into()), effects);
+    });
+    let deadline = Instant::now() + Duration::from_millis(MAX_PAUSE_MS.into());
+    while Instant::now() < deadline {
+        let mut is_paused = true;
+        let looked =
+            coordinators.transactions.each(|coordinator| is_paused &= coordinator.is_paused(sequence));
+        if looked.is_ok() && is_paused {
+            return Ok(partitions);
+        }
+        sleep(DRAIN_POLL).await;
+    }
+    Err(CutError::Failed("commit markers were not written in time".to_owned()))
+}
+
+fn resume(coordinators: &Coordinators, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
+    let mut resumed = 0;
+    coordinators.transactions.act_on_each(&mut |coordinator, _, effects| {
+        resumed += usize::from(coordinator.resume_commits(sequence, effects));
+    });
+    if coordinators.transactions.loaded().is_none_or(|loaded| loaded.len() != resumed) {
+        return Err(CutError::Failed(
+            "a transaction coordinator resumed commits before all partitions were marked".to_owned(),
+        ));
+    }
+    coordinator_partitions(coordinators)
+}
+
+fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
+    let (view, mut led, mut marks) = (node.view(), Vec::new(), Vec::new());
+    for replica in view.hosted.replicas().filter(|replica| replica.is_leader()) {
+        let Some(archived) = replica.archived() else { continue };
+        let scope = match (replica.is_tiered(), replica.copies_to_bucket()) {
+            (true, true) => Scope::Committed,
+            (true, false) => Scope::Copied,
+            // The topic may have been tiered before. Its objects stay pinned until a mark says that they are not needed.
+            (false, _) => Scope::Nothing,
+        };
+        let Some(mark) = Mark::new(archived, replica.clone(), scope, || bounds(replica, scope)) else {
+            if scope == Scope::Nothing {
+                continue;
+            }
+            return Err(not_ready(replica));
+        };
+        if scope != Scope::Nothing {
+            led.push(LedPartition {
+                topic_id: replica.topic_id,
+                partition: replica.index,
+                leader_epoch: mark.leader_epoch(),
+                end: mark.end(),
+                // The source of a mirror writes its markers, and cannot be paused.
+                is_consistent: mark.is_complete() && !replica.is_mirrored(),
+            });
+        }
+        if !mark.is_saved() {
+            marks.push((replica.name(), mark));
+        }
+    }
+    let mut attempt = storage.attempt.lock();
+    if attempt.sequence != sequence {
+        return Err(CutError::Superseded(attempt.sequence));
+    }
+    attempt.marks = Some(marks);
+    let node = Arc::downgrade(node);
+    tokio::spawn(async move {
+        sleep(MARK_LIFETIME).await;
+        if let Some(storage) = node.upgrade().as_deref().and_then(Storage::of) {
+            take_marks(storage, sequence);
+        }
+    });
+    Ok(led)
+}
+
+fn bounds(replica: &Partition, scope: Scope) -> Option<Bounds> {
+    if scope == Scope::Nothing {
+        return Some(Bounds::default());
+    }
+    // A new leader's high watermark may still be below markers that are committed (rule 4).
+    replica.latest_offset(Reach::HighWatermark).ok().filter(|_| !replica.is_held())?;
+    let start = replica.earliest_offset().ok()?.offset;
+    replica.with_log(|log| Bounds::of(log, start..replica.high_watermark()))
+}
+
+fn take_marks(storage: &Storage, sequence: u64) -> Option<Vec<(String, Mark)>> {
+    let mut attempt = storage.attempt.lock();
+    if attempt.sequence == sequence { attempt.marks.take() } else { None }
+}
+
+async fn save(storage: &Storage, sequence: u64) -> Result<(), CutError> {
+    let interrupted = || CutError::Failed("the marked partitions were not saved in time".to_owned());
+    let marks = take_marks(storage, sequence).ok_or_else(interrupted)?;
+    let (sender, outcome) = oneshot::channel();
+    threads::spawn(async move {
+        let saves: Vec<_> =
+            marks.into_iter().map(|(name, mark)| save_partition(name, mark, sequence)).collect();
+        let _ = sender.send(stream::iter(saves).buffer_unordered(CONCURRENCY).try_collect::<()>().await);
+    });
+    outcome.await.map_err(|_| interrupted())?
+}
+
+async fn save_partition(name: String, mark: Mark, sequence: u64) -> Result<(), CutError> {
+    Box::pin(mark.save(sequence, now_ms())).await.map_err(|error| match error {
+        CutError::Failed(reason) => CutError::Failed(format!("failed to save {name}: {reason}")),
+        superseded => superseded,
+    })
+}
+
+fn retain(storage: &Storage, node: &Node, sequences: &[u64]) {
+    let Some(archive) = storage.archive.get() else { return };
+    archive.set_retained(sequences);
+    for archived in node.view().hosted.replicas().filter_map(|replica| replica.archived()) {
+        if archived.manifest().is_some_and(|(leader_epoch, _)| archived.has_expired_pins(leader_epoch)) {
+            archived.wake_keeper();
+        }
+    }
+}

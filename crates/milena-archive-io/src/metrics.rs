@@ -1,0 +1,54 @@
+//! Figures of the bucket, which a broker without one does not show.
+
+use std::fmt::Write as _;
+
+use milena_archive::bucket::Request;
+use milena_node::node::Node;
+
+use crate::Storage;
+
+/// In the text format of Prometheus, to stand before the broker's other metrics.
+pub fn metrics_text(node: &Node) -> String {
+    let Some(storage) = Storage::of(node) else { return super::tiering::metrics_text(node) };
+    let (counters, outlook, mut text) =
+        (storage.bucket.counters(), storage.outlook.lock().clone(), String::new());
+    let mut show = |name: &str, help: &str, series: &[(String, u64)]| {
+        let (family, kind) =
+            name.strip_suffix("_total").map_or((name, "gauge"), |family| (family, "counter"));
+        let _ = writeln!(text, "# HELP milena_bucket_{family} {help}.\n# TYPE milena_bucket_{family} {kind}");
+        for (labels, value) in series {
+            let _ = writeln!(text, "milena_bucket_{name}{labels} {value}");
+        }
+    };
+    let one = |value: u64| [(String::new(), value)];
+    let by_kind = |count: &dyn Fn(Request) -> u64| {
+        Request::ALL.map(|(kind, name)| (format!("{{kind=\"{name}\"}}"), count(kind)))
+    };
+    show(
+        "requests_total",
+        "Requests to the bucket, repeats included",
+        &by_kind(&|kind| counters.requests(kind)),
+    );
+    show(
+        "errors_total",
+        "Those that were denied, failed or took too long",
+        &by_kind(&|kind| counters.errors(kind)),
+    );
+    show("read_bytes_total", "Bytes that came from the bucket", &one(counters.bytes_read()));
+    show("written_bytes_total", "Bytes that it took", &one(counters.bytes_written()));
+    show(
+        "failing",
+        "Whether the condition ObjectStorage is false for this broker",
+        &one(outlook.condition.is_some().into()),
+    );
+    show(
+        "fenced",
+        "Whether another copy of this cluster owns the prefix",
+        &one(storage.ownership.fenced().is_some().into()),
+    );
+    if let Some(time_ms) = outlook.until_full_ms {
+        let help = "Time until a disk is full, at the rate since the bucket fails";
+        show("disk_full_seconds", help, &one(time_ms.unsigned_abs() / 1000));
+    }
+    text + &super::tiering::metrics_text(node)
+}

@@ -1,0 +1,205 @@
+//! The offsets of all groups, read from their coordinators and committed to them: this broker's, or another's.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::try_join_all;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, TopicName,
+        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+        offset_fetch_request::OffsetFetchRequestGroup,
+    },
+    protocol::StrBytes,
+};
+use milena_archive::catalog::{Committed, GroupOffsets};
+use milena_coordinators::groups::{
+    Response,
+    offsets::{CommitPartition, CommitRequest, CommitTopic},
+    partition_for,
+};
+use milena_node::coordinators::{OFFSETS_TOPIC, coordinator_of};
+
+use crate::Services;
+
+/// How long another broker may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Versions that every release has.
+const LIST_GROUPS_VERSION: i16 = 4;
+const OFFSET_FETCH_VERSION: i16 = 8;
+const OFFSET_COMMIT_VERSION: i16 = 8;
+/// Most groups in one OffsetFetch.
+const GROUPS_AT_A_TIME: usize = 200;
+
+fn check(code: i16) -> Result<(), String> {
+    ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(error.to_string()))
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+/// The committed offsets of every group that has some.
+///
+/// # Errors
+/// Which coordinator does not answer.
+pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOffsets>, String> {
+    let Some(topic) = broker.node.view().image.topic(OFFSETS_TOPIC).cloned() else {
+        return Ok(BTreeMap::new());
+    };
+    let mut coordinators = BTreeMap::<i32, Vec<String>>::new();
+    for (index, group) in group_of_each_partition(topic.partition_count()) {
+        let leader = topic.partition(index).and_then(|state| state.leader);
+        let leader = leader.ok_or_else(|| format!("{OFFSETS_TOPIC}-{index} has no leader"))?;
+        coordinators.entry(leader).or_default().push(group);
+    }
+    let of_broker = |(id, samples): (i32, Vec<String>)| async move {
+        let offsets = async {
+            // A list says nothing of partitions that the broker has not begun to load, whereas these are refused then.
+            fetch(broker, id, &samples).await?;
+            let groups = list(broker, id).await?;
+            // Nor of those that it has handed over meanwhile.
+            fetch(broker, id, &samples).await?;
+            fetch(broker, id, &groups).await
+        };
+        offsets.await.map_err(|error| format!("failed to read group offsets from broker {id}: {error}"))
+    };
+    // Concurrently, because commits are paused meanwhile.
+    let requests: Vec<_> = coordinators.into_iter().map(of_broker).collect();
+    let mut all: BTreeMap<_, _> = try_join_all(requests).await?.into_iter().flatten().collect();
+    all.retain(|_, offsets: &mut GroupOffsets| !offsets.is_empty());
+    Ok(all)
+}
+
+/// For each partition the id of some group that belongs to it.
+fn group_of_each_partition(partitions: i32) -> BTreeMap<i32, String> {
+    let (mut found, wanted) = (BTreeMap::new(), usize::try_from(partitions).unwrap_or_default());
+    for group in (0..u32::MAX).map(|number| number.to_string()) {
+        if found.len() >= wanted {
+            break;
+        }
+        found.entry(partition_for(&group, partitions)).or_insert(group);
+    }
+    found
+}
+
+async fn list(broker: &Services, id: i32) -> Result<Vec<String>, String> {
+    if id == broker.node.id {
+        let mut groups = Vec::new();
+        let listed =
+            broker.coordinators.groups.each(|shard| groups.extend(shard.list().map(|group| group.group_id)));
+        return listed.map_or_else(|error| check(error.code()), Ok).map(|()| groups);
+    }
+    let answer = broker.peers.ask(id, LIST_GROUPS_VERSION, &ListGroupsRequest::default(), TIMEOUT).await;
+    let answer = answer.map_err(|error| error.to_string())?;
+    check(answer.error_code)?;
+    Ok(answer.groups.iter().map(|group| group.group_id.to_string()).collect())
+}
+
+async fn fetch(
+    broker: &Services,
+    id: i32,
+    groups: &[String],
+) -> Result<BTreeMap<String, GroupOffsets>, String> {
+    let mut all = BTreeMap::<String, GroupOffsets>::new();
+    let mut add = |group: &str, topic: &str, partition: i32, offset: i64, metadata: String| {
+        if offset >= 0 {
+            let offsets = all.entry(group.to_owned()).or_default().entry(topic.to_owned()).or_default();
+            offsets.insert(partition, Committed { offset, metadata });
+        }
+    };
+    if id == broker.node.id {
+        for group in groups {
+            let topics =
+                broker.coordinators.groups.with(group, |shard, _, _| shard.fetch_all(group, false)).await;
+            for topic in topics.or_else(|error| check(error.code()).map(|()| Vec::new()))? {
+                topic
+                    .partitions
+                    .into_iter()
+                    .for_each(|one| add(group, &topic.name, one.partition, one.offset, one.metadata));
+            }
+        }
+        return Ok(all);
+    }
+    for some in groups.chunks(GROUPS_AT_A_TIME) {
+        let ask = |group: &String| {
+            OffsetFetchRequestGroup::default().with_group_id(GroupId(text(group))).with_topics(None)
+        };
+        let request = OffsetFetchRequest::default().with_groups(some.iter().map(ask).collect());
+        let answer = broker.peers.ask(id, OFFSET_FETCH_VERSION, &request, TIMEOUT).await;
+        for group in answer.map_err(|error| error.to_string())?.groups {
+            check(group.error_code)?;
+            for (topic, one) in
+                group.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)))
+            {
+                let metadata = one.metadata.as_deref().unwrap_or_default().to_owned();
+                add(&group.group_id, &topic.name, one.partition_index, one.committed_offset, metadata);
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Commits the offsets of a group that has no members, as a tool does.
+///
+/// # Errors
+/// Why its coordinator has not taken them.
+pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffsets) -> Result<(), String> {
+    let image = broker.node.view().image.clone();
+    let leader = coordinator_of(&image, OFFSETS_TOPIC, group);
+    let leader = leader.ok_or("it has no coordinator yet")?;
+    // A client may have been allowed more metadata there than here: the offset counts.
+    let most = broker.node.config().offset_metadata_max_bytes;
+    let metadata = |one: &Committed| Some(one.metadata.clone()).filter(|metadata| metadata.len() <= most);
+    if leader != broker.node.id {
+        let partition = |(index, one): (&i32, &Committed)| {
+            let partition = OffsetCommitRequestPartition::default().with_partition_index(*index);
+            partition
+                .with_committed_offset(one.offset)
+                .with_committed_metadata(metadata(one).map(StrBytes::from_string))
+        };
+        let topics = offsets.iter().map(|(name, partitions)| {
+            let topic = OffsetCommitRequestTopic::default().with_name(TopicName(text(name)));
+            topic.with_partitions(partitions.iter().map(partition).collect())
+        });
+        let request =
+            OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
+        let answer = broker.peers.ask(leader, OFFSET_COMMIT_VERSION, &request, TIMEOUT).await;
+        let topics = answer.map_err(|error| error.to_string())?.topics;
+        return topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|one| check(one.error_code));
+    }
+    let partition = |(index, one): (&i32, &Committed)| CommitPartition {
+        partition: *index,
+        offset: one.offset,
+        leader_epoch: -1,
+        metadata: metadata(one),
+        commit_timestamp_ms: None,
+    };
+    let topics = offsets.iter().map(|(name, partitions)| CommitTopic {
+        name: name.clone(),
+        topic_id: image.topic(name).map(|topic| topic.id),
+        partitions: partitions.iter().map(partition).collect(),
+    });
+    let request = CommitRequest {
+        group_id: group.to_owned(),
+        generation_id: -1,
+        member_id: String::new(),
+        group_instance_id: None,
+        retention_time_ms: None,
+        knows_group_id_not_found: true,
+        topics: topics.collect(),
+    };
+    let groups = &broker.coordinators.groups;
+    match groups
+        .ask(group, |shard, token, now_ms, effects| shard.commit(request, token, now_ms, effects))
+        .await
+    {
+        Ok(Response::Commit(Ok(topics))) => {
+            let mut errors =
+                topics.into_iter().flat_map(|topic| topic.partitions).filter_map(|(_, error)| error);
+            errors.try_for_each(|error| check(error.code()))
+        }
+        Ok(Response::Commit(Err(error))) | Err(error) => check(error.code()),
+        Ok(_) => Err("its coordinator has answered something else".to_owned()),
+    }
+}

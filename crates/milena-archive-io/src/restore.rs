@@ -1,0 +1,316 @@
+//! A cluster begins from another's catalog. One broker makes topics, rights and offsets, as a client would; every step can be
+//! done again, so any broker goes on after a crash. The others wait until the claim says that it is done.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use backon::BackoffBuilder as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kafka_protocol::ResponseError;
+use milena_archive::{
+    bucket::{Bucket, BucketError},
+    catalog::{Beginning, Catalog, Claim, GroupOffsets, Target, show_time},
+    layout::PartitionFolder,
+    manifest::Manifest,
+};
+use milena_auth::acl::bindings;
+use milena_control::{
+    ConfigChanges, NewTopic, Refusal,
+    cluster::Users,
+    quotas::{self, Quota},
+    users::AclChanges,
+};
+use milena_crds::{KafkaUser, moves::Moves, settings::Config};
+use milena_node::{coordinators::OFFSETS_TOPIC, node::Node, topics};
+use milena_replicas::View;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use super::{RETRY_DELAYS, Storage, claim, has_turn, offsets};
+use crate::Services;
+
+/// Brokers that wait read the claim so often.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Topics that have no leaders after so long are named in the condition, and waited for again.
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Most requests under way, to the control plane, the bucket or coordinators.
+const AT_A_TIME: usize = 16;
+
+/// Ends once the cluster has all that it begins with.
+pub(super) async fn run(storage: &Storage, broker: &Services) {
+    let (mut is_open, mut delays) = (false, RETRY_DELAYS.build());
+    while storage.is_restoring() {
+        let step = async {
+            if !is_open {
+                claim::open_gate(storage, &broker.node).await.map_err(|error| error.to_string())?;
+                is_open = true;
+            }
+            if has_turn(&broker.node) {
+                restore(storage, broker).await?;
+            } else {
+                sleep(POLL_INTERVAL).await;
+            }
+            claim::settle(storage, &broker.node).await.map_err(|error| error.to_string())
+        };
+        let failure = step.await.err();
+        let has_failed = failure.is_some();
+        storage.note_obstacle(failure);
+        if has_failed {
+            sleep(delays.next().unwrap_or_default()).await;
+        }
+    }
+}
+
+async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
+    let (node, said) = (&broker.node, |error: BucketError| error.to_string());
+    // Not as it is remembered: offsets must not be set again once clients have come.
+    let Some((mut claim, version)) = Claim::read(&storage.ungated).await.map_err(said)? else {
+        return Ok(());
+    };
+    let origin = storage.claimed.borrow().as_ref().and_then(|claimed| claimed.origin.clone());
+    let (Some(beginning), Some(origin)) = (claim.beginning.as_mut().filter(|one| !one.done), origin) else {
+        return Ok(());
+    };
+    let moment = show_time(beginning.catalog_ms);
+    let catalog = Catalog::read(&origin, beginning.catalog_ms).await;
+    let catalog = catalog.map_err(|error| format!("the moment {moment} of {}: {error}", beginning.url))?;
+    let (config, image) = (node.config(), node.view().image.clone());
+    let own = config.layers.start.with(&config.layers.all);
+    let brokers = match image.settings.brokers {
+        0 => i32::try_from(image.brokers.len()).unwrap_or(i32::MAX),
+        wanted => wanted,
+    };
+    let restarts = !beginning.is_copy && storage.claimant.is_some();
+    let target = Target { brokers, settings: own.all(), restarts };
+
+    make_topics(node, &catalog, beginning, target).await?;
+    grant_rights(node, &catalog).await?;
+    commit_offsets(storage, broker, &catalog, beginning).await?;
+    // Last, for brokers restart for some of them.
+    change_settings(node, &catalog, target).await.map_err(|refusal| format!("settings: {refusal}"))?;
+
+    let image = node.view().image.clone();
+    for (name, topic) in &mut beginning.topics {
+        topic.id = Some(image.topic(name).ok_or_else(|| format!("topic {name} is gone again"))?.id);
+    }
+    beginning.done = true;
+    info!(from = beginning.url, moment, topics = beginning.topics.len(), "restored");
+    for warning in &beginning.warnings {
+        warn!("{warning}");
+    }
+    match claim.write(&storage.ungated, Some(&version)).await {
+        Err(BucketError::LostRace) => Ok(()),
+        written => written.map_err(said),
+    }
+}
+
+/// Returns the message for the condition if the restore found records missing from the bucket.
+pub(super) fn incomplete_topics(storage: &Storage) -> Option<String> {
+    storage.args.restore_from.as_ref()?;
+    let claimed = storage.claimed.borrow().clone()?;
+    let names: Vec<&str> = claimed.claim.beginning.as_ref()?.incomplete.iter().map(String::as_str).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the origin's bucket no longer had all records of these topics: {}. Restore again from another restore point, \
+             or remove restoreFrom (--restore-from) to accept the result",
+            names.join(", ")
+        )
+    })
+}
+
+/// Those of `wanted` that are not `there`.
+fn lacking(wanted: &Config, there: &Config) -> ConfigChanges {
+    let lacking = wanted.iter().filter(|(name, _)| !there.contains_key(*name));
+    lacking.map(|(name, value)| (name.clone(), Some(value.as_str().to_owned()))).collect()
+}
+
+/// Makes the topics, and waits for their leaders. One that was applied beside the KafkaCluster keeps what it says, and gets the
+/// partitions and settings that it lacks.
+async fn make_topics(
+    node: &Node,
+    catalog: &Catalog,
+    beginning: &Beginning,
+    target: Target<'_>,
+) -> Result<(), String> {
+    let chosen = catalog.topics.iter().filter(|(name, _)| beginning.topics.contains_key(*name));
+    let wanted: Vec<NewTopic> = chosen
+        .map(|(name, topic)| NewTopic {
+            name: name.clone(),
+            partitions: topic.partitions,
+            replicas: topic.replicas.map(|replicas| replicas.min(target.brokers)),
+            assignment: Moves::default(),
+            config: catalog.topic_config_for(topic, target),
+            earlier: None,
+            mirrored: None,
+        })
+        .collect();
+    let failed = |topic: &NewTopic, refusal: Refusal| format!("topic {}: {refusal}", topic.name);
+    let is_missing = |topic: &&NewTopic| node.view().image.topic(&topic.name).is_none();
+    let missing: Vec<NewTopic> = wanted.iter().filter(is_missing).cloned().collect();
+    let creations = stream::iter(missing).map(|topic| async move {
+        match node.control.create_topic(topic.clone()).await {
+            Err(refusal) if refusal.code != ResponseError::TopicAlreadyExists => Err(failed(&topic, refusal)),
+            _ => Ok(()),
+        }
+    });
+    creations.buffer_unordered(AT_A_TIME).try_collect::<()>().await?;
+    wait_for_topics(node, &wanted, |view, topic| view.image.topic(&topic.name).is_some()).await?;
+    for topic in &wanted {
+        let Some(there) = node.view().image.topic(&topic.name).cloned() else { continue };
+        let changes = lacking(&topic.config, &there.config);
+        if !changes.is_empty() {
+            node.control.alter_topic(&topic.name, changes).await.map_err(|refusal| failed(topic, refusal))?;
+        }
+        if there.partition_count() < topic.partitions {
+            match node.control.grow_topic(&topic.name, topic.partitions, Moves::default()).await {
+                // Its object asks for as many already.
+                Err(refusal) if refusal.code != ResponseError::InvalidPartitions => {
+                    return Err(failed(topic, refusal));
+                }
+                _ => {}
+            }
+        }
+    }
+    wait_for_topics(node, &wanted, |view, topic| {
+        let has_settings = view
+            .image
+            .topic(&topic.name)
+            .is_some_and(|there| lacking(&topic.config, &there.config).is_empty());
+        has_settings && (0..topic.partitions).all(|index| view.image.leader(&topic.name, index).is_some())
+    })
+    .await
+}
+
+async fn wait_for_topics(
+    node: &Node,
+    topics: &[NewTopic],
+    is_ready: fn(&View, &NewTopic) -> bool,
+) -> Result<(), String> {
+    node.wait_for(LEADERS_TIMEOUT, |view| topics.iter().all(|topic| is_ready(view, topic)).then_some(()))
+        .await;
+    let view = node.view();
+    topics.iter().find(|topic| !is_ready(&view, topic)).map_or(Ok(()), |topic| {
+        Err(format!("topic {} has no leaders yet: see the conditions of its KafkaTopic", topic.name))
+    })
+}
+
+/// Gives users their rights and quotas, but for those that have an object here already.
+async fn grant_rights(node: &Node, catalog: &Catalog) -> Result<(), String> {
+    let here = node.view().image.users.clone();
+    let mut then = Users { quotas: Arc::new(catalog.quotas.clone()), ..Users::default() };
+    for (number, spec) in catalog.users.iter().enumerate() {
+        then.apply(&KafkaUser::new(&number.to_string(), spec.clone()));
+    }
+    let grant = async {
+        for name in then.by_user.keys() {
+            let has_rights = here.of_user(name).any(|(_, user)| user.spec.authorization.is_some());
+            let rules = then.of_user(name).filter_map(|(_, user)| user.spec.authorization.as_ref());
+            let add: Vec<_> = rules.flat_map(|rules| bindings(name, &rules.acls)).collect();
+            if !has_rights && !add.is_empty() {
+                node.control.alter_acls(name, AclChanges { add, remove: Vec::new() }).await?;
+            }
+        }
+        let limited = quotas::all(&here);
+        for (entity, values) in
+            quotas::all(&then).into_iter().filter(|(entity, _)| !limited.contains_key(entity))
+        {
+            node.control
+                .alter_quotas(entity, Quota::ALL.map(|quota| (quota, quota.of(&values))).into())
+                .await?;
+        }
+        Ok::<(), Refusal>(())
+    };
+    if catalog.checks_rights && here.authorization.is_none() {
+        warn!(
+            "the other cluster checked rights, and this one lets everybody do everything: set spec.authorization"
+        );
+    }
+    match grant.await {
+        // Brokers of a cluster whose clients are anonymous may not write KafkaUsers.
+        Err(refusal) if here.authorization.is_none() && !refusal.code.is_retriable() => {
+            warn!(%refusal, "rights and quotas of users are left out");
+            Ok(())
+        }
+        granted => granted.map_err(|refusal| format!("rights and quotas: {refusal}")),
+    }
+}
+
+/// Commits each group's offsets in the chosen topics. An offset can be beyond the restored end if the topic was not part of a
+/// consistent cut. It is lowered to the end, so that the group skips none of the records that are written here.
+async fn commit_offsets(
+    storage: &Storage,
+    broker: &Services,
+    catalog: &Catalog,
+    beginning: &Beginning,
+) -> Result<(), String> {
+    let mut groups = catalog.groups.clone();
+    for offsets in groups.values_mut() {
+        offsets.retain(|name, partitions| {
+            let count = beginning.topics.get(name).map_or(0, |topic| topic.partitions);
+            partitions.retain(|index, _| (0..count).contains(index));
+            !partitions.is_empty()
+        });
+    }
+    groups.retain(|_, offsets| !offsets.is_empty());
+    if groups.is_empty() {
+        return Ok(());
+    }
+    let image = broker.node.view().image.clone();
+    let read: BTreeSet<(String, i32)> = (groups.values().flatten())
+        .flat_map(|(name, partitions)| partitions.keys().map(|index| (name.clone(), *index)))
+        .collect();
+    let ends = stream::iter(read).map(|(name, index)| {
+        let borrowing =
+            image.topic(&name).filter(|topic| storage.partition_origin(&name, topic.id, index).is_some());
+        let folder = borrowing.map(|topic| PartitionFolder { topic_id: topic.id, partition: index });
+        async move {
+            let end = restored_end(&storage.bucket, folder)
+                .await
+                .map_err(|error| format!("{name}-{index}: {error}"))?;
+            Ok::<_, String>(((name, index), end))
+        }
+    });
+    let ends: BTreeMap<(String, i32), i64> = ends.buffer_unordered(AT_A_TIME).try_collect().await?;
+    for (name, partitions) in groups.values_mut().flatten() {
+        for (index, committed) in partitions {
+            committed.offset =
+                committed.offset.min(ends.get(&(name.clone(), *index)).copied().unwrap_or_default());
+        }
+    }
+    topics::ensure(&broker.node, OFFSETS_TOPIC)
+        .await
+        .map_err(|refusal| format!("{OFFSETS_TOPIC}: {refusal}"))?;
+    let commits = stream::iter(groups).map(|(group, offsets): (String, GroupOffsets)| async move {
+        offsets::commit(broker, &group, &offsets).await.map_err(|error| format!("group {group}: {error}"))
+    });
+    commits.buffer_unordered(AT_A_TIME).try_collect().await
+}
+
+/// The offset that the first record gets which is written to a partition here; no `folder`: it begins empty. Its own first
+/// manifest tells that, for the origin's may have grown since the leader read it.
+async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Result<i64, String> {
+    let Some(folder) = folder else { return Ok(0) };
+    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    while Instant::now() < deadline {
+        let found = Manifest::read(bucket, folder).await.map_err(|error| error.to_string())?;
+        if let Some((manifest, _)) = found {
+            return Ok(manifest.end());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Err("its leader has not written a manifest yet: see that broker's log".to_owned())
+}
+
+async fn change_settings(node: &Node, catalog: &Catalog, target: Target<'_>) -> Result<(), Refusal> {
+    let here = node.view().image.settings.clone();
+    for (group, config) in
+        catalog.group_settings.iter().filter(|(group, _)| !here.groups.contains_key(*group))
+    {
+        node.control.alter_group(group, lacking(config, &Config::new())).await?;
+    }
+    let changes = lacking(&catalog.settings_for(target), &here.all);
+    if changes.is_empty() { Ok(()) } else { node.control.alter_brokers(None, changes).await }
+}

@@ -1,0 +1,111 @@
+//! Tiered storage on this broker: a keeper for each partition that it leads, and what all replicas need from time to time.
+
+mod deleted;
+mod keepers;
+mod metrics;
+mod prefix;
+mod state;
+
+use std::sync::Arc;
+
+use milena_archive::{
+    layout::PartitionFolder,
+    tier::{Archive, ArchivedLog, CHUNK_BYTES, Limits, Origin},
+};
+use milena_control::cluster::Topic;
+use milena_node::{memory, node::Node};
+use milena_replicas::Partition;
+use tokio::{join, sync::watch};
+
+pub use metrics::{Status, metrics_text, status};
+pub(super) use prefix::check_prefix;
+pub use state::remote_failure;
+
+use super::{Storage, claim};
+
+/// Under a memory limit, copies to the bucket take this part of it, and so do reads from there.
+const MEMORY_PART: usize = 16;
+/// A copy holds a part of an upload and the chunk that follows it.
+const COPY_BYTES: usize = 3 * CHUNK_BYTES;
+/// Threads that may wait for a disk beside those of copies and reads: for retention and compaction.
+const OTHER_WAITS: usize = 4;
+
+/// What this broker's partitions share of its bucket, where it has one.
+fn archive(node: &Node) -> Option<&Arc<Archive>> {
+    let storage = Storage::of(node)?;
+    Some(storage.archive.get_or_init(|| {
+        let config = node.config();
+        let limits = Limits {
+            copiers: fit_to_memory(config.remote_copiers, COPY_BYTES),
+            readers: fit_to_memory(config.remote_readers, CHUNK_BYTES),
+            cache_dirs: node.dirs.in_service().map(|dir| dir.path().to_owned()).collect(),
+        };
+        milena_archive::threads::start(
+            limits.copiers.saturating_add(limits.readers).saturating_add(OTHER_WAITS),
+        );
+        let archive = Archive::new(storage.bucket.clone(), limits);
+        archive.require_claim();
+        archive
+    }))
+}
+
+/// How many of the copies or reads that are `wanted` may go on at a time, where each takes so many bytes.
+fn fit_to_memory(wanted: usize, bytes: usize) -> usize {
+    memory::budgets().limit().map_or(wanted, |limit| wanted.min(limit / MEMORY_PART / bytes)).max(1)
+}
+
+/// A replica that has just been opened, with its part in the bucket where there is one. `is_new`: its log was made for it.
+pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
+    // Coordinators read all of their logs when they begin, and must not wait for a bucket.
+    if topic.is_internal() {
+        return replica;
+    }
+    let recorded = topic.remote.get(&replica.index).copied();
+    // A compacted log that is complete on disk can still have older values in the bucket.
+    let is_ambiguous = replica.reader().log_start_offset() > 0 || replica.config().log.cleanup_compact;
+    let may_be_legacy = recorded.is_none() && is_ambiguous && claim::has_had_bucket(node);
+    let replica = replica.with_remote_state(recorded, may_be_legacy);
+    let Some(archive) = archive(node) else { return replica };
+    let folder = PartitionFolder { topic_id: topic.id, partition: replica.index };
+    let replica = replica.with_bucket(ArchivedLog::new(archive.clone(), folder), is_new);
+    if let Some(storage) = Storage::of(node) {
+        find_origin(storage, &replica);
+    }
+    replica
+}
+
+/// Has an empty replica begin with the records of another cluster, where this one was made from that. Answers whether that is news.
+fn find_origin(storage: &Storage, replica: &Partition) -> bool {
+    if replica.reader().log_end_offset() > 0
+        || replica.archived().is_none_or(|archived| archived.has_origin())
+    {
+        return false;
+    }
+    let Some(topic) = storage.partition_origin(&replica.topic, replica.topic_id, replica.index) else {
+        return false;
+    };
+    replica.begin_with(Origin {
+        bucket: topic.bucket,
+        topic_id: topic.id,
+        moment_ms: topic.moment_ms,
+        sequence: topic.sequence,
+    });
+    true
+}
+
+/// Records remote states and, if the broker has a bucket, keeps partitions in it, until the broker stops.
+pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
+    let node = node.clone();
+    tokio::spawn(async move {
+        let keep = async {
+            if let (Some(archive), Some(storage)) = (archive(&node), Storage::of(&node)) {
+                join!(keepers::run(&node, storage, archive), deleted::run(&node, storage, archive));
+            }
+        };
+        let work = async { join!(state::run(&node), keep) };
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => {}
+            _ = work => {}
+        }
+    });
+}

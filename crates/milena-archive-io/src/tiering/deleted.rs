@@ -1,0 +1,100 @@
+//! The objects of topics whose deletion is recorded (rule 12). One broker notes the deletion in the bucket, and deletes
+//! the objects once no restore point has the topic (rule 23).
+
+use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
+
+use backon::BackoffBuilder as _;
+use milena_archive::{
+    catalog::{forget_topic_deletion, record_topic_deletion},
+    tier::{Archive, TierError},
+};
+use milena_node::node::Node;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info};
+use uuid::Uuid;
+
+use crate::{RETRY_DELAYS, Storage, has_turn};
+
+/// How often deleted topics are looked for.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// An upload that was under way has ended after so long: its topic is looked at once more.
+const SECOND_LOOK: Duration = Duration::from_secs(120);
+
+/// How far the deletion of a topic's objects has come.
+#[derive(Clone, Copy)]
+enum Progress {
+    Due,
+    AgainAt(Instant),
+    Done,
+}
+
+/// Deletes for ever.
+pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
+    let mut topics: HashMap<Uuid, Progress> = HashMap::new();
+    let mut delays = RETRY_DELAYS.build();
+    loop {
+        sleep(INTERVAL).await;
+        let image = node.view().image.clone();
+        // The record of a deletion may go before the bucket is back.
+        topics.retain(|id, progress| image.deleted.contains(id) || !matches!(progress, Progress::Done));
+        if !has_turn(node) {
+            continue;
+        }
+        for id in image.deleted.iter() {
+            topics.entry(*id).or_insert(Progress::Due);
+        }
+        drop(image);
+        let recorded = record_due(storage, archive, &mut topics).await;
+        if let Err(error) = recorded.and(delete_unreferenced(node, storage, archive).await) {
+            debug!(%error, "objects of deleted topics stay for now");
+            sleep(delays.next().unwrap_or_default()).await;
+        } else {
+            delays = RETRY_DELAYS.build();
+        }
+    }
+}
+
+async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) -> Result<(), TierError> {
+    let topics = std::mem::take(&mut *storage.unreferenced_topics.lock());
+    for topic_id in topics {
+        // A restored backup of the custom resources can bring a deleted topic back (rule 13).
+        let image = node.view().image.clone();
+        if image.deleted.contains(&topic_id) || !image.known.contains(&topic_id) {
+            let objects = archive.delete_topic(topic_id).await?;
+            info!(%topic_id, objects, "deleted from the bucket");
+        }
+        forget_topic_deletion(&storage.bucket, topic_id).await?;
+    }
+    Ok(())
+}
+
+async fn record_due(
+    storage: &Storage,
+    archive: &Archive,
+    topics: &mut HashMap<Uuid, Progress>,
+) -> Result<(), TierError> {
+    let now = Instant::now();
+    let is_due = |progress: &Progress| match progress {
+        Progress::Due => true,
+        Progress::AgainAt(at) => *at <= now,
+        Progress::Done => false,
+    };
+    if !topics.values().any(is_due) {
+        return Ok(());
+    }
+    let in_bucket = archive.topics().await?;
+    for (topic_id, progress) in topics.iter_mut() {
+        if !is_due(progress) {
+            continue;
+        }
+        if in_bucket.contains(topic_id) {
+            record_topic_deletion(&storage.bucket, *topic_id).await?;
+            storage.has_deleted_topics.store(true, Ordering::Release);
+        }
+        *progress = match progress {
+            Progress::Due => Progress::AgainAt(now + SECOND_LOOK),
+            _ => Progress::Done,
+        };
+    }
+    Ok(())
+}

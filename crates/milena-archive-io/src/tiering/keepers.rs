@@ -1,0 +1,287 @@
+//! Starts and ends keepers with leaderships, wakes them, and seals segments that would keep the bucket behind.
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use milena_archive::tier::{Archive, ArchivedLog, Keeper, Policy, TierError};
+use milena_config::{BrokerConfig, TopicConfig};
+use milena_control::cluster::OBJECT_STORAGE;
+use milena_crds::partition::PartitionKey;
+use milena_node::{node::Node, retention};
+use milena_replicas::{Partition, clock};
+use milena_storage::{TierConfig, clock::believed};
+use tokio::{
+    task::{JoinHandle, block_in_place, yield_now},
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+use tracing::{debug, info, warn};
+
+use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
+
+/// How often replicas are looked at.
+const TICK: Duration = Duration::from_millis(500);
+/// Pictures of the cluster that come closer together are followed as one.
+const VIEW_PAUSE: Duration = Duration::from_millis(20);
+/// Between two rounds that fail.
+const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(200))
+    .with_max_delay(Duration::from_secs(10))
+    .with_jitter()
+    .without_max_times();
+/// After a round that a change has overtaken.
+const CHANGED_PAUSE: Duration = Duration::from_millis(50);
+/// The cache takes at most this part of a volume.
+const CACHE_PART: u64 = 10;
+
+/// A task that ends with its handle.
+struct Task(JoinHandle<()>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// What is remembered of a replica between two looks.
+struct Watched {
+    replica: Arc<Partition>,
+    archived: Arc<ArchivedLog>,
+    /// With the leader epoch that it works in.
+    keeper: Option<(i32, Task)>,
+    config: Arc<TopicConfig>,
+    /// Base offset of the active segment, and whether all before it was committed and decided.
+    sealed: (i64, bool),
+    /// Base offset of the active segment, and since when it is known to have records.
+    filled: Option<(i64, Instant)>,
+    /// Looks for the producers of before the log's start, which a truncation makes unknown again: with their count.
+    producers: Option<(u64, Option<Task>)>,
+}
+
+/// Follows this broker's replicas for ever.
+pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archive>) {
+    let mut all: HashMap<PartitionKey, Watched> = HashMap::new();
+    let (mut views, mut ticks) = (node.view_changes(), interval(TICK));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let volume =
+        node.dirs.in_service().next().and_then(|dir| dir.space().ok()).map_or(u64::MAX, |space| space.total);
+    let mut checked_at = Instant::now();
+    loop {
+        let is_tick = tokio::select! {
+            biased;
+            _ = ticks.tick() => true,
+            _ = views.changed() => false,
+        };
+        let config = node.config();
+        let bytes = |setting: i64| u64::try_from(setting).unwrap_or(u64::MAX);
+        archive.set_rates(bytes(config.remote_copy_rate), bytes(config.remote_fetch_rate));
+        archive.set_copiers(fit_to_memory(config.remote_copiers, COPY_BYTES));
+        archive.set_cache_bytes(bytes(config.remote_cache_bytes).min(volume / CACHE_PART));
+        let checks_retention = is_tick && checked_at.elapsed() >= round_interval(&config);
+        block_in_place(|| {
+            follow_view(node, storage, &mut all);
+            for watched in all.values_mut().filter(|_| is_tick) {
+                watched.look(&config, checks_retention);
+            }
+        });
+        if checks_retention {
+            checked_at = Instant::now();
+            archive.close_idle();
+        }
+        sleep(VIEW_PAUSE).await;
+    }
+}
+
+/// Kafka looks after retention in the bucket by one setting, and on disk by another.
+fn round_interval(config: &BrokerConfig) -> Duration {
+    config.remote_task_interval.min(config.retention_check)
+}
+
+fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionKey, Watched>) {
+    let view = node.view();
+    all.retain(|key, watched| {
+        let hosted = view.hosted.partition(key.topic_id, key.partition);
+        hosted.is_some_and(|hosted| Arc::ptr_eq(hosted, &watched.replica))
+    });
+    for replica in view.hosted.replicas() {
+        let Some(archived) = replica.archived() else { continue };
+        if find_origin(storage, replica) {
+            // Its keeper knows of no origin.
+            all.remove(&replica.key());
+        }
+        // A topic that is no longer tiered may still have objects that wait for deletion, or that an earlier release wrote.
+        let may_have_objects = replica.remote().recorded().is_some()
+            || (replica.remote().is_unverified() && replica.config().log.cleanup_compact)
+            || replica.reader().log_start_offset() > 0
+            || replica.config().tier.delete_on_disable;
+        if replica.is_tiered() || replica.is_held() || may_have_objects {
+            all.entry(replica.key()).or_insert_with(|| Watched::new(replica, archived));
+        }
+    }
+    all.values_mut().for_each(|watched| watched.follow_leadership(node));
+}
+
+impl Watched {
+    fn new(replica: &Arc<Partition>, archived: &Arc<ArchivedLog>) -> Watched {
+        Watched {
+            replica: replica.clone(),
+            archived: archived.clone(),
+            keeper: None,
+            config: replica.config(),
+            sealed: (0, true),
+            filled: None,
+            producers: None,
+        }
+    }
+
+    fn follow_leadership(&mut self, node: &Arc<Node>) {
+        let epoch = self.replica.is_leader().then(|| self.replica.state().leader_epoch);
+        if epoch == self.keeper.as_ref().map(|(epoch, _)| *epoch) {
+            return;
+        }
+        self.keeper = None;
+        match epoch {
+            Some(epoch) => {
+                let kept = keep(node.clone(), self.replica.clone(), self.archived.clone(), epoch);
+                self.keeper = Some((epoch, Task(milena_archive::threads::spawn(kept))));
+            }
+            None => self.archived.forget(),
+        }
+    }
+
+    /// Does what is due with the log on disk, and wakes the keeper where it has work.
+    fn look(&mut self, broker: &BrokerConfig, checks_retention: bool) {
+        let (replica, config) = (self.replica.clone(), self.replica.config());
+        if !Arc::ptr_eq(&std::mem::replace(&mut self.config, config.clone()), &config) {
+            self.archived.wake_keeper();
+        }
+        if !replica.is_tiered() && !replica.remote().is_present() {
+            return;
+        }
+        self.seal_idle_segment(broker, checks_retention);
+        let reader = replica.reader();
+        if reader.has_segment_below_start() {
+            retention::retain(&replica);
+        }
+        let base_offset = reader.active_segment().base_offset;
+        let sealed = (base_offset, base_offset <= reader.last_stable_offset(replica.high_watermark()));
+        if std::mem::replace(&mut self.sealed, sealed) != sealed {
+            self.archived.wake_keeper();
+        }
+        let truncations = reader.truncations();
+        if self.producers.as_ref().is_none_or(|(seen, _)| *seen != truncations) {
+            let lacking = replica.with_log(|log| log.lacks_producers_before()).flatten();
+            let learn =
+                |offset| Task(tokio::spawn(learn_producers(replica.clone(), self.archived.clone(), offset)));
+            self.producers = Some((truncations, lacking.map(learn)));
+        }
+    }
+
+    /// Only sealed segments are copied, and only those leave a disk.
+    fn seal_idle_segment(&mut self, broker: &BrokerConfig, checks_retention: bool) {
+        let (reader, TopicConfig { tier, log, .. }) = (self.replica.reader(), &*self.config);
+        let active = reader.active_segment();
+        let filled = self.filled.take().filter(|(base_offset, _)| *base_offset == active.base_offset);
+        if active.bytes == 0 {
+            return;
+        }
+        let (_, since) = *self.filled.insert(filled.unwrap_or((active.base_offset, Instant::now())));
+        let longest_ms = broker.remote_segment_ms.min(log.segment_ms);
+        let is_idle =
+            i64::try_from(since.elapsed().as_millis()).is_ok_and(|waited_ms| waited_ms >= longest_ms);
+        let is_beyond_retention = || {
+            let is_old = |newest_ms: i64| {
+                believed(clock::now_ms()).saturating_sub(newest_ms) > tier.local_retention_ms
+            };
+            tier.local_retention_bytes == 0
+                || (tier.local_retention_ms >= 0
+                    && reader.newest_active_ms().ok().flatten().is_some_and(is_old))
+        };
+        let is_due = self.replica.is_leader()
+            && tier.copies()
+            && (is_idle || (checks_retention && is_beyond_retention()));
+        // A follower's segments end elsewhere than its leader's.
+        if is_due || reader.log_start_offset() > active.base_offset {
+            self.replica.seal_segment(active.base_offset);
+        }
+    }
+}
+
+/// Runs the rounds of one partition for as long as this broker leads it in that epoch.
+async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLog>, leader_epoch: i32) {
+    let mut keeper = Keeper::new(archived.clone(), replica.clone(), leader_epoch);
+    let (mut waits, mut has_failed) = (RETRY_WAITS.build(), false);
+    loop {
+        // On the heap while it runs: a keeper that waits takes little memory.
+        let round = Box::pin(async { keeper.run_round(&policy(&node, &replica)).await }).await;
+        match round {
+            Ok(has_more) => {
+                if std::mem::take(&mut has_failed) {
+                    debug!(partition = %replica.name(), "the bucket is kept again");
+                    waits = RETRY_WAITS.build();
+                }
+                match has_more {
+                    true => yield_now().await,
+                    false => drop(timeout(round_interval(&node.config()), archived.until_work()).await),
+                }
+            }
+            Err(TierError::Changed) => sleep(CHANGED_PAUSE).await,
+            Err(error) => {
+                let partition = replica.name();
+                match (&error, std::mem::replace(&mut has_failed, true)) {
+                    // Told once, of the bucket.
+                    (TierError::Bucket(_), _) | (_, true) => {
+                        debug!(partition, %error, "the bucket is not kept")
+                    }
+                    (TierError::Fenced(_), _) => info!(partition, %error, "another leader keeps the bucket"),
+                    _ => warn!(partition, %error, "nothing is copied to the bucket, and the disk keeps more"),
+                }
+                sleep(waits.next().unwrap_or_default()).await;
+            }
+        }
+    }
+}
+
+fn policy(node: &Node, replica: &Partition) -> Policy {
+    let (broker, topic) = (node.config(), replica.config());
+    // Records that the bucket has are no reason to refuse new ones.
+    let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_short_of_room() && replica.lies_in(dir));
+    let in_a_hurry = TierConfig { local_retention_bytes: 0, copy_lag_ms: 0, ..topic.tier };
+    // A restored topic may not have its settings yet, and the retention of a mirrored one is its source's.
+    let is_restoring = Storage::of(node).is_some_and(|storage| storage.is_restoring());
+    let mut log = topic.log.clone();
+    log.cleanup_delete &= !is_restoring && !replica.is_mirrored();
+    log.cleanup_compact &= !is_restoring;
+    Policy {
+        log,
+        tier: if is_short_of_room { in_a_hurry } else { topic.tier },
+        all_read_bucket: node.view().image.features().level(OBJECT_STORAGE) > 0,
+        delete_delay_ms: broker.remote_delete_delay_ms,
+        moments_ms: broker.backup_retention_ms,
+        copies_borrowed: Storage::of(node).is_some_and(|storage| storage.is_restored()),
+        cleaner: (broker.cleaner_enabled && broker.cleaner_threads > 0)
+            .then(|| retention::cleaner_limits(&broker)),
+        now_ms: believed(clock::now_ms()),
+    }
+}
+
+/// Tells a log that begins at `offset` which producers wrote before. Nothing waits for that: until then they are taken for new ones.
+async fn learn_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
+    for wait in RETRY_WAITS.build() {
+        match archived.producers_before(offset).await {
+            Ok(None) if replica.may_have_remote_records() => {}
+            Ok(snapshot) => {
+                let snapshot = snapshot.unwrap_or_default();
+                block_in_place(|| {
+                    replica.with_log(|log| log.add_earlier_producers(&snapshot, clock::now_ms()))
+                });
+                return;
+            }
+            Err(error) => debug!(partition = %replica.name(), %error, "earlier producers are not known yet"),
+        }
+        sleep(wait).await;
+    }
+}

@@ -1,0 +1,141 @@
+//! How tiered storage stands on this broker. It is worked out when somebody asks, and costs nothing meanwhile.
+
+use std::{
+    fmt::Write as _,
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use milena_archive::tier::TierError;
+use milena_node::node::Node;
+
+use super::{archive, state::describe_failure};
+
+/// Of the partitions that this broker leads.
+#[derive(Debug, Default)]
+pub struct Status {
+    /// Bytes of sealed segments that are not in the bucket yet.
+    pub lag_bytes: u64,
+    /// How many they are.
+    pub lag_segments: u64,
+    /// For how long the oldest of them has been due.
+    pub lag_seconds: u64,
+    /// Bytes of records in the bucket.
+    pub bytes: u64,
+    /// Bytes of records that are read from the prefix of another cluster.
+    pub origin_bytes: u64,
+    /// Segments in the bucket.
+    pub segments: u64,
+    /// Objects that wait for their deletion.
+    pub retired: u64,
+    /// Tiered partitions whose last round has failed.
+    pub failing: u64,
+    /// The name and the error of one failing partition.
+    pub trouble: Option<String>,
+    /// Number of partitions whose records in the bucket are unavailable.
+    pub unavailable: u64,
+    /// Message about one partition whose manifest is missing or outdated.
+    pub bad_manifest: Option<String>,
+    /// Name of one compacted topic that keeps its records in the bucket although its config asks to delete them.
+    pub kept_compacted: Option<String>,
+}
+
+/// How tiered storage stands.
+pub fn status(node: &Node) -> Status {
+    let (mut status, count) = (Status::default(), |count: usize| u64::try_from(count).unwrap_or(u64::MAX));
+    for replica in node.view().hosted.replicas().filter(|replica| replica.is_leader()) {
+        status.unavailable += u64::from(replica.remote_failure().is_some());
+        let Some(archived) = replica.archived() else { continue };
+        if let Some(TierError::ManifestMissing(_) | TierError::ManifestOutdated { .. }) = archived.trouble() {
+            status.bad_manifest = status.bad_manifest.or_else(|| describe_failure(replica));
+        }
+        let config = replica.config();
+        let asks_to_delete = !config.tier.enabled && config.tier.delete_on_disable;
+        if asks_to_delete && config.log.cleanup_compact && replica.remote().is_present() {
+            status.kept_compacted.get_or_insert_with(|| replica.topic.to_string());
+        }
+        let backlog = replica.backlog();
+        status.lag_bytes += backlog.bytes;
+        status.lag_segments += backlog.segments;
+        status.lag_seconds = status.lag_seconds.max(u64::try_from(backlog.waited_ms / 1000).unwrap_or(0));
+        if let Some(manifest) = replica.manifest() {
+            status.bytes = status.bytes.saturating_add(manifest.bytes());
+            let borrowed = manifest.segments.iter().filter(|segment| segment.origin.is_some());
+            status.origin_bytes =
+                borrowed.map(|segment| segment.bytes).fold(status.origin_bytes, u64::saturating_add);
+            status.segments += count(manifest.segments.len());
+            status.retired += count(manifest.retired.len());
+        }
+        if let Some(error) =
+            archived.trouble().filter(|_| replica.is_tiered() || replica.may_have_remote_records())
+        {
+            status.failing += 1;
+            status.trouble.get_or_insert_with(|| format!("{}: {error}", replica.name()));
+        }
+    }
+    status
+}
+
+/// In the text format of Prometheus. Names follow those of Kafka's `BrokerTopicMetrics`.
+pub fn metrics_text(node: &Node) -> String {
+    let (status, mut text) = (status(node), String::new());
+    let mut show = |name: &str, help: &str, (kind, suffix): (&str, &str), value: u64| {
+        let _ = writeln!(
+            text,
+            "# HELP milena_{name} {help}.\n# TYPE milena_{name} {kind}\nmilena_{name}{suffix} {value}"
+        );
+    };
+    if archive(node).is_some() || status.unavailable > 0 {
+        let help = "Partitions led here whose records in the bucket are unavailable";
+        show("remote_unavailable_partitions", help, ("gauge", ""), status.unavailable);
+    }
+    let Some(archive) = archive(node) else { return text };
+    for (name, help, value) in [
+        (
+            "remote_copy_lag_bytes",
+            "Bytes of sealed segments that are not in the bucket yet",
+            status.lag_bytes,
+        ),
+        ("remote_copy_lag_segments", "Sealed segments that are not in the bucket yet", status.lag_segments),
+        ("remote_copy_lag_seconds", "For how long the oldest of those has been due", status.lag_seconds),
+        ("remote_delete_lag_segments", "Objects that wait for their deletion", status.retired),
+        ("remote_log_size_bytes", "Bytes in the bucket of partitions led here", status.bytes),
+        (
+            "remote_origin_bytes",
+            "Bytes that are still read from the prefix in restoreFrom or copyOf",
+            status.origin_bytes,
+        ),
+        ("remote_log_metadata_count", "Segments in the bucket of partitions led here", status.segments),
+        (
+            "remote_failing_partitions",
+            "Tiered partitions whose last round with the bucket failed",
+            status.failing,
+        ),
+        ("remote_cache_bytes", "Bytes of the cache on disk for old records", archive.cached_bytes()),
+    ] {
+        show(name, help, ("gauge", ""), value);
+    }
+    let (counters, get) = (&archive.counters, |counter: &AtomicU64| counter.load(Ordering::Relaxed));
+    for (name, help, value) in [
+        ("remote_copy_bytes", "Bytes of segments copied to the bucket", get(&counters.copy.bytes)),
+        ("remote_copy_requests", "Copies of segments to the bucket", get(&counters.copy.requests)),
+        ("remote_copy_errors", "Copies that failed", get(&counters.copy.errors)),
+        (
+            "remote_copy_throttle_ms",
+            "Time that copies waited for their quota",
+            get(&counters.copy.throttled_ms),
+        ),
+        ("remote_fetch_bytes", "Bytes of segments read from the bucket", get(&counters.fetch.bytes)),
+        ("remote_fetch_requests", "Reads of segments in the bucket", get(&counters.fetch.requests)),
+        ("remote_fetch_errors", "Reads that failed", get(&counters.fetch.errors)),
+        (
+            "remote_fetch_throttle_ms",
+            "Time that reads waited for their quota",
+            get(&counters.fetch.throttled_ms),
+        ),
+        ("remote_delete_requests", "Deletions of objects", get(&counters.delete.requests)),
+        ("remote_delete_errors", "Deletions that failed", get(&counters.delete.errors)),
+    ] {
+        show(name, help, ("counter", "_total"), value);
+    }
+    text
+}

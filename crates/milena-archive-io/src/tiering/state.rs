@@ -1,0 +1,124 @@
+//! Writes the remote state of the partitions that this broker leads to the control plane (rule 18), and reports partitions whose
+//! records in the bucket are unavailable.
+
+use std::{sync::Arc, time::Duration};
+
+use milena_control::cluster::{ClusterImage, Topic};
+use milena_crds::partition::RemoteChange;
+use milena_node::node::Node;
+use milena_replicas::{Partition, View};
+use tokio::time::{sleep, timeout};
+use tracing::{error, info, warn};
+
+use super::archive;
+use crate::{Storage, claim};
+
+/// Interval between checks of the replicas.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Proposals that arrive within this time are written together.
+const BATCH_DELAY: Duration = Duration::from_millis(20);
+/// Delay after a failed write.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// Records proposed states until the task is dropped.
+pub(super) async fn run(node: &Node) {
+    let archive = archive(node);
+    if archive.is_none() && !claim::has_had_bucket(node) {
+        until_any_remote_state(node).await;
+    }
+    let (mut has_failed, mut is_reported) = (false, false);
+    loop {
+        let changes = pending_changes(&node.view());
+        if !changes.is_empty() {
+            let failure = node.control.change_remote(changes).await.err();
+            if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
+                warn!(%error, "cannot record which partitions have records in the bucket; retrying");
+            }
+            has_failed = failure.is_some();
+        }
+        match archive {
+            _ if has_failed => sleep(RETRY_DELAY).await,
+            Some(archive) => drop(timeout(INTERVAL, archive.until_proposal()).await),
+            None => {
+                report_missing_bucket(node, &mut is_reported);
+                sleep(INTERVAL).await;
+            }
+        }
+        sleep(BATCH_DELAY).await;
+    }
+}
+
+/// Waits until some partition has a remote state, so that a cluster that never had a bucket runs no periodic check.
+async fn until_any_remote_state(node: &Node) {
+    let (mut views, mut seen) = (node.view_changes(), Arc::new(ClusterImage::default()));
+    loop {
+        let image = node.view().image.clone();
+        let (changed, _) = seen.differences(&image);
+        if changed.iter().any(|topic| !topic.remote.is_empty()) {
+            return;
+        }
+        seen = image;
+        if views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn pending_changes(view: &View) -> Vec<RemoteChange> {
+    let change = |replica: &Arc<Partition>| {
+        let topic = view.image.topic_by_id(replica.topic_id).filter(|topic| !topic.is_internal())?;
+        // A replica's config lags behind the image, and an outdated default must not delete records.
+        if is_tiered_by_default(&view.image, topic) && !replica.config().tier.enabled {
+            return None;
+        }
+        replica.next_remote_change(topic.remote.get(&replica.index).copied())
+    };
+    view.hosted.replicas().filter(|replica| replica.is_leader()).filter_map(change).collect()
+}
+
+fn is_tiered_by_default(image: &ClusterImage, topic: &Topic) -> bool {
+    let default = image.settings.all.get("log.remote.storage.enable");
+    !topic.config.contains_key("remote.storage.enable")
+        && default.is_some_and(|value| value.as_str().trim().eq_ignore_ascii_case("true"))
+}
+
+/// Reports to the log and the operator when a broker without a bucket starts or stops leading partitions that need one.
+fn report_missing_bucket(node: &Node, is_reported: &mut bool) {
+    let failure = node.view().hosted.replicas().find_map(|replica| describe_failure(replica));
+    match (failure, *is_reported) {
+        (Some(message), false) => {
+            error!("{message}");
+            node.control.report_object_storage(format!("NotConfigured: {message}"));
+        }
+        (None, true) => {
+            info!("no partition led by this broker needs a bucket any more");
+            node.control.report_object_storage("Ready".to_owned());
+        }
+        _ => return,
+    }
+    *is_reported = !*is_reported;
+}
+
+/// Returns a message for the log and the condition if a partition's records in the bucket are unavailable.
+pub(super) fn describe_failure(replica: &Partition) -> Option<String> {
+    let cause = replica.remote_failure()?;
+    Some(format!(
+        "tiered records of {} are unavailable: {cause}. If the bucket is permanently gone, give them up with the topic configs \
+         remote.storage.enable=false,remote.log.delete.on.disable=true",
+        replica.name()
+    ))
+}
+
+/// Returns why a leader cannot use its partition's records in the bucket, including failures that affect the whole bucket.
+pub fn remote_failure(node: &Node, replica: &Partition) -> Option<String> {
+    let of_bucket = || {
+        let storage =
+            Storage::of(node).filter(|_| replica.is_leader() && replica.may_have_remote_records())?;
+        storage
+            .bucket
+            .trouble()
+            .map(|trouble| trouble.error.to_string())
+            .or_else(|| storage.obstacle.lock().clone())
+    };
+    replica.remote_failure().or_else(of_bucket)
+}

@@ -1,0 +1,184 @@
+//! Where a cluster keeps the tokens that prove its ownership of the prefix (rule 22): in the data directories and, in Kubernetes,
+//! in the brokers' Leases, so that a broker with a new or outdated volume learns the current token from its own cluster.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use futures::future::BoxFuture;
+use milena_archive::bucket::{Location, Standing, Token, TokenStore};
+use milena_control::{ControlPlane, private_file};
+use milena_node::node::Node;
+use milena_storage::{LogDirs, OpenMode};
+use serde::{Deserialize, Serialize};
+use tokio::{task::block_in_place, time::Instant};
+
+use super::Claimant;
+
+/// Name of the file in each data directory.
+const FILE: &str = "object-storage-owner";
+/// Maximum size of the file, in bytes.
+const MAX_FILE: u64 = 64 << 10;
+/// Interval at which a running cluster replaces its token.
+pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+/// Time that a copy of a running broker's files waits before it takes the prefix. An original that still runs replaces the token
+/// meanwhile. This only chooses which side is fenced: safety does not depend on it.
+const COPY_DELAY: Duration = Duration::from_secs(15);
+
+/// Content of the file.
+#[derive(Serialize, Deserialize)]
+struct TokenFile {
+    url: String,
+    /// The data directory in which the file was written.
+    directory: Directory,
+    tokens: Vec<Token>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Directory {
+    path: String,
+    /// Inode number and creation time, which a rename keeps and a copy does not.
+    identity: (u64, Option<SystemTime>),
+}
+
+impl Directory {
+    fn at(path: &Path) -> io::Result<Directory> {
+        let metadata = fs::metadata(path)?;
+        let path = fs::canonicalize(path)?.to_string_lossy().into_owned();
+        Ok(Directory { path, identity: (metadata.ino(), metadata.created().ok()) })
+    }
+}
+
+impl TokenFile {
+    fn read(dir: &Path) -> Option<TokenFile> {
+        serde_json::from_slice(&private_file::read(&dir.join(FILE), MAX_FILE).ok()??).ok()
+    }
+
+    /// Reads the file if it was written in another directory and copied to `dir`.
+    fn read_copied(dir: &Path) -> Option<TokenFile> {
+        let identity = Directory::at(dir).ok()?.identity;
+        TokenFile::read(dir).filter(|file| file.directory.identity != identity)
+    }
+}
+
+/// Returns whether any data directory is a copy of one that has used a bucket, and has not used the bucket since.
+pub fn is_copy_of_bucket_owner(dirs: &LogDirs) -> bool {
+    dirs.in_service().any(|dir| TokenFile::read_copied(dir.path()).is_some())
+}
+
+/// The token store of one process.
+pub(super) struct ClusterTokens {
+    url: Location,
+    dirs: Vec<PathBuf>,
+    /// End of [`COPY_DELAY`], if it applies.
+    not_before: Option<Instant>,
+    control: Arc<dyn ControlPlane>,
+    /// None in standalone mode.
+    claimant: Option<Arc<Claimant>>,
+}
+
+impl ClusterTokens {
+    pub(super) fn new(node: &Node, url: &Location, claimant: Option<Arc<Claimant>>) -> ClusterTokens {
+        let was_running = node.dirs.in_service().any(|dir| dir.open_mode() != OpenMode::Clean);
+        let waits = was_running && is_copy_of_bucket_owner(&node.dirs);
+        ClusterTokens {
+            url: url.clone(),
+            dirs: node.dirs.in_service().map(|dir| dir.path().to_owned()).collect(),
+            not_before: waits.then(|| Instant::now() + COPY_DELAY),
+            control: node.control.clone(),
+            claimant,
+        }
+    }
+
+    /// Returns the path of the directory that this one was copied from, if that still exists and can take the prefix with `token`.
+    fn find_original(&self, token: Token) -> Option<String> {
+        let is_original = |path: &String| {
+            let path = Path::new(path);
+            TokenFile::read_copied(path).is_none()
+                && TokenFile::read(path)
+                    .is_some_and(|file| file.url == self.url.to_string() && file.tokens.contains(&token))
+        };
+        let copies = self.dirs.iter().filter_map(|dir| TokenFile::read_copied(dir));
+        copies.map(|file| file.directory.path).find(is_original)
+    }
+
+    fn standalone_standing(&self, token: Token, is_saved: bool) -> Standing {
+        let url = &self.url;
+        let cause = match is_saved.then(|| block_in_place(|| self.find_original(token))) {
+            Some(None) => return Standing::Owner,
+            Some(Some(original)) => format!(
+                "this data directory is a copy of {original}, which owns {url}. If you are moving the cluster, rename or \
+                 delete {original}"
+            ),
+            None => format!(
+                "another copy of this data directory has used {url}, or the bucket was restored to an older state. If no \
+                 other copy will run again, delete {url}/cluster.json to take the prefix over"
+            ),
+        };
+        Standing::Fenced(format!(
+            "this cluster is fenced from its bucket and keeps new records on its disks: {cause}. To run a second cluster, or \
+             to recover everything in the bucket, start an empty --data-dir with a new prefix and --copy-of or --restore-from"
+        ))
+    }
+
+    fn write(&self, dir: &Path, tokens: &[Token]) -> io::Result<()> {
+        let file =
+            TokenFile { url: self.url.to_string(), directory: Directory::at(dir)?, tokens: tokens.to_vec() };
+        private_file::replace(&dir.join(FILE), &serde_json::to_vec(&file)?)?;
+        // If a power cut undid the rename, the broker would be fenced by its own token.
+        File::open(dir)?.sync_all()
+    }
+}
+
+impl TokenStore for ClusterTokens {
+    fn load(&self) -> Vec<Token> {
+        let mut tokens = Vec::new();
+        for token in self.dirs.iter().filter_map(|dir| TokenFile::read(dir)).flat_map(|file| file.tokens) {
+            if !tokens.contains(&token) {
+                tokens.push(token);
+            }
+        }
+        tokens
+    }
+
+    /// One directory is enough, so a failed disk does not stop tiering for the others.
+    fn save(&self, tokens: &[Token]) -> Result<(), String> {
+        let mut result = Err("no data directory is in service".to_owned());
+        for dir in &self.dirs {
+            let written = block_in_place(|| self.write(dir, tokens));
+            result = result
+                .or(written.map_err(|error| format!("cannot write {}: {error}", dir.join(FILE).display())));
+        }
+        result
+    }
+
+    fn share<'a>(&'a self, tokens: &'a [Token]) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let Some(claimant) = &self.claimant else { return Ok(()) };
+            claimant.share_tokens(&*self.control, tokens).await
+        })
+    }
+
+    fn standing(&self, token: Token, is_saved: bool) -> BoxFuture<'_, Standing> {
+        Box::pin(async move {
+            let standing = match &self.claimant {
+                Some(claimant) => claimant.standing(token, is_saved, &self.url).await,
+                None => self.standalone_standing(token, is_saved),
+            };
+            if standing == Standing::Owner && self.not_before.is_some_and(|time| Instant::now() < time) {
+                return Standing::Fenced(format!(
+                    "this data directory was copied from a broker that had not stopped: waiting {} s to see whether that \
+                     broker still uses {}",
+                    COPY_DELAY.as_secs(),
+                    self.url
+                ));
+            }
+            standing
+        })
+    }
+}

@@ -1,0 +1,210 @@
+//! Groups and transactions of a mirror. While the source serves, this broker's coordinators pass requests on to the source's,
+//! and write what it answers to their own logs before the client hears it. The cut then needs little more than the last offsets.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `link` | the way to the source's coordinators |
+//! | `members`, `streams`, `offsets`, `transactions` | requests that are passed on |
+//! | `follow` | the task of one mirror, phase by phase |
+//! | `follow_groups`, `follow_transactions`, `return_offsets`, `share_groups` | what it compares with the source |
+//! | `commits` | commits that span both clusters |
+//! | `carry`, `open_transactions` | transactions that stay open across a cutover |
+
+mod carry;
+mod commits;
+mod follow;
+mod follow_groups;
+mod follow_transactions;
+mod link;
+mod members;
+mod offsets;
+mod open_transactions;
+mod return_offsets;
+mod share_groups;
+mod streams;
+mod transactions;
+mod verify_offsets;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use kafka_protocol::{ResponseError, protocol::StrBytes};
+use milena_control::cluster::ClusterImage;
+use milena_coordinators::{groups, transactions::Error as TransactionError};
+use milena_crds::mirror::{MirrorPlan, Phase};
+use milena_mirror::coordinators::Stage;
+use milena_node::{coordinators::Coordinators, node::Node};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+pub use carry::carry_transactions;
+pub use follow::follow;
+use link::Link;
+pub use offsets::InTransaction;
+
+/// How long a request waits for a cut before its client is told to ask again: clients give up after 30 s.
+const MAX_HOLD: Duration = Duration::from_secs(20);
+/// A mirror's task starts a moment after its plan is seen, and no change of the view says so.
+const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Passes requests of groups and transactions on to the sources of mirrors.
+pub struct Relay {
+    node: Arc<Node>,
+    coordinators: Arc<Coordinators>,
+    /// By the mirror's name. Its task owns each.
+    links: Mutex<BTreeMap<String, Weak<Link>>>,
+    /// Of the picture that was looked at last.
+    followed: Mutex<(Weak<ClusterImage>, Followed)>,
+}
+
+/// By mirror that has partitions: whether any of them follows the source.
+type Followed = BTreeMap<Arc<str>, bool>;
+
+/// Why a request has no answer of the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotPassed {
+    /// This cluster answers it.
+    Here,
+    /// The client gets this error code.
+    Failed(i16),
+}
+
+/// What a coordinator is of. The numbers are those of FindCoordinator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Kind {
+    Group = 0,
+    Transaction = 1,
+}
+
+/// Clients look for their coordinator and ask again.
+const UNAVAILABLE: NotPassed = NotPassed::Failed(groups::Error::CoordinatorNotAvailable as i16);
+
+impl From<groups::Error> for NotPassed {
+    fn from(error: groups::Error) -> Self {
+        NotPassed::Failed(error.code())
+    }
+}
+
+impl From<TransactionError> for NotPassed {
+    fn from(error: TransactionError) -> Self {
+        NotPassed::Failed(error.code())
+    }
+}
+
+impl From<ResponseError> for NotPassed {
+    fn from(error: ResponseError) -> Self {
+        NotPassed::Failed(error.code())
+    }
+}
+
+/// The answer to a request that was to be passed on; none where this cluster answers.
+pub fn answered<T>(passed: Result<T, NotPassed>, failed: impl FnOnce(i16) -> T) -> Option<T> {
+    match passed {
+        Ok(answer) => Some(answer),
+        Err(NotPassed::Failed(code)) => Some(failed(code)),
+        Err(NotPassed::Here) => None,
+    }
+}
+
+/// The same for an answer in the terms of this cluster's groups.
+pub fn group_outcome<T>(passed: Result<T, NotPassed>) -> Option<Result<T, groups::Error>> {
+    answered(passed.map(Ok), |code| {
+        Err(groups::Error::from_code(code).unwrap_or(groups::Error::UnknownServerError))
+    })
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+/// The mirror that a group or a transactional id belongs to, until its cut. Of several the first by name.
+fn plan_of<'a>(image: &'a ClusterImage, kind: Kind, key: &str) -> Option<&'a MirrorPlan> {
+    image.mirrors.values().find(|plan| plan.phase != Phase::Here && names(plan, kind, key))
+}
+
+fn names(plan: &MirrorPlan, kind: Kind, key: &str) -> bool {
+    match kind {
+        Kind::Group => plan.groups.matches(key),
+        Kind::Transaction => plan.transactional_ids.matches(key),
+    }
+}
+
+impl Relay {
+    /// It passes nothing on until a mirror's task runs.
+    pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Arc<Relay> {
+        let (links, followed) = Default::default();
+        let relay = Arc::new(Relay { node, coordinators, links, followed });
+        relay.coordinators.pass_on_through(Arc::downgrade(&relay) as Weak<Relay>);
+        relay
+    }
+
+    /// The way to the source for a request of this broker's coordinator. While a cut is under way the request waits here.
+    async fn route(&self, kind: Kind, key: &str) -> Result<Arc<Link>, NotPassed> {
+        let link = self.find_link(kind, key).await?;
+        match kind {
+            Kind::Group => self.coordinators.groups.check_here(key).await?,
+            Kind::Transaction => self.coordinators.transactions.check_here(key).await?,
+        }
+        Ok(link)
+    }
+
+    async fn find_link(&self, kind: Kind, key: &str) -> Result<Arc<Link>, NotPassed> {
+        if self.stage_of(kind, key).is_none() {
+            return Err(NotPassed::Here);
+        }
+        let (deadline, mut changes) = (Instant::now() + MAX_HOLD, self.node.view_changes());
+        while Instant::now() < deadline {
+            match self.stage_of(kind, key).ok_or(NotPassed::Here)? {
+                (Stage::Following | Stage::Draining, Some(link)) => return Ok(link),
+                _ => _ = timeout(LINK_CHECK_INTERVAL, changes.changed()).await,
+            }
+        }
+        Err(UNAVAILABLE)
+    }
+
+    /// None where no mirror has a say.
+    fn stage_of(&self, kind: Kind, key: &str) -> Option<(Stage, Option<Arc<Link>>)> {
+        let image = &self.node.view().image;
+        if let Some(plan) = plan_of(image, kind, key) {
+            return Some((self.stage(image, plan), self.link(&plan.name)));
+        }
+        // A broker that starts without the control plane may know mirrored partitions, but not their groups.
+        let lacks_plans = image.from_memory && image.mirrors.is_empty();
+        let is_unsure =
+            lacks_plans && self.look_at_partitions(image, |all| all.values().any(|follows| *follows));
+        is_unsure.then_some((Stage::Unsure, None))
+    }
+
+    fn link(&self, name: &str) -> Option<Arc<Link>> {
+        self.links.lock().get(name)?.upgrade()
+    }
+
+    fn stage(&self, image: &Arc<ClusterImage>, plan: &MirrorPlan) -> Stage {
+        Stage::of(plan.phase, self.look_at_partitions(image, |all| all.get(&*plan.name) == Some(&false)))
+    }
+
+    /// Goes through the topics once for each picture.
+    fn look_at_partitions(&self, image: &Arc<ClusterImage>, look: impl FnOnce(&Followed) -> bool) -> bool {
+        let (seen, followed) = &mut *self.followed.lock();
+        if seen.as_ptr() != Arc::as_ptr(image) {
+            (*seen, *followed) = (Arc::downgrade(image), followed_by_mirror(image));
+        }
+        look(followed)
+    }
+}
+
+fn followed_by_mirror(image: &ClusterImage) -> Followed {
+    let mut followed = BTreeMap::new();
+    for topic in image.topics.values() {
+        let mut states = topic.partitions.iter().flatten().peekable();
+        let Some(first) = states.peek() else { continue };
+        if let Some(name) = topic.mirror.as_ref().or(first.mirror.as_ref()) {
+            let follows = followed.entry(name.clone()).or_insert(false);
+            *follows = *follows || states.any(|state| state.mirror.is_some());
+        }
+    }
+    followed
+}

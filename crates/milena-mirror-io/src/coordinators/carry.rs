@@ -1,0 +1,320 @@
+//! The task that carries open transactions across a cutover (rule 15).
+//!
+//! | phase | what it does |
+//! |---|---|
+//! | Following | keeps a round from starting while a transaction cannot be carried, and names that transaction |
+//! | Draining | checks once more, and ends the round at once if it would fail |
+//! | Holding | checks each partition that this broker leads at its final log end, which lets the partition become ready |
+//!
+//! In every phase it completes commits that are in doubt.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use milena_coordinators::transactions::{PlaceholderKind, Producer};
+use milena_crds::mirror::{MirrorPlan, PartReport, Phase, Trouble};
+use milena_mirror::{
+    records::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions},
+    topics::{first_few, told},
+};
+use milena_node::coordinators::OFFSETS_TOPIC;
+use milena_replicas::{Partition, clock::now_ms};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
+
+use super::{Kind, Relay, commits::is_being_ended, follow::Unfinished, link::Link};
+use crate::{Mirror, records::Slot};
+
+/// The name of this part in reports.
+const PART: &str = "open transactions";
+/// Interval between checks outside a round.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks while clients wait.
+const ROUND_INTERVAL: Duration = Duration::from_millis(10);
+/// Interval between requests for the source's transactions while nothing points to a problem.
+const SOURCE_INTERVAL: Duration = Duration::from_secs(5);
+/// Time for which a finding holds up a cutover. A producer with short transactions is not seen by every check.
+const FINDING_LIFETIME: Duration = Duration::from_secs(3);
+/// Age in milliseconds at which a transaction that is being ended holds up a cutover.
+const SLOW_END_MS: i64 = 2_000;
+/// Timeout of one attempt to complete the commits that are in doubt.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
+
+struct Carrier {
+    link: Arc<Link>,
+    /// Why a round would fail, and when that was last seen.
+    finding: Option<(String, Instant)>,
+    source_asked: Option<Instant>,
+    /// The partitions and log ends that were checked in this phase and round.
+    checked: Option<Vec<(Arc<Slot>, i64)>>,
+}
+
+/// A partition's log before any coordinator was asked.
+struct Snapshot {
+    slot: Arc<Slot>,
+    end: i64,
+    producers: Vec<LogProducer>,
+}
+
+/// Runs until it is dropped. [`super::follow`] must have been called for the mirror.
+pub fn carry_transactions(relay: &Relay, mirror: &Arc<Mirror>) -> impl Future<Output = ()> + use<> {
+    mirror.expect_part(PART);
+    let (link, mut plans) = (relay.link(&mirror.name), mirror.plan_changes());
+    async move {
+        let Some(link) = link else { return };
+        let mut carrier = Carrier { link: link.clone(), finding: None, source_asked: None, checked: None };
+        let check = async {
+            loop {
+                let plan = plans.borrow_and_update().clone();
+                tokio::select! {
+                    () = carrier.act_on(&plan) => {}
+                    _ = plans.changed() => {}
+                }
+            }
+        };
+        tokio::select! {
+            () = check => {}
+            () = recover_commits(&link) => {}
+        }
+    }
+}
+
+async fn recover_commits(link: &Link) {
+    loop {
+        let mut in_doubt = slow_ends(link, 0);
+        in_doubt.retain(|(_, is_in_doubt)| *is_in_doubt);
+        let attempts: Vec<_> = in_doubt.iter().map(|(id, _)| link.recover_commit(id)).collect();
+        // What fails is tried again, and is reported once it is slow.
+        let _ = timeout(RECOVERY_TIMEOUT, join_all(attempts)).await;
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Returns the ids whose transaction this broker has been ending for `age_ms`, and whether the outcome is in doubt.
+fn slow_ends(link: &Link, age_ms: i64) -> Vec<(Arc<str>, bool)> {
+    let (image, now, mut found) = (link.image(), now_ms(), Vec::new());
+    link.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
+        let slow = here.list().filter(|(id, one)| {
+            is_being_ended(one)
+                && now.saturating_sub(one.updated_ms).max(0) >= age_ms
+                && link.owns(&image, Kind::Transaction, id)
+                && link.concerns_source(&image, &one.partitions)
+        });
+        found.extend(slow.map(|(id, one)| (id.clone(), one.is_in_doubt)));
+    });
+    found.sort();
+    found
+}
+
+impl Carrier {
+    async fn act_on(&mut self, plan: &MirrorPlan) {
+        self.checked = None;
+        if plan.phase != Phase::Following {
+            self.finding = None;
+        }
+        if matches!(plan.phase, Phase::Here | Phase::Returning) {
+            self.link.mirror.note(PART, plan, PartReport::default());
+            return std::future::pending().await;
+        }
+        self.report(plan, Some("open transactions are being checked".to_owned()));
+        loop {
+            // A silent source must not keep commits that are in doubt out of the report.
+            let limit = if plan.phase == Phase::Following { SOURCE_INTERVAL } else { Duration::MAX };
+            let unfinished =
+                timeout(limit, self.check(plan)).await.ok().and_then(Result::err).map(|why| why.reason);
+            if let Some(reason) = &unfinished {
+                debug!(mirror = plan.name, reason, "open transactions cannot be checked yet");
+            }
+            self.report(plan, unfinished);
+            sleep(if plan.phase == Phase::Following { INTERVAL } else { ROUND_INTERVAL }).await;
+        }
+    }
+
+    fn report(&mut self, plan: &MirrorPlan, unfinished: Option<String>) {
+        let (mut report, is_in_round) = (PartReport::default(), plan.phase != Phase::Following);
+        self.finding.take_if(|(_, seen)| !is_in_round && seen.elapsed() >= FINDING_LIFETIME);
+        if let Some((message, _)) = &self.finding {
+            // Producers that are connected to the source are normal until a cutover is requested.
+            let reason = "TransactionsAtSource".to_owned();
+            report.troubles.push(Trouble { reason, message: message.clone(), stops_cut: is_in_round });
+            report.waits_for.push(message.clone());
+        }
+        if is_in_round {
+            report.waits_for.extend(unfinished);
+        } else {
+            self.report_slow_ends(&mut report);
+        }
+        self.link.mirror.note(PART, plan, report);
+    }
+
+    fn report_slow_ends(&self, report: &mut PartReport) {
+        let (in_doubt, decided): (Vec<_>, Vec<_>) =
+            slow_ends(&self.link, SLOW_END_MS).into_iter().partition(|(_, is_in_doubt)| *is_in_doubt);
+        let names = |ends: &[(Arc<str>, bool)]| first_few(ends.iter().map(|(id, _)| id));
+        if !in_doubt.is_empty() {
+            let message = format!(
+                "the source has not confirmed the commit of these transactional ids, so read_committed consumers wait: {}. \
+                 Check that the source is reachable and that the mirror may write to these ids",
+                names(&in_doubt)
+            );
+            report.waits_for.push(message.clone());
+            report.troubles.push(told("CommitsInDoubt", message));
+        }
+        if !decided.is_empty() {
+            report.waits_for.push(format!(
+                "the markers of these transactional ids are not written yet: {}",
+                names(&decided)
+            ));
+        }
+    }
+
+    /// Returns whether the last check still holds. In Holding, new records or a new leader epoch require another check.
+    fn is_checked(&self, plan: &MirrorPlan, slots: &[Arc<Slot>]) -> bool {
+        let is_unchanged = |(slot, (checked, end)): (&Arc<Slot>, &(Arc<Slot>, i64))| {
+            Arc::ptr_eq(slot, checked) && slot.replica.reader().log_end_offset() == *end
+        };
+        self.checked.as_ref().is_some_and(|checked| match plan.phase {
+            Phase::Holding => checked.len() == slots.len() && slots.iter().zip(checked).all(is_unchanged),
+            phase => phase == Phase::Draining,
+        })
+    }
+
+    async fn check(&mut self, plan: &MirrorPlan) -> Result<(), Unfinished> {
+        let (link, slots) = (self.link.clone(), self.link.mirror.records.slots());
+        if self.is_checked(plan, &slots) {
+            return Ok(());
+        }
+        let snapshots: Vec<Snapshot> = slots.into_iter().filter_map(Snapshot::take).collect();
+        let is_routine = plan.phase == Phase::Following && self.finding.is_none();
+        let is_source_due = !is_routine || self.source_asked.is_none_or(|at| at.elapsed() >= SOURCE_INTERVAL);
+        let has_open = |snapshot: &Snapshot| snapshot.producers.iter().any(|one| one.open_from.is_some());
+        if !is_source_due && !snapshots.iter().any(has_open) {
+            return Ok(());
+        }
+        let here = link.open_here().await?;
+        // Outside Holding the source moves on between two requests, so its list proves nothing about a partition.
+        let is_final = plan.phase == Phase::Holding && !plan.without_source;
+        let mut source = if is_final { Some(link.open_at_source().await) } else { None };
+        let listed = source.as_ref().and_then(|source| source.as_ref().ok()?.as_deref());
+        let (here_index, source_index) = (TransactionIndex::new(&here), listed.map(TransactionIndex::new));
+        let (mut blockers, mut outcome) = (Vec::new(), Ok(()));
+        for Snapshot { slot, end, producers } in &snapshots {
+            let (topic, index) = (&*slot.replica.topic, slot.replica.index);
+            let at_source = source_index.as_ref().map(|source| source.get(topic, index));
+            match check_transactions(producers, here_index.get(topic, index), at_source) {
+                Ok(mut placeholders) => {
+                    // Only the source can confirm that a transaction without records here is still open.
+                    if let Some(Err(error)) = &source
+                        && placeholders.iter().any(|one| one.kind == PlaceholderKind::Empty)
+                    {
+                        outcome = Err(Unfinished::from(error.clone()));
+                        continue;
+                    }
+                    placeholders
+                        .retain(|one| plan.phase == Phase::Holding || one.kind == PlaceholderKind::Records);
+                    slot.replica.plan_placeholders(placeholders);
+                    if is_final {
+                        slot.note_transactions_checked(plan.round, *end);
+                    }
+                }
+                Err(found) => {
+                    // A transaction may have ended between the snapshot and the coordinator's response.
+                    let now = log_producers(&slot.replica);
+                    let remains =
+                        |blocker: &Blocker| !matches!(blocker, Blocker::Direct(one) if !now.contains(one));
+                    blockers.extend(found.into_iter().filter(remains));
+                }
+            }
+        }
+        if source.is_none() && !plan.without_source && (is_source_due || !blockers.is_empty()) {
+            self.source_asked = Some(Instant::now());
+            source = Some(link.open_at_source().await);
+        }
+        let source = source.and_then(Result::ok).flatten().unwrap_or_default();
+        if !plan.without_source
+            && let Some(message) = self.explain(&blockers, &here, &source, is_final).await
+        {
+            self.finding = Some((message, Instant::now()));
+        }
+        outcome?;
+        self.checked = Some(snapshots.into_iter().map(|snapshot| (snapshot.slot, snapshot.end)).collect());
+        Ok(())
+    }
+
+    /// Describes the transactions that cannot be carried, if there are any.
+    async fn explain(
+        &self,
+        blockers: &[Blocker],
+        here: &[OpenTransaction],
+        source: &[OpenTransaction],
+        is_final: bool,
+    ) -> Option<String> {
+        let (image, known) =
+            (self.link.image(), here.iter().map(|one| one.producer.id).collect::<BTreeSet<_>>());
+        let unknown = || source.iter().filter(|one| !known.contains(&one.producer.id));
+        let (mut direct, mut ended) = (BTreeSet::new(), BTreeSet::new());
+        for blocker in blockers {
+            match blocker {
+                Blocker::EndedAtSource(id) => ended.insert(id.clone()),
+                Blocker::Direct(LogProducer { producer, .. }) => {
+                    let listed = source.iter().find(|one| one.producer.id == producer.id);
+                    direct.insert(
+                        listed.map_or_else(|| format!("producer id {}", producer.id), |one| one.id.clone()),
+                    )
+                }
+            };
+        }
+        if !direct.is_empty() {
+            // The status shows one broker's message, so it also names the transactions in other brokers' partitions.
+            let is_mirrored = |one: &&OpenTransaction| {
+                one.partitions.keys().any(|name| self.link.topic(&image, name).is_some())
+            };
+            direct.extend(unknown().filter(is_mirrored).map(|one| one.id.clone()));
+        }
+        let with_offsets: Vec<String> = unknown()
+            .filter(|one| one.partitions.contains_key(OFFSETS_TOPIC))
+            .map(|one| one.id.clone())
+            .collect();
+        if !is_final && !with_offsets.is_empty() && self.link.has_uncarried_offsets().await.unwrap_or(false) {
+            direct.extend(with_offsets);
+        }
+        if !direct.is_empty() {
+            return Some(format!(
+                "cutover cannot carry the open transactions of producers that are connected to the source: {}. Give them the \
+                 address of this cluster, or stop them",
+                first_few(&direct)
+            ));
+        }
+        (!ended.is_empty()).then(|| {
+            format!(
+                "the source has ended the transactions of these ids, which are still open here: {}. Cutover waits until they \
+                 end here",
+                first_few(&ended)
+            )
+        })
+    }
+}
+
+impl Snapshot {
+    /// Returns None if the log is closed.
+    fn take(slot: Arc<Slot>) -> Option<Snapshot> {
+        // The end is read first: the partition is not ready if a batch arrives in between.
+        let end = slot.replica.with_log(|log| log.log_end_offset())?;
+        let producers = log_producers(&slot.replica);
+        Some(Snapshot { slot, end, producers })
+    }
+}
+
+/// Returns the producers that have a transaction open in a log, or have ended one there.
+fn log_producers(replica: &Partition) -> Vec<LogProducer> {
+    let producers = replica.with_log(|log| {
+        let all = log.producers().active();
+        all.filter(|one| one.current_txn_first_offset.is_some() || one.coordinator_epoch >= 0)
+            .map(|one| LogProducer {
+                producer: Producer { id: one.producer_id, epoch: one.producer_epoch },
+                open_from: one.current_txn_first_offset,
+            })
+            .collect()
+    });
+    producers.unwrap_or_default()
+}

@@ -1,0 +1,165 @@
+//! Gives a transaction the same outcome in this cluster as at the source.
+//!
+//! The source decides the outcome for mirrored topics, and the coordinator here applies it to this cluster's own topics and
+//! groups. A commit is recorded here as in doubt before the source is asked. Whichever broker coordinates next repeats the
+//! request until the source answers, so no failure between the two commits can split the transaction.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use milena_coordinators::transactions::{End, Generation, Producer, State, Transaction};
+use milena_mirror::coordinators::Stage;
+use milena_node::coordinators::new_producer_id;
+
+use super::{
+    Kind, NotPassed,
+    follow::Unfinished,
+    link::Link,
+    transactions::{PLAIN_END, probe},
+};
+
+/// The version of EndTxn that raises the producer epoch (KIP-890).
+const END_WITH_NEW_EPOCH: i16 = 5;
+/// The responses to a commit that prove that the source will not commit the transaction.
+const NOT_COMMITTED: [ResponseError; 5] = [
+    ResponseError::InvalidTxnState,
+    ResponseError::InvalidProducerEpoch,
+    ResponseError::ProducerFenced,
+    ResponseError::InvalidProducerIdMapping,
+    ResponseError::TransactionAbortable,
+];
+
+/// The exclusive right to end the transaction of an id. Without it, a repeated commit could reach the source after the
+/// producer has begun its next transaction.
+pub struct EndingLock<'a> {
+    link: &'a Link,
+    id: &'a str,
+}
+
+impl Drop for EndingLock<'_> {
+    fn drop(&mut self) {
+        self.link.ending.lock().remove(self.id);
+    }
+}
+
+/// Returns whether a transaction is between a request to end it and its last marker. A timeout here does not count: the source
+/// aborts up to 10 s later, and the outcome is the same whichever cluster writes the markers.
+pub fn is_being_ended(transaction: &Transaction) -> bool {
+    let is_fenced =
+        transaction.state == State::PrepareAbort && transaction.generation == Generation::EpochPerTransaction;
+    transaction.is_in_doubt || (transaction.state.is_ending() && !is_fenced)
+}
+
+fn commit_request(id: &str, producer: Producer, generation: Generation) -> End {
+    End { id: id.to_owned(), producer, is_commit: true, generation, new_id: new_producer_id() }
+}
+
+fn is_not_committed(error: NotPassed) -> bool {
+    NOT_COMMITTED.into_iter().any(|code| error == NotPassed::from(code))
+}
+
+impl Link {
+    /// Fails with a retriable error while another task ends the transaction.
+    pub fn lock_ending<'a>(&'a self, id: &'a str) -> Result<EndingLock<'a>, NotPassed> {
+        let is_free = self.ending.lock().insert(id.to_owned());
+        is_free.then(|| EndingLock { link: self, id }).ok_or(ResponseError::ConcurrentTransactions.into())
+    }
+
+    /// Commits an open transaction in both clusters. Returns the producer's next epoch, if the source gave it one.
+    pub async fn commit(&self, lock: &EndingLock<'_>, asked: &End) -> Result<Option<Producer>, NotPassed> {
+        self.change(
+            lock.id,
+            Box::new(|here, token, now_ms, effects| here.begin_commit(asked, token, now_ms, effects)),
+        )
+        .await?;
+        self.finish_commit(asked.clone()).await
+    }
+
+    /// Completes an earlier commit of this id, if one is in doubt.
+    pub async fn resolve_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotPassed> {
+        let Some(here) = self.look_at_rest(lock.id).await?.filter(|here| here.is_in_doubt) else {
+            return Ok(());
+        };
+        match self.finish_commit(commit_request(lock.id, here.producer, here.generation)).await {
+            Err(error) if !is_not_committed(error) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Asks the source to commit, and ends the transaction here as the source responds.
+    async fn finish_commit(&self, mut end: End) -> Result<Option<Producer>, NotPassed> {
+        let id: Arc<str> = end.id.as_str().into();
+        // The source recognizes a repeated request only in a version with the same effect on the epoch.
+        let version = if end.generation == Generation::First { PLAIN_END } else { END_WITH_NEW_EPOCH };
+        let mut call = self.call(Kind::Transaction, &id).await?;
+        let response = call.ask(&probe(&id, end.producer).with_committed(true), version).await?;
+        if let Err(error) = call.check(response.error_code) {
+            if is_not_committed(error) {
+                let transactions = &self.relay.coordinators.transactions;
+                transactions.with(&id, |here, now_ms, effects| here.abort(&id, now_ms, effects)).await?;
+            }
+            return Err(error);
+        }
+        let next = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
+        let next = Some(next).filter(|next| next.id >= 0 && *next != end.producer);
+        end.generation = if next.is_some() { Generation::EpochPerTransaction } else { Generation::First };
+        end.new_id = next.map_or(end.new_id, |next| next.id);
+        self.change(&id, Box::new(|here, token, now_ms, effects| here.end(&end, token, now_ms, effects)))
+            .await?;
+        Ok(next)
+    }
+
+    /// Completes a commit that is in doubt and whose producer may be gone. After a cutover without the source, the commit
+    /// takes effect here: the producer asked for it, and all its acknowledged records are in this cluster.
+    pub async fn recover_commit(&self, id: &str) -> Result<(), NotPassed> {
+        let lock = self.lock_ending(id)?;
+        if self.stage().takes_copies() {
+            return self.resolve_commit(&lock).await;
+        }
+        if matches!(self.stage(), Stage::Here | Stage::Returning) {
+            let committed = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
+                if let Some(open) = here.describe(id).filter(|open| open.is_in_doubt) {
+                    here.end(&commit_request(id, open.producer, open.generation), token, now_ms, effects);
+                }
+            });
+            committed.await??;
+        }
+        Ok(())
+    }
+
+    /// Ends a transaction here that the source has ended without a request from this cluster: it timed out, or a client that is
+    /// connected to the source committed or fenced it. `before` is the transaction as it was here before the source was asked.
+    pub async fn follow_outcome(
+        &self,
+        id: &str,
+        before: &Transaction,
+        source_producer: Producer,
+        source_state: Option<State>,
+    ) -> Result<(), Unfinished> {
+        let is_committed = matches!(source_state, Some(State::PrepareCommit | State::CompleteCommit));
+        let is_aborted = matches!(source_state, Some(State::PrepareAbort | State::CompleteAbort));
+        let is_same = source_producer == before.producer;
+        // A transaction that has only offsets may begin here before it does at the source.
+        let image = self.image();
+        let began_at_source = before.partitions.keys().any(|name| self.topic(&image, name).is_some());
+        let has_ended = if is_same { began_at_source && (is_committed || is_aborted) } else { true };
+        if before.state != State::Ongoing || before.is_in_doubt || !has_ended {
+            return Ok(());
+        }
+        if let Ok(_lock) = self.lock_ending(id) {
+            let end =
+                End { is_commit: is_committed, ..commit_request(id, before.producer, Generation::First) };
+            let ended =
+                self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
+                    match here.describe(id) == Some(before) && self.stage().takes_copies() {
+                        true if is_same => here.end(&end, token, now_ms, effects),
+                        true => here.abort(&id.into(), now_ms, effects),
+                        false => {}
+                    }
+                });
+            // The next comparison shows whether it took effect.
+            let _ = ended.await;
+        }
+        Err(Unfinished::because(format!("the source has ended the transaction of {id}")))
+    }
+}

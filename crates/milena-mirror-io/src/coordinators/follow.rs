@@ -1,0 +1,275 @@
+//! The task of one mirror: what this broker's coordinators do in each phase, and when they are ready for the next.
+
+use std::{sync::Arc, time::Duration};
+
+use milena_crds::mirror::{Blocker, MirrorPlan, PartReport, Phase, ReadyPartition, Trouble};
+use milena_mirror::coordinators::{OffsetFollower, Stage};
+use milena_node::{
+    coordinators::{OFFSETS_TOPIC, Orphans, TRANSACTIONS_TOPIC},
+    topics,
+};
+use tokio::time::{Instant, sleep};
+use tracing::debug;
+
+use super::{Kind, Relay, follow_groups::keep_first, link::Link, share_groups::ShareGroups};
+use crate::Mirror;
+
+/// The name of this part in reports.
+const PART: &str = "groups and transactions";
+/// Between two comparisons of offsets at least, and at most. Within these it is ten times as long as the last one took.
+const OFFSETS_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
+/// Between two looks at members and transactional ids.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+/// The same after the cut, where it only names groups.
+const LATE_SURVEY_INTERVAL: Duration = Duration::from_secs(15);
+/// Between two attempts while requests wait.
+const CUT_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a transaction may take to end by itself on the way back.
+const RETURN_GRACE: Duration = Duration::from_secs(1);
+/// So many groups are named in a message.
+const NAMED_GROUPS: usize = 10;
+
+/// Why a step is not done.
+#[derive(Debug)]
+pub struct Unfinished {
+    pub reason: String,
+    /// Whether it lasts until people do something.
+    pub is_refused: bool,
+}
+
+impl Unfinished {
+    pub fn because(reason: impl Into<String>) -> Unfinished {
+        Unfinished { reason: reason.into(), is_refused: false }
+    }
+}
+
+impl From<milena_admin::Error> for Unfinished {
+    fn from(error: milena_admin::Error) -> Self {
+        Unfinished { reason: error.to_string(), is_refused: error.kafka().is_some() && !error.is_retriable() }
+    }
+}
+
+/// What the task keeps from one step to the next.
+struct Follower {
+    link: Arc<Link>,
+    offsets: OffsetFollower,
+    shares: ShareGroups,
+    /// Groups whose offsets a failback could not write to the source.
+    failback_blockers: Vec<Blocker>,
+    orphans: Orphans,
+    /// Groups with members that are connected to the source.
+    left_behind: Vec<String>,
+    /// Why offsets do not follow.
+    refusal: Option<String>,
+    surveyed: Option<Instant>,
+    /// In this phase and round.
+    ready: Option<Vec<ReadyPartition>>,
+    began: Instant,
+}
+
+/// Runs until it is dropped.
+pub fn follow(relay: Arc<Relay>, mirror: Arc<Mirror>) -> impl Future<Output = ()> {
+    mirror.expect_part(PART);
+    let mut plans = mirror.plan_changes();
+    let mut follower = Follower {
+        link: Link::new(relay, mirror),
+        offsets: OffsetFollower::default(),
+        shares: ShareGroups::default(),
+        failback_blockers: Vec::new(),
+        orphans: Orphans::default(),
+        left_behind: Vec::new(),
+        refusal: None,
+        surveyed: None,
+        ready: None,
+        began: Instant::now(),
+    };
+    async move {
+        loop {
+            let plan = plans.borrow_and_update().clone();
+            (follower.ready, follower.began) = (None, Instant::now());
+            tokio::select! {
+                () = follower.act_on(&plan) => {}
+                _ = plans.changed() => {}
+            }
+            let next = plans.borrow().clone();
+            if next.client != plan.client || follower.link.stage() == Stage::Here {
+                follower.link.disconnect();
+            }
+        }
+    }
+}
+
+impl Follower {
+    async fn act_on(&mut self, plan: &MirrorPlan) {
+        let stage_of = |link: &Link| link.relay.stage(&link.image(), plan);
+        let waits = matches!(stage_of(&self.link), Stage::Draining | Stage::Holding | Stage::Returning);
+        self.report(plan, waits.then(|| "the source's coordinators are being asked".to_owned()));
+        loop {
+            let (stage, began) = (stage_of(&self.link), Instant::now());
+            let unfinished = match stage {
+                Stage::Following => self.follow_source().await,
+                Stage::Draining | Stage::Holding | Stage::Returning => self.get_ready(plan, stage).await,
+                Stage::Here => self.serve(plan).await,
+                Stage::Unsure => Ok(()),
+            };
+            let unfinished = unfinished.err();
+            if let Some(Unfinished { reason, .. }) = &unfinished {
+                debug!(mirror = plan.name, ?stage, reason, "groups and transactions are not in step yet");
+            }
+            self.refusal = unfinished.as_ref().filter(|why| why.is_refused).map(|why| why.reason.clone());
+            let holds = matches!(stage, Stage::Draining | Stage::Holding | Stage::Returning);
+            self.report(plan, unfinished.filter(|_| holds).map(|why| why.reason));
+            let (least, most) = OFFSETS_INTERVALS;
+            sleep(match stage {
+                Stage::Following => (began.elapsed() * 10).clamp(least, most),
+                _ if holds && self.refusal.is_none() => CUT_INTERVAL,
+                _ => least,
+            })
+            .await;
+        }
+    }
+
+    fn report(&self, plan: &MirrorPlan, waits_for: Option<String>) {
+        let mut troubles = self.link.troubles();
+        troubles.extend(self.refusal.iter().map(|refusal| Trouble {
+            reason: "GroupsNotFollowing".to_owned(),
+            message: format!("cannot mirror groups or transactions: {refusal}"),
+            stops_cut: true,
+        }));
+        if !self.left_behind.is_empty() {
+            let mut names: Vec<&str> = self.left_behind.iter().map(String::as_str).collect();
+            if names.len() > NAMED_GROUPS {
+                names.splice(NAMED_GROUPS.., ["and others"]);
+            }
+            troubles.push(Trouble {
+                reason: "MembersAtSource".to_owned(),
+                message: format!(
+                    "these groups have members that are connected to the source, and are not moved by a cut: {}",
+                    names.join(", ")
+                ),
+                stops_cut: false,
+            });
+        }
+        let blockers = if matches!(plan.phase, Phase::Here | Phase::Returning) {
+            self.failback_blockers.clone()
+        } else {
+            troubles.extend(self.shares.trouble());
+            self.shares.blockers()
+        };
+        let (ready, waits_for) = (self.ready.clone().unwrap_or_default(), waits_for.into_iter().collect());
+        self.link.mirror.note(
+            PART,
+            plan,
+            PartReport { ready, waits_for, troubles, blockers, ..PartReport::default() },
+        );
+    }
+
+    fn is_survey_due(&mut self, interval: Duration) -> bool {
+        let is_due = self.surveyed.is_none_or(|at| at.elapsed() >= interval);
+        if is_due {
+            self.surveyed = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Coordinators need their topics, whether or not a client has asked for one here.
+    async fn ensure_topics(&self) -> Result<(), Unfinished> {
+        for topic in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC] {
+            let made = topics::ensure(&self.link.relay.node, topic).await;
+            made.map_err(|refusal| {
+                Unfinished::because(format!("{topic} cannot be made: {}", refusal.message))
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn follow_source(&mut self) -> Result<(), Unfinished> {
+        self.failback_blockers.clear();
+        self.ensure_topics().await?;
+        let groups = self.link.locate_groups().await?;
+        let mut followed = self.link.follow_offsets(&groups, Some(&mut self.offsets)).await;
+        keep_first(&mut followed, self.shares.follow(&self.link, &groups, false).await);
+        if self.is_survey_due(SURVEY_INTERVAL) {
+            self.left_behind = self.link.survey_members(&groups).await?;
+            // A failure shows at the cut; until then only a cut without the source depends on it.
+            let _ = self.link.follow_transactional_ids(Stage::Following).await;
+        }
+        followed.and(groups.complete)
+    }
+
+    /// What was done counts for the partitions that were loaded before it began, as long as their leader epochs last.
+    async fn get_ready(&mut self, plan: &MirrorPlan, stage: Stage) -> Result<(), Unfinished> {
+        let link = self.link.clone();
+        let coordinators = &link.relay.coordinators;
+        self.ensure_topics().await?;
+        let loading = || Unfinished::because("coordinators are being loaded");
+        let mut loaded = coordinators.transactions.loaded().ok_or_else(loading)?;
+        if stage != Stage::Draining {
+            loaded.extend(coordinators.groups.loaded().ok_or_else(loading)?);
+        }
+        if self.ready.as_ref() == Some(&loaded) {
+            return Ok(());
+        }
+        match stage {
+            _ if plan.without_source && stage != Stage::Returning => {}
+            Stage::Returning => {
+                link.end_own_transactions(self.began.elapsed() >= RETURN_GRACE)?;
+                self.failback_blockers = link.return_offsets().await?;
+            }
+            Stage::Holding => {
+                let groups = async {
+                    let groups = link.locate_groups().await?;
+                    let (followed, shares, left_behind) = tokio::join!(
+                        link.follow_offsets(&groups, None),
+                        self.shares.follow(&link, &groups, true),
+                        link.survey_members(&groups)
+                    );
+                    followed.and(shares).and(groups.complete).and(left_behind)
+                };
+                let (groups, transactions) = tokio::join!(groups, link.follow_transactional_ids(stage));
+                self.left_behind = groups?;
+                transactions?;
+            }
+            _ => link.follow_transactional_ids(stage).await?,
+        }
+        self.ready = Some(loaded);
+        Ok(())
+    }
+
+    /// After the cut.
+    async fn serve(&mut self, plan: &MirrorPlan) -> Result<(), Unfinished> {
+        let link = self.link.clone();
+        let coordinators = &link.relay.coordinators;
+        // A copy whose members have all died would never be asked anything.
+        let loaded = coordinators.groups.loaded();
+        if loaded != self.ready {
+            coordinators.groups.act_on_each(&mut |here, now_ms, effects| {
+                let image = link.image();
+                let groups: Vec<String> = here.list().map(|group| group.group_id).collect();
+                for group_id in groups.iter().filter(|id| super::plan_of(&image, Kind::Group, id).is_none()) {
+                    here.resume_copy(group_id, now_ms, effects);
+                }
+            });
+            self.ready = loaded;
+        }
+        if plan.without_source {
+            self.left_behind.clear();
+            self.orphans.abort(coordinators, &plan.name).await;
+        }
+        let interval = if plan.keep_source_in_step { SURVEY_INTERVAL } else { LATE_SURVEY_INTERVAL };
+        if !self.failback_blockers.is_empty() || !plan.without_source && self.is_survey_due(interval) {
+            let surveyed = async {
+                let groups = link.locate_groups().await?;
+                let occupied = link.survey_members(&groups).await?;
+                let blockers = match plan.keep_source_in_step {
+                    true => link.failback_blockers(&groups, &occupied).await?,
+                    false => Vec::new(),
+                };
+                Ok::<_, Unfinished>((occupied, blockers))
+            };
+            // The source may be switched off by now. A failback checks again.
+            (self.left_behind, self.failback_blockers) = surveyed.await.unwrap_or_default();
+        }
+        Ok(())
+    }
+}

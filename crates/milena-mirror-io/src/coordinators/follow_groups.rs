@@ -1,0 +1,423 @@
+//! Compares the groups that this broker coordinates with the source's: their offsets, and who is in them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use futures::future::join_all;
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
+};
+use milena_admin::{Connection, Topics};
+use milena_coordinators::groups::{Error, OffsetChange, Told, classic::State};
+use milena_mirror::coordinators::{Known, OffsetFollower, Theirs};
+use milena_node::coordinators::{OFFSETS_TOPIC, coordinator_of, log_ends};
+use milena_protocol::messages::StreamsGroupDescribeRequest;
+use milena_replicas::clock::now_ms;
+
+use super::{
+    Kind, NotPassed,
+    follow::Unfinished,
+    link::{Link, check},
+    members::lacks_consumer_group,
+    offsets::{Wanted, fetch},
+    share_groups::SourceShareGroup,
+    text,
+};
+use crate::topics::ask::is_transient;
+
+/// So many groups are asked about in one request, or at a time where the source needs one for each.
+const GROUPS_AT_A_TIME: usize = 200;
+
+/// The mirror's groups that this broker coordinates here.
+pub struct Groups {
+    /// By their coordinator at the source.
+    pub by_broker: BTreeMap<i32, Vec<Group>>,
+    /// The source's share groups, which have no committed offsets.
+    pub shares: BTreeMap<String, SourceShareGroup>,
+    /// Whether none may be missing.
+    pub complete: Result<(), Unfinished>,
+}
+
+/// A group as it was here before the source was asked.
+#[derive(Default)]
+pub struct Group {
+    pub id: String,
+    /// Of mirrored topics.
+    pub offsets: Known,
+    pub has_undecided_offsets: bool,
+    members: Vec<String>,
+    is_empty_at_source: bool,
+    /// Whether a complete list of the source's groups lacks it.
+    is_unlisted: bool,
+}
+
+/// A member of a group at the source.
+pub struct Member {
+    pub id: String,
+    /// Whether it is, or was, connected to this cluster.
+    pub is_passed_on: bool,
+    pub protocol: Protocol,
+}
+
+/// By which requests a member takes part.
+#[derive(Clone, Copy)]
+pub enum Protocol {
+    Classic,
+    Consumer,
+    Streams,
+}
+
+/// Keeps the first reason, or the first that people have to act on.
+pub fn keep_first(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished>) {
+    if let Err(next) = next
+        && kept.as_ref().err().is_none_or(|kept| next.is_refused && !kept.is_refused)
+    {
+        *kept = Err(next);
+    }
+}
+
+impl Link {
+    /// Finds the groups of both sides. A source may omit idle groups from its list, so its coordinators are also asked for the
+    /// groups that exist here, that it listed earlier, and that `spec.groups` names in full.
+    pub async fn locate_groups(&self) -> Result<Groups, Unfinished> {
+        let plan = self.mirror.plan();
+        let mut found = Groups { by_broker: BTreeMap::new(), shares: BTreeMap::new(), complete: Ok(()) };
+        if plan.groups.is_empty() {
+            self.listed.lock().clear();
+            return Ok(found);
+        }
+        let (image, mut here) = (self.image(), self.groups_here());
+        let is_ours = |id: &str| {
+            coordinator_of(&image, OFFSETS_TOPIC, id) == Some(self.relay.node.id)
+                && self.owns(&image, Kind::Group, id)
+        };
+        let (mut listed, mut is_list_complete) = (BTreeMap::new(), true);
+        for (broker, answer) in
+            self.mirror.source().await?.ask_all(&ListGroupsRequest::default(), i16::MAX).await?
+        {
+            let answer =
+                answer.and_then(|answer| check(answer.error_code, "the list of groups").map(|()| answer));
+            let groups = answer.map(|answer| answer.groups).unwrap_or_else(|error| {
+                is_list_complete = false;
+                // Literal names need no list.
+                if plan.groups.has_wildcard() || is_transient(&error) {
+                    keep_first(&mut found.complete, Err(error.into()));
+                }
+                Vec::new()
+            });
+            for theirs in groups {
+                let (id, is_empty) =
+                    (theirs.group_id.to_string(), *theirs.group_state == *State::Empty.name());
+                if !is_ours(&id) || listed.contains_key(&id) {
+                    continue;
+                }
+                if theirs.group_type.eq_ignore_ascii_case("share") {
+                    found.shares.insert(id, SourceShareGroup { broker, has_members: !is_empty });
+                    continue;
+                }
+                let mut group = here.remove(&id).unwrap_or_default();
+                (group.id, group.is_empty_at_source) = (id.clone(), is_empty);
+                found.by_broker.entry(broker).or_default().push(group);
+                listed.insert(id, theirs);
+            }
+        }
+        {
+            let (mut previous, mut unlisted) = (self.listed.lock(), self.unlisted.lock());
+            let candidates =
+                std::mem::take(&mut *previous).into_keys().chain(plan.groups.literals().map(str::to_owned));
+            for id in candidates.filter(|id| !listed.contains_key(id)) {
+                unlisted.entry(id).or_default();
+            }
+            unlisted
+                .retain(|id, _| is_ours(id) && !listed.contains_key(id) && !found.shares.contains_key(id));
+            for id in unlisted.keys() {
+                here.entry(id.clone()).or_insert_with(|| Group { id: id.clone(), ..Group::default() });
+            }
+            *previous = listed;
+        }
+        for mut group in here.into_values() {
+            group.is_unlisted = is_list_complete;
+            match self.find_coordinator(Kind::Group, &group.id).await {
+                Ok(broker) => found.by_broker.entry(broker).or_default().push(group),
+                Err(error) => keep_first(&mut found.complete, Err(error.into())),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Forgets an unlisted group that has no offsets at the source, and warns about one that has.
+    fn track_unlisted(&self, group_id: &str, theirs: &Theirs) {
+        let mut unlisted = self.unlisted.lock();
+        if theirs.values().all(|there| there.error.is_none() && there.offset < 0) {
+            unlisted.remove(group_id);
+            return;
+        }
+        let sightings = unlisted.entry(group_id.to_owned()).or_default();
+        *sightings = sightings.saturating_add(1);
+        // The first time, the group may have been created just after the list.
+        if *sightings > 1 && self.mirror.plan().groups.has_wildcard() {
+            let message = format!(
+                "the source has offsets for group {group_id} but does not list it, so a wildcard may miss other idle groups: \
+                 list every group by its full name in spec.groups"
+            );
+            self.tell("IdleGroupsNotListed", message);
+        }
+    }
+
+    /// Those that have something of the mirror's. Groups that are being loaded are there the next time.
+    fn groups_here(&self) -> BTreeMap<String, Group> {
+        let (image, mut groups) = (self.image(), BTreeMap::new());
+        self.relay.coordinators.groups.act_on_each(&mut |here, _, _| {
+            for id in here.list().map(|group| group.group_id).filter(|id| self.owns(&image, Kind::Group, id))
+            {
+                let offsets = here.committed(&id).filter(|(topic, ..)| self.topic(&image, topic).is_some());
+                let group = Group {
+                    offsets: offsets.map(|(topic, index, at)| ((topic.clone(), index), at.clone())).collect(),
+                    has_undecided_offsets: here.has_undecided_offsets(&id),
+                    members: here.copied_members(&id).into_iter().map(|member| member.member_id).collect(),
+                    id: id.clone(),
+                    ..Group::default()
+                };
+                if !group.offsets.is_empty() || !group.members.is_empty() || group.has_undecided_offsets {
+                    groups.insert(id, group);
+                }
+            }
+        });
+        groups
+    }
+
+    pub async fn connect(&self, broker: i32) -> milena_admin::Result<Connection> {
+        self.mirror.source().await?.broker(broker).await
+    }
+
+    /// The source's offsets of mirrored topics, for each group that it answers for.
+    pub async fn fetch_offsets<'a>(
+        &self,
+        groups: &'a Groups,
+        stable: bool,
+        outcome: &mut Result<(), Unfinished>,
+    ) -> Vec<(i32, &'a Group, Theirs)> {
+        let asked =
+            groups.by_broker.iter().map(|(broker, groups)| self.fetch_offsets_at(*broker, groups, stable));
+        let answers = join_all(asked.collect::<Vec<_>>()).await;
+        let (image, mut fetched) = (self.image(), Vec::new());
+        for ((broker, groups), answers) in groups.by_broker.iter().zip(answers) {
+            let answers = answers.unwrap_or_else(|error| {
+                groups.iter().for_each(|group| self.forget_coordinator(Kind::Group, &group.id));
+                keep_first(outcome, Err(error.into()));
+                Vec::new()
+            });
+            for (group, (code, mut theirs)) in groups.iter().zip(answers) {
+                if code == 0 || code == Error::GroupIdNotFound.code() {
+                    if group.is_unlisted {
+                        self.track_unlisted(&group.id, &theirs);
+                    }
+                    theirs.retain(|(topic, _), _| self.topic(&image, topic).is_some());
+                    fetched.push((*broker, group, theirs));
+                } else {
+                    self.forget_coordinator(Kind::Group, &group.id);
+                    keep_first(outcome, check(code, &format!("group {}", group.id)).map_err(Into::into));
+                }
+            }
+        }
+        fetched
+    }
+
+    async fn fetch_offsets_at(
+        &self,
+        broker: i32,
+        groups: &[Group],
+        stable: bool,
+    ) -> milena_admin::Result<Vec<(i16, Theirs)>> {
+        let (connection, mut answers) = (self.connect(broker).await?, Vec::new());
+        for groups in groups.chunks(GROUPS_AT_A_TIME) {
+            let wanted: Vec<Wanted<'_>> = groups
+                .iter()
+                .map(|group| Wanted { group_id: &group.id, member: (None, -1), topics: None })
+                .collect();
+            answers.extend(fetch(&connection, &wanted, stable).await?);
+        }
+        Ok(answers)
+    }
+
+    /// Takes over the source's offsets. Without a `follower` this is the cutover: all are taken as they are, and only
+    /// transactions that are carried across the cutover may have offsets pending.
+    pub async fn follow_offsets(
+        &self,
+        groups: &Groups,
+        mut follower: Option<&mut OffsetFollower>,
+    ) -> Result<(), Unfinished> {
+        let (mut outcome, mut changed) = (Ok(()), Vec::new());
+        let carried =
+            if follower.is_none() { self.carried_offsets(groups).await? } else { Default::default() };
+        for (_, group, theirs) in self.fetch_offsets(groups, follower.is_none(), &mut outcome).await {
+            let mut others =
+                theirs.iter().filter(|(place, _)| !carried.contains(&group.id, &place.0, place.1));
+            if let Some(error) = others.find_map(|(_, there)| there.error) {
+                keep_first(
+                    &mut outcome,
+                    check(error.code(), &format!("group {}", group.id)).map_err(Into::into),
+                );
+            }
+            let mut changes = OffsetFollower::differences(&group.offsets, &theirs, now_ms());
+            changes.retain(|change| !carried.contains(&group.id, &change.topic, change.partition));
+            changed.extend((!changes.is_empty()).then_some((group, changes)));
+        }
+        follower.iter_mut().for_each(|follower| follower.begin());
+        if changed.is_empty() {
+            return outcome;
+        }
+        let places =
+            changed.iter().flat_map(|(_, changes)| changes).map(|one| (one.topic.clone(), one.partition));
+        let places: BTreeSet<(Arc<str>, i32)> = places.collect();
+        let same = self.same_topics(places.iter().map(|(topic, _)| &**topic).collect()).await?;
+        let ends = match follower {
+            Some(_) => log_ends(&self.relay.coordinators, places.iter()).await,
+            None => HashMap::new(),
+        };
+        changed.iter_mut().for_each(|(_, changes)| changes.retain(|change| same.contains(&*change.topic)));
+        keep_first(&mut outcome, self.verify_offsets(&mut changed).await);
+        let mut writes = Vec::new();
+        for (group, mut changes) in changed {
+            if let Some(follower) = &mut follower {
+                follower
+                    .keep_safe(&group.id, &group.offsets, &mut changes, &|place| ends.get(place).copied());
+            }
+            writes.extend((!changes.is_empty()).then(|| self.copy_offsets(&group.id, changes)));
+        }
+        join_all(writes).await.into_iter().for_each(|written| keep_first(&mut outcome, written));
+        outcome
+    }
+
+    async fn copy_offsets(&self, group_id: &str, changes: Vec<OffsetChange>) -> Result<(), Unfinished> {
+        let copied = self.change_group(
+            group_id,
+            Box::new(|here, token, now_ms, effects| {
+                here.copy_offsets(group_id, changes, token, now_ms, effects)
+            }),
+        );
+        match copied.await {
+            Ok(_) => Ok(()),
+            Err(NotPassed::Failed(code)) if code == Error::GroupIdNotFound.code() => {
+                let reason = format!(
+                    "group {group_id} is a share group here and a consumer group at the source. Delete it here, or add \
+                     \"!{group_id}\" to spec.groups"
+                );
+                Err(Unfinished { reason, is_refused: true })
+            }
+            Err(_) => Err(Unfinished::because(format!("offsets of group {group_id} are being written"))),
+        }
+    }
+
+    /// Those of these topics that the source still has. Offsets of a cluster or a topic that was made anew say nothing of ours.
+    pub async fn same_topics(&self, names: BTreeSet<&str>) -> Result<BTreeSet<String>, Unfinished> {
+        let names: Vec<&str> = names.into_iter().collect();
+        let source = self.mirror.source().await?;
+        let metadata = source.metadata(&Topics::Named(&names)).await?;
+        let (image, cluster) = (self.image(), metadata.cluster_id.as_deref().unwrap_or_default());
+        let is_gone = |code: i16| code == Error::UnknownTopicOrPartition.code();
+        let unknown =
+            metadata.topics.iter().find(|theirs| theirs.error_code != 0 && !is_gone(theirs.error_code));
+        unknown.map_or(Ok(()), |theirs| check(theirs.error_code, "a topic with committed offsets"))?;
+        let same = metadata.topics.iter().filter(|theirs| theirs.error_code == 0).filter_map(|theirs| {
+            let own = self.topic(&image, theirs.name.as_ref()?)?;
+            let is_same = own.origin.as_ref().is_none_or(|origin| {
+                (origin.cluster.is_empty() || *origin.cluster == *cluster)
+                    && origin.id.is_none_or(|id| id == theirs.topic_id)
+            });
+            is_same.then(|| own.name.to_string())
+        });
+        Ok(same.collect())
+    }
+
+    /// Takes members that the source has given up out of the copies here. Returns the groups that have members of other clients.
+    pub async fn survey_members(&self, groups: &Groups) -> Result<Vec<String>, Unfinished> {
+        let mut left_behind = Vec::new();
+        for (broker, groups) in &groups.by_broker {
+            let asked: Vec<&Group> = groups
+                .iter()
+                .filter(|group| !group.is_empty_at_source || !group.members.is_empty())
+                .collect();
+            for groups in asked.chunks(GROUPS_AT_A_TIME) {
+                let described =
+                    self.describe_members(*broker, groups.iter().map(|group| &*group.id).collect());
+                let mut described = described.await?;
+                for group in groups {
+                    let Some(members) = described.remove(&group.id) else { continue };
+                    left_behind
+                        .extend(members.iter().any(|member| !member.is_passed_on).then(|| group.id.clone()));
+                    let there: BTreeSet<&String> = members.iter().map(|member| &member.id).collect();
+                    let gone: Vec<String> =
+                        group.members.iter().filter(|id| !there.contains(id)).cloned().collect();
+                    if !gone.is_empty() {
+                        // One that stays in the copy is given up when its session here ends.
+                        let _ = self.copy_members(&group.id, Told::Gone(gone)).await;
+                    }
+                }
+            }
+        }
+        left_behind.sort_unstable();
+        Ok(left_behind)
+    }
+
+    /// The members of each group that a broker of the source answers for.
+    pub async fn describe_members(
+        &self,
+        broker: i32,
+        groups: Vec<&str>,
+    ) -> milena_admin::Result<BTreeMap<String, Vec<Member>>> {
+        let (source, connection) = (self.mirror.source().await?, self.connect(broker).await?);
+        let member = |id: &str, client_id: &str, protocol| Member {
+            id: id.to_owned(),
+            is_passed_on: client_id == source.config().client_id,
+            protocol,
+        };
+        let request = DescribeGroupsRequest::default()
+            .with_groups(groups.into_iter().map(|id| text(id).into()).collect());
+        let (mut described, mut others) = (BTreeMap::new(), Vec::<GroupId>::new());
+        for group in connection.ask(&request, i16::MAX).await?.groups {
+            let is_other = group.error_code == Error::GroupIdNotFound.code()
+                || *group.group_state == *State::Dead.name();
+            if is_other || group.error_code == 0 {
+                let members =
+                    group.members.iter().map(|one| member(&one.member_id, &one.client_id, Protocol::Classic));
+                described.insert(group.group_id.to_string(), members.collect());
+            }
+            others.extend(is_other.then_some(group.group_id));
+        }
+        if others.is_empty() || connection.version::<ConsumerGroupDescribeRequest>(i16::MAX).is_err() {
+            return Ok(described);
+        }
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(others);
+        let mut group_ids = Vec::new();
+        for group in connection.ask(&request, i16::MAX).await?.groups {
+            if group.error_code == 0 {
+                let members = group
+                    .members
+                    .iter()
+                    .map(|one| member(&one.member_id, &one.client_id, Protocol::Consumer));
+                described.insert(group.group_id.to_string(), members.collect());
+            } else if lacks_consumer_group(group.error_code) {
+                group_ids.push(group.group_id.0);
+            } else {
+                described.remove(group.group_id.as_str());
+            }
+        }
+        if group_ids.is_empty() || connection.version::<StreamsGroupDescribeRequest>(i16::MAX).is_err() {
+            return Ok(described);
+        }
+        let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
+        for group in connection.ask(&request, i16::MAX).await?.groups {
+            if group.error_code == 0 {
+                let members =
+                    group.members.iter().map(|one| member(&one.member_id, &one.client_id, Protocol::Streams));
+                described.insert(group.group_id.to_string(), members.collect());
+            } else if !lacks_consumer_group(group.error_code) {
+                described.remove(group.group_id.as_str());
+            }
+        }
+        Ok(described)
+    }
+}

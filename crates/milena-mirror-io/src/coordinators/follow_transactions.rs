@@ -1,0 +1,202 @@
+//! Compares the transactional ids that this broker coordinates with the source's. Producers that are connected here are in step
+//! anyway; one that began at the source may have fenced them.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
+
+use futures::future::join_all;
+use kafka_protocol::{
+    ResponseError,
+    messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId},
+};
+use milena_coordinators::transactions::{Adopt, Error, Producer, State, Transaction};
+use milena_mirror::coordinators::{Stage, Succession};
+use milena_node::coordinators::{TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
+
+use super::{
+    Kind,
+    commits::is_being_ended,
+    follow::Unfinished,
+    follow_groups::keep_first,
+    link::{Link, check},
+    transactions::{adoption, probe},
+};
+
+/// The way back writes to the source under transactional ids that begin so.
+const OWN_IDS: &str = "milena-mirror.";
+/// So many ids are asked about in one request, or at a time where the source needs one for each.
+const IDS_AT_A_TIME: usize = 500;
+/// A version of EndTxn that every source has.
+const PROBE_VERSION: i16 = 0;
+
+/// The producer of each id here, before the source was asked.
+type Producers = BTreeMap<Arc<str>, Producer>;
+/// The transactions here that the source takes part in, before the source was asked.
+type Open = BTreeMap<Arc<str>, Transaction>;
+
+impl Link {
+    /// From Draining on this succeeds only when no transaction that was proxied is between its decision and its markers.
+    /// In Holding it takes over all ids of the source.
+    pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
+        // Before the look at the ids: a request that is no longer counted has left its trace there.
+        let is_under_way = self.transactions_under_way.load(Ordering::SeqCst) > 0;
+        let (image, mut here, mut open) = (self.image(), Producers::new(), Open::new());
+        self.relay.coordinators.transactions.act_on_each(&mut |coordinator, _, _| {
+            for (id, transaction) in
+                coordinator.list().filter(|(id, _)| self.owns(&image, Kind::Transaction, id))
+            {
+                if self.concerns_source(&image, &transaction.partitions) {
+                    open.insert(id.clone(), transaction.clone());
+                } else {
+                    here.insert(id.clone(), transaction.producer);
+                }
+            }
+        });
+        match open.iter().find(|(_, transaction)| is_being_ended(transaction)) {
+            _ if stage == Stage::Following => {}
+            Some((id, _)) => {
+                return Err(Unfinished::because(format!("the transaction of {id} is being ended")));
+            }
+            None if is_under_way => {
+                return Err(Unfinished::because("the source has not answered a producer yet"));
+            }
+            None => {}
+        }
+        let takes_over = stage == Stage::Holding && !self.mirror.plan().transactional_ids.0.is_empty();
+        if here.is_empty() && open.is_empty() && !takes_over {
+            return Ok(());
+        }
+        let source = self.mirror.source().await?;
+        let mut outcome = Ok(());
+        for (broker, listed) in source.ask_all(&ListTransactionsRequest::default(), i16::MAX).await? {
+            let listed = match listed {
+                Err(milena_admin::Error::Unsupported { .. }) if stage == Stage::Following => return Ok(()),
+                Err(milena_admin::Error::Unsupported { .. }) => return self.probe_producers(&here).await,
+                listed => listed?,
+            };
+            check(listed.error_code, "the list of transactions")?;
+            let is_new_here = |id: &str| {
+                coordinator_of(&image, TRANSACTIONS_TOPIC, id) == Some(self.relay.node.id)
+                    && self.owns(&image, Kind::Transaction, id)
+                    && !id.starts_with(OWN_IDS)
+            };
+            let mut ids: Vec<_> =
+                listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
+            // In Holding the partitions' leaders check open transactions, because no marker is stored any more.
+            ids.retain(|id| match open.contains_key(id.as_str()) {
+                true => stage != Stage::Holding,
+                false => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
+            });
+            for ids in ids.chunks(IDS_AT_A_TIME) {
+                keep_first(
+                    &mut outcome,
+                    self.compare_producers(broker, ids.to_vec(), &here, &open, stage).await,
+                );
+            }
+        }
+        outcome
+    }
+
+    async fn compare_producers(
+        &self,
+        broker: i32,
+        ids: Vec<TransactionalId>,
+        here: &Producers,
+        open: &Open,
+        stage: Stage,
+    ) -> Result<(), Unfinished> {
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
+        let (mut outcome, mut adoptions) = (Ok(()), Vec::new());
+        for there in self.connect(broker).await?.ask(&request, i16::MAX).await?.transaction_states {
+            let id = there.transactional_id.as_str();
+            if there.error_code == Error::TransactionalIdNotFound.code() {
+                continue;
+            }
+            check(there.error_code, id)?;
+            let known = here.get(id).copied();
+            let producer = Producer { id: there.producer_id.0, epoch: there.producer_epoch };
+            let state = State::ALL.into_iter().find(|state| *there.transaction_state == *state.name());
+            if let Some(transaction) = open.get(id) {
+                keep_first(&mut outcome, self.follow_outcome(id, transaction, producer, state).await);
+                continue;
+            }
+            // Its markers would reach the source's partitions after their ends were asked for.
+            if known == Some(producer) && state.is_some_and(State::is_ending) {
+                outcome = Err(Unfinished::because(format!("the source is ending the transaction of {id}")));
+            }
+            let producer = match Succession::of(known, producer, stage == Stage::Holding) {
+                Succession::Adopt if producer.epoch >= 0 => producer,
+                Succession::Release => Producer { id: new_producer_id(), epoch: 0 },
+                Succession::Keep | Succession::Adopt => continue,
+            };
+            let is_committed = match state {
+                Some(State::CompleteCommit) => Some(true),
+                Some(State::CompleteAbort) => Some(false),
+                _ => None,
+            };
+            let timeout_ms = Some(there.transaction_timeout_ms);
+            adoptions.push(self.replace(Adopt { timeout_ms, is_committed, ..adoption(id, producer) }, known));
+        }
+        join_all(adoptions).await.into_iter().for_each(|adopted| keep_first(&mut outcome, adopted));
+        outcome
+    }
+
+    /// Before Kafka 3.0 a source only tells whether a producer is fenced, and whether its last transaction is through.
+    async fn probe_producers(&self, here: &Producers) -> Result<(), Unfinished> {
+        let (here, mut outcome) = (here.iter().collect::<Vec<_>>(), Ok(()));
+        for some in here.chunks(IDS_AT_A_TIME) {
+            let probes: Vec<_> =
+                some.iter().map(|(id, producer)| self.probe_producer(id, **producer)).collect();
+            join_all(probes).await.into_iter().for_each(|probed| keep_first(&mut outcome, probed));
+        }
+        outcome
+    }
+
+    async fn probe_producer(&self, id: &str, producer: Producer) -> Result<(), Unfinished> {
+        let connection = self.connect(self.find_coordinator(Kind::Transaction, id).await?).await;
+        let answer = async { connection?.ask(&probe(id, producer), PROBE_VERSION).await }.await;
+        match answer.map(|answer| ResponseError::try_from_code(answer.error_code)) {
+            Ok(None | Some(ResponseError::InvalidTxnState | ResponseError::InvalidProducerIdMapping)) => {
+                Ok(())
+            }
+            Ok(Some(ResponseError::InvalidProducerEpoch)) => {
+                self.replace(adoption(id, Producer { id: new_producer_id(), epoch: 0 }), Some(producer)).await
+            }
+            Ok(Some(ResponseError::ConcurrentTransactions)) => {
+                Err(Unfinished::because(format!("the source is ending the transaction of {id}")))
+            }
+            other => {
+                self.forget_coordinator(Kind::Transaction, id);
+                Ok(check(other?.map_or(0, |error| error.code()), id)?)
+            }
+        }
+    }
+
+    async fn replace(&self, adopt: Adopt, known: Option<Producer>) -> Result<(), Unfinished> {
+        let busy = Unfinished::because(format!("transactional id {} is being changed", adopt.id));
+        if !self.stage().takes_copies() {
+            return Err(busy);
+        }
+        self.adopt(Adopt { replaces: Some(known), ..adopt }).await.map(drop).map_err(|_| busy)
+    }
+
+    /// For the way back: succeeds when no transaction is open in mirrored topics or groups. The source could not end one.
+    pub fn end_own_transactions(&self, aborts: bool) -> Result<(), Unfinished> {
+        let (image, mut outcome) = (self.image(), Ok(()));
+        self.relay.coordinators.transactions.act_on_each(&mut |here, now_ms, effects| {
+            let open = here.list().filter(|(id, transaction)| {
+                self.owns(&image, Kind::Transaction, id)
+                    && self.concerns_source(&image, &transaction.partitions)
+            });
+            for (id, is_in_doubt) in open.map(|(id, one)| (id.clone(), one.is_in_doubt)).collect::<Vec<_>>() {
+                outcome = Err(Unfinished::because(format!("the transaction of {id} is open")));
+                if aborts && !is_in_doubt {
+                    here.abort(&id, now_ms, effects);
+                }
+            }
+        });
+        outcome
+    }
+}

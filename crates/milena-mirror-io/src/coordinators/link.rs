@@ -1,0 +1,329 @@
+//! The way to the coordinators of one mirror's source.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use kafka_protocol::{
+    ResponseError,
+    messages::{FindCoordinatorRequest, list_groups_response::ListedGroup},
+    protocol::Request,
+};
+use milena_admin::{Connection, Error, Kafka};
+use milena_control::cluster::{ClusterImage, Topic};
+use milena_coordinators::groups::{self, Response};
+use milena_crds::mirror::{Phase, Trouble};
+use milena_mirror::coordinators::Stage;
+use milena_node::coordinators::{GroupCoordinator, show_topics};
+use parking_lot::Mutex;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
+use tracing::{debug, warn};
+
+use super::{Kind, NotPassed, Relay, UNAVAILABLE, plan_of, text};
+use crate::Mirror;
+
+/// How long the source may take for what does not wait for other members.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// A member waits for a rebalance as long as it likes; the request ends with its connection.
+pub const REBALANCE_TIMEOUT: Duration = Duration::from_secs(86_400);
+/// Connections to one broker of the source that are kept for the next requests.
+const MAX_IDLE_CONNECTIONS: usize = 32;
+/// So many coordinators are remembered.
+const MAX_KNOWN_COORDINATORS: usize = 100_000;
+/// How long a refused request is told of in the mirror's status.
+const TROUBLE_LIFETIME: Duration = Duration::from_secs(60);
+/// The last version of FindCoordinator that asks for one key.
+const FIND_ONE: i16 = 3;
+
+/// What the requests and the task of one mirror share.
+pub struct Link {
+    pub relay: Arc<Relay>,
+    pub mirror: Arc<Mirror>,
+    /// The source's groups whose coordinator here is this broker, as it listed them last.
+    pub listed: Mutex<BTreeMap<String, ListedGroup>>,
+    /// Groups that the source no longer lists and that may still have offsets there, with the number of comparisons that found
+    /// some. Azure Event Hubs lists only groups that have members.
+    pub unlisted: Mutex<BTreeMap<String, u8>>,
+    /// Requests of transactions that the source may have, and this cluster's log has not yet.
+    pub transactions_under_way: AtomicUsize,
+    /// Transactional ids whose transaction a task is ending.
+    pub ending: Mutex<HashSet<String>>,
+    coordinators: Mutex<HashMap<(Kind, String), i32>>,
+    idle: Mutex<HashMap<i32, Vec<Connection>>>,
+    troubles: Mutex<BTreeMap<&'static str, (Instant, String)>>,
+}
+
+/// A connection that one request has to itself: Kafka answers those of a connection one after the other.
+pub struct Call<'a> {
+    pub connection: Connection,
+    pub patience: Duration,
+    link: &'a Link,
+    broker: i32,
+    kind: Kind,
+    key: &'a str,
+    /// An answer may still come, and would hold the next request up.
+    is_busy: bool,
+}
+
+/// A change of a group here, which answers by its token.
+pub type GroupChange<'a> = Box<
+    dyn FnOnce(
+            &mut GroupCoordinator,
+            oneshot::Sender<Response>,
+            i64,
+            &mut groups::Effects<oneshot::Sender<Response>>,
+        ) + Send
+        + 'a,
+>;
+
+/// An error for any code but 0.
+pub fn check(code: i16, what: &str) -> Result<(), Error> {
+    let refused = Error::Refused { what: what.to_owned(), error: Kafka { code, message: None } };
+    if code == 0 { Ok(()) } else { Err(refused) }
+}
+
+impl Link {
+    pub fn new(relay: Arc<Relay>, mirror: Arc<Mirror>) -> Arc<Link> {
+        let (listed, transactions_under_way, ending, coordinators, idle, troubles) = Default::default();
+        let link = Arc::new(Link {
+            relay,
+            mirror,
+            listed,
+            unlisted: Mutex::default(),
+            transactions_under_way,
+            ending,
+            coordinators,
+            idle,
+            troubles,
+        });
+        let mut links = link.relay.links.lock();
+        links.retain(|_, link| link.strong_count() > 0);
+        links.insert(link.mirror.name.to_string(), Arc::downgrade(&link));
+        drop(links);
+        link
+    }
+
+    pub fn image(&self) -> Arc<ClusterImage> {
+        self.relay.node.view().image.clone()
+    }
+
+    pub fn stage(&self) -> Stage {
+        let image = self.image();
+        image.mirrors.get(&*self.mirror.name).map_or(Stage::Here, |plan| self.relay.stage(&image, plan))
+    }
+
+    /// Whether a group or a transactional id is this mirror's, or was until the cut.
+    pub fn owns(&self, image: &ClusterImage, kind: Kind, key: &str) -> bool {
+        match plan_of(image, kind, key) {
+            Some(plan) => *plan.name == *self.mirror.name,
+            None => image.mirrors.get(&*self.mirror.name).is_some_and(|plan| super::names(plan, kind, key)),
+        }
+    }
+
+    /// The topic, if it is this mirror's. While the source serves, topics that an earlier cutover made local are excluded.
+    pub fn topic<'a>(&self, image: &'a ClusterImage, name: &str) -> Option<&'a Arc<Topic>> {
+        let plan = image.mirrors.get(&*self.mirror.name);
+        let source_serves = plan.is_some_and(|plan| matches!(plan.phase, Phase::Following | Phase::Draining));
+        let topic = image.topic(name).filter(|topic| topic.mirror.as_ref() == Some(&self.mirror.name))?;
+        (!source_serves || !topic.is_cut_over()).then_some(topic)
+    }
+
+    /// The source's broker that coordinates a group or a transactional id.
+    pub async fn find_coordinator(&self, kind: Kind, key: &str) -> Result<i32, Error> {
+        if let Some(broker) = self.coordinators.lock().get(&(kind, key.to_owned())) {
+            return Ok(*broker);
+        }
+        let request = FindCoordinatorRequest::default().with_key(text(key)).with_key_type(kind as i8);
+        let found = self.mirror.source().await?.ask_any(&request, FIND_ONE).await?;
+        check(found.error_code, key)?;
+        let mut known = self.coordinators.lock();
+        if known.len() >= MAX_KNOWN_COORDINATORS {
+            known.clear();
+        }
+        known.insert((kind, key.to_owned()), found.node_id.0);
+        Ok(found.node_id.0)
+    }
+
+    pub fn forget_coordinator(&self, kind: Kind, key: &str) {
+        self.coordinators.lock().remove(&(kind, key.to_owned()));
+    }
+
+    /// Closes the connections that are not in use, and forgets where they led.
+    pub fn disconnect(&self) {
+        *self.idle.lock() = HashMap::new();
+        *self.coordinators.lock() = HashMap::new();
+    }
+
+    /// A connection to the source's coordinator.
+    pub fn call<'a>(&'a self, kind: Kind, key: &'a str) -> BoxFuture<'a, Result<Call<'a>, NotPassed>> {
+        let connect = async move {
+            let broker = self.find_coordinator(kind, key).await?;
+            let connection = match self.take_idle(broker) {
+                Some(connection) => connection,
+                None => self.mirror.source().await?.apart(broker).await?,
+            };
+            Ok(Call { connection, patience: ANSWER_TIMEOUT, link: self, broker, kind, key, is_busy: false })
+        };
+        Box::pin(async move {
+            tokio::select! {
+                call = connect => call.map_err(|error| self.fail(kind, key, &error)),
+                why = self.wait_for_cut(kind, key) => Err(why),
+            }
+        })
+    }
+
+    fn take_idle(&self, broker: i32) -> Option<Connection> {
+        let mut idle = self.idle.lock();
+        let idle = idle.get_mut(&broker)?;
+        idle.retain(|connection| !connection.is_closed());
+        idle.pop()
+    }
+
+    /// What a client is told of an error on the way to the source.
+    fn fail(&self, kind: Kind, key: &str, error: &Error) -> NotPassed {
+        debug!(mirror = &*self.mirror.name, key, %error, "a request could not be passed on");
+        self.forget_coordinator(kind, key);
+        match error {
+            Error::Unsupported { .. } => ResponseError::UnsupportedVersion.into(),
+            Error::Refused { error: Kafka { code, .. }, .. } if self.tell_if_refused(*code, key) => {
+                NotPassed::Failed(*code)
+            }
+            _ => UNAVAILABLE,
+        }
+    }
+
+    /// Whether the mirror's login lacks a right. Clients take that for their own lack, so people are told.
+    fn tell_if_refused(&self, code: i16, key: &str) -> bool {
+        let lacks = [
+            (ResponseError::GroupAuthorizationFailed, "the group"),
+            (ResponseError::TransactionalIdAuthorizationFailed, "the transactional id"),
+            (ResponseError::TopicAuthorizationFailed, "a topic of"),
+        ];
+        let Some((_, what)) = lacks.into_iter().find(|(error, _)| error.code() == code) else { return false };
+        let message = format!(
+            "the source refuses the mirror's login for {what} {key}: give it the application's rights"
+        );
+        self.tell("RequestsRefused", message);
+        true
+    }
+
+    /// Has the mirror's status tell of something that clients ask in vain.
+    pub fn tell(&self, reason: &'static str, message: String) {
+        if self.troubles.lock().insert(reason, (Instant::now(), message.clone())).is_none() {
+            warn!(mirror = &*self.mirror.name, "{message}");
+        }
+    }
+
+    /// What was told of lately.
+    pub fn troubles(&self) -> Vec<Trouble> {
+        let mut troubles = self.troubles.lock();
+        troubles.retain(|_, (at, _)| at.elapsed() < TROUBLE_LIFETIME);
+        let trouble = |(reason, (_, message)): (&&str, &(Instant, String))| Trouble {
+            reason: (*reason).to_owned(),
+            message: message.clone(),
+            stops_cut: false,
+        };
+        troubles.iter().map(trouble).collect()
+    }
+
+    /// Ends once the source's answer to a request counts no more, and says what becomes of the request.
+    fn wait_for_cut<'a>(&'a self, kind: Kind, key: &'a str) -> BoxFuture<'a, NotPassed> {
+        Box::pin(async move {
+            let mut changes = self.relay.node.view_changes();
+            while self.stage().takes_copies() && changes.changed().await.is_ok() {}
+            self.relay.find_link(kind, key).await.err().unwrap_or(UNAVAILABLE)
+        })
+    }
+
+    /// Changes a group here by what the source has said, and waits until that is committed. Nothing changes after the cut:
+    /// the stage is read under the coordinator's lock, so no request was answered here before.
+    pub fn change_group<'a>(
+        &'a self,
+        group_id: &'a str,
+        change: GroupChange<'a>,
+    ) -> BoxFuture<'a, Result<Response, NotPassed>> {
+        Box::pin(async move {
+            let changed =
+                self.relay.coordinators.groups.ask(group_id, |coordinator, token, now_ms, effects| {
+                    if self.stage().takes_copies() {
+                        show_topics(coordinator, &self.relay.node);
+                        change(coordinator, token, now_ms, effects);
+                    }
+                });
+            match changed.await {
+                Ok(Response::Copied(Err(error))) => Err(error.into()),
+                Ok(response) => Ok(response),
+                Err(error) if self.stage().takes_copies() => Err(error.into()),
+                Err(_) => Err(self.wait_for_cut(Kind::Group, group_id).await),
+            }
+        })
+    }
+}
+
+impl Call<'_> {
+    /// The version in which a request would be asked; -1 where the source has none.
+    pub fn version<R: Request>(&self, newest: i16) -> i16 {
+        self.connection.version::<R>(newest).unwrap_or(-1)
+    }
+
+    pub async fn ask<R: Request + Sync>(&mut self, request: &R, newest: i16) -> Result<R::Response, NotPassed>
+    where
+        R::Response: Send,
+    {
+        let (connection, patience) = (self.connection.clone(), self.patience);
+        let mut answer = None;
+        self.run(Box::pin(async {
+            answer = Some(connection.ask_within(request, newest, patience).await?);
+            Ok(())
+        }))
+        .await?;
+        answer.ok_or(UNAVAILABLE)
+    }
+
+    /// Waits for an exchange on this connection. Nothing is sent twice: the client knows best what may be.
+    pub fn run<'a>(
+        &'a mut self,
+        exchange: BoxFuture<'a, Result<(), Error>>,
+    ) -> BoxFuture<'a, Result<(), NotPassed>> {
+        Box::pin(async move {
+            let Call { link, kind, key, .. } = *self;
+            self.is_busy = true;
+            let outcome = tokio::select! {
+                outcome = timeout(self.patience, exchange) => outcome,
+                why = link.wait_for_cut(kind, key) => return Err(why),
+            };
+            let Ok(outcome) = outcome else {
+                link.forget_coordinator(kind, key);
+                return Err(UNAVAILABLE);
+            };
+            self.is_busy = false;
+            outcome.map_err(|error| link.fail(kind, key, &error))
+        })
+    }
+
+    /// Takes note of an error code of the source, and fails with it.
+    pub fn check(&self, code: i16) -> Result<(), NotPassed> {
+        let moved = [ResponseError::NotCoordinator, ResponseError::CoordinatorNotAvailable];
+        if moved.iter().any(|error| error.code() == code) {
+            self.link.forget_coordinator(self.kind, self.key);
+        }
+        self.link.tell_if_refused(code, self.key);
+        if code == 0 { Ok(()) } else { Err(NotPassed::Failed(code)) }
+    }
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        let mut idle = self.link.idle.lock();
+        let idle = idle.entry(self.broker).or_default();
+        if !self.is_busy && idle.len() < MAX_IDLE_CONNECTIONS {
+            idle.push(self.connection.clone());
+        }
+    }
+}

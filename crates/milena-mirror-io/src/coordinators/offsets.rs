@@ -1,0 +1,383 @@
+//! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. The source has the offsets of mirrored topics; those of this
+//! cluster's own topics stay here. No leader epoch goes either way: each cluster counts its own.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures::future::try_join_all;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
+        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+        offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
+        offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics},
+        txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
+    },
+    protocol::StrBytes,
+};
+use milena_admin::Connection;
+use milena_coordinators::{
+    Guard,
+    groups::{
+        Error, Response,
+        offsets::{CommitRequest, CommitTopic, FetchTopic, FetchedOffset, FetchedTopic},
+    },
+    transactions::Producer,
+};
+use milena_mirror::{coordinators::Theirs, topics::is_taken_by};
+use milena_node::coordinators::Codes;
+
+use super::{Kind, NotPassed, Relay, UNAVAILABLE, link::Call, text};
+
+/// The last version of OffsetCommit that knows generations alone.
+const CLASSIC_COMMIT: i16 = 8;
+/// From this version on OffsetCommit names static members.
+const STATIC_COMMIT: i16 = 7;
+/// From this version on TxnOffsetCommit names the member.
+const FENCED_TXN_COMMIT: i16 = 3;
+/// The last version of TxnOffsetCommit that adds nothing to the transaction.
+const EXPLICIT_TXN_COMMIT: i16 = 4;
+/// From this version on OffsetFetch can wait for transactions.
+const STABLE_FETCH: i16 = 7;
+/// From this version on it names several groups.
+const BATCHED_FETCH: i16 = 8;
+
+/// The transaction that offsets are committed in.
+#[derive(Clone, Copy)]
+pub struct InTransaction<'a> {
+    /// Its transactional id.
+    pub id: &'a str,
+    /// Its producer.
+    pub producer: Producer,
+    /// What its records here rest on.
+    pub guard: Guard,
+    /// The version of the client's request.
+    pub version: i16,
+}
+
+/// What is asked of one group's offsets.
+#[derive(Clone, Copy)]
+pub struct Wanted<'a> {
+    pub group_id: &'a str,
+    /// Id and epoch of a member of the consumer protocol.
+    pub member: (Option<&'a str>, i32),
+    /// None: all.
+    pub topics: Option<&'a [FetchTopic]>,
+}
+
+impl Relay {
+    /// OffsetCommit and TxnOffsetCommit: the error codes of the partitions that were refused.
+    ///
+    /// # Errors
+    /// See [`NotPassed`], here and below.
+    pub async fn commit(
+        &self,
+        asked: &CommitRequest,
+        transaction: Option<InTransaction<'_>>,
+    ) -> Result<Codes, NotPassed> {
+        let group_id = asked.group_id.as_str();
+        let link = self.route(Kind::Group, group_id).await?;
+        let (image, groups) = (link.image(), &self.coordinators.groups);
+        let mut mirrored = asked.clone();
+        mirrored.topics.retain(|topic| link.topic(&image, &topic.name).is_some());
+        let validate =
+            || groups.with(group_id, |here, _, _| here.validate_commit(asked, transaction.is_some()));
+        let mut codes = Codes::new();
+        if mirrored.topics.is_empty() {
+            validate().await??;
+        } else {
+            let mut call = link.call(Kind::Group, group_id).await?;
+            match transaction {
+                None => {
+                    let connection = call.connection.clone();
+                    call.run(Box::pin(async {
+                        codes = commit(&connection, &mirrored).await?;
+                        Ok(())
+                    }))
+                    .await?;
+                }
+                Some(InTransaction { id, .. }) if !link.owns(&image, Kind::Transaction, id) => {
+                    link.tell_not_passed(id);
+                    return Err(ResponseError::PolicyViolation.into());
+                }
+                Some(transaction) => {
+                    // A source that cannot fence a former member leaves that to the copy of the group.
+                    if call.version::<TxnOffsetCommitRequest>(i16::MAX) < FENCED_TXN_COMMIT {
+                        validate().await??;
+                    }
+                    codes = commit_in_transaction(&mut call, &mirrored, transaction).await?;
+                }
+            }
+            codes.retain(|_, code| call.check(*code).is_err());
+        }
+        let mut taken = asked.clone();
+        for topic in &mut taken.topics {
+            let name: Arc<str> = topic.name.as_str().into();
+            topic.partitions.retain(|one| !codes.contains_key(&(name.clone(), one.partition)));
+            if link.topic(&image, &name).is_some() {
+                topic.topic_id = None;
+                topic.partitions.iter_mut().for_each(|one| one.leader_epoch = -1);
+            }
+        }
+        let is_taken = |topic: &CommitTopic| topic.topic_id.is_none() && !topic.partitions.is_empty();
+        if let Some(code) = codes.values().next().filter(|_| !taken.topics.iter().any(is_taken)) {
+            // The source may have refused the member: then its other offsets do not count either.
+            if taken.topics.iter().any(|topic| !topic.partitions.is_empty()) {
+                return Err(NotPassed::Failed(*code));
+            }
+            return Ok(codes);
+        }
+        // The log would refuse it, too, and with it all that the coordinator has done since.
+        if let Some(InTransaction { producer, .. }) = transaction
+            && let Some(partition) = groups.replica_of(group_id)
+            && partition.check_producer(producer, None).is_err()
+        {
+            // What the source has taken follows from there.
+            let has_own = mirrored.topics.len() < asked.topics.len();
+            return if has_own { Err(Error::InvalidProducerEpoch.into()) } else { Ok(codes) };
+        }
+        let transaction = transaction.map(|transaction| (transaction.producer, transaction.guard));
+        let copied = link.change_group(
+            group_id,
+            Box::new(move |here, token, now_ms, effects| {
+                here.copy_commit(taken, transaction, token, now_ms, effects)
+            }),
+        );
+        let Response::Commit(copied) = copied.await? else { return Err(UNAVAILABLE) };
+        for topic in copied? {
+            let refused =
+                topic.partitions.into_iter().filter_map(|(index, error)| Some((index, error?.code())));
+            codes.extend(refused.map(|(index, code)| ((topic.name.as_str().into(), index), code)));
+        }
+        Ok(codes)
+    }
+
+    /// OffsetFetch, one group. While the source is away, what has followed is told to clients that ask for no stable offsets.
+    pub async fn fetch(
+        &self,
+        group_id: &str,
+        member: (Option<&str>, i32),
+        topics: Option<&[FetchTopic]>,
+        stable: bool,
+    ) -> Result<Vec<FetchedTopic>, NotPassed> {
+        let link = self.route(Kind::Group, group_id).await?;
+        let (image, plan) = (link.image(), link.mirror.plan());
+        // A member may be assigned a topic a moment before that is here. Without its offset it would begin anew.
+        let is_mirrored = |name: &str| match image.topic(name) {
+            Some(_) => link.topic(&image, name).is_some(),
+            None => is_taken_by(&plan, name),
+        };
+        let mirrored: Option<Vec<FetchTopic>> =
+            topics.map(|topics| topics.iter().filter(|topic| is_mirrored(&topic.name)).cloned().collect());
+        // First: a transaction that ends here meanwhile has ended there, too.
+        let found = self.coordinators.groups.with(group_id, |here, _, _| match topics {
+            Some(topics) => here.fetch(group_id, topics, stable),
+            None => here.fetch_all(group_id, stable),
+        });
+        let mut found = found.await?;
+        if mirrored.as_ref().is_some_and(Vec::is_empty) {
+            return Ok(found);
+        }
+        let mut call = match link.call(Kind::Group, group_id).await {
+            Err(UNAVAILABLE) if !stable => return Ok(found),
+            call => call?,
+        };
+        let (connection, mut answer) = (call.connection.clone(), None);
+        let wanted = [Wanted { group_id, member, topics: mirrored.as_deref() }];
+        call.run(Box::pin(async {
+            answer = fetch(&connection, &wanted, stable).await?.pop();
+            Ok(())
+        }))
+        .await?;
+        let (code, mut theirs) = answer.ok_or(UNAVAILABLE)?;
+        call.check(code)?;
+        for topic in found.iter_mut().filter(|topic| is_mirrored(&topic.name)) {
+            let name: Arc<str> = topic.name.as_str().into();
+            for own in &mut topic.partitions {
+                let none =
+                    FetchedOffset { offset: -1, leader_epoch: -1, metadata: String::new(), ..own.clone() };
+                let there = theirs.remove(&(name.clone(), own.partition)).unwrap_or(none);
+                if own.error.is_none() {
+                    *own = there;
+                }
+            }
+            topic.partitions.retain(|one| topics.is_some() || one.offset >= 0 || one.error.is_some());
+        }
+        for ((name, _), there) in theirs.into_iter().filter(|((name, _), _)| is_mirrored(name)) {
+            match found.iter_mut().rev().find(|topic| *topic.name == *name) {
+                Some(topic) => topic.partitions.push(there),
+                None => found.push(FetchedTopic { name: name.to_string(), partitions: vec![there] }),
+            }
+        }
+        found.retain(|topic| topics.is_some() || !topic.partitions.is_empty());
+        Ok(found)
+    }
+
+    /// OffsetDelete: the error codes of the partitions that were refused. This cluster deletes the others afterwards.
+    pub async fn delete_offsets(
+        &self,
+        group_id: &str,
+        topics: &[(String, Vec<i32>)],
+    ) -> Result<Codes, NotPassed> {
+        let link = self.route(Kind::Group, group_id).await?;
+        let image = link.image();
+        let mut request = OffsetDeleteRequest::default().with_group_id(text(group_id).into());
+        for (name, indexes) in topics.iter().filter(|(name, _)| link.topic(&image, name).is_some()) {
+            let partition =
+                |index: &i32| OffsetDeleteRequestPartition::default().with_partition_index(*index);
+            let topic = OffsetDeleteRequestTopic::default().with_name(text(name).into());
+            request.topics.push(topic.with_partitions(indexes.iter().map(partition).collect()));
+        }
+        if request.topics.is_empty() {
+            return Err(NotPassed::Here);
+        }
+        let mut call = link.call(Kind::Group, group_id).await?;
+        let answer = call.ask(&request, i16::MAX).await?;
+        if answer.error_code == Error::GroupIdNotFound.code() {
+            return Err(NotPassed::Here);
+        }
+        call.check(answer.error_code)?;
+        let mut codes = Codes::new();
+        for topic in answer.topics {
+            let refused = topic.partitions.iter().filter(|one| one.error_code != 0);
+            codes.extend(
+                refused.map(|one| ((topic.name.as_str().into(), one.partition_index), one.error_code)),
+            );
+        }
+        Ok(codes)
+    }
+}
+
+/// Commits offsets at the source. The answer is the error code of each.
+pub async fn commit(connection: &Connection, asked: &CommitRequest) -> milena_admin::Result<Codes> {
+    let newest = if asked.knows_group_id_not_found { i16::MAX } else { CLASSIC_COMMIT };
+    let is_static = connection.version::<OffsetCommitRequest>(newest)? >= STATIC_COMMIT;
+    let mut request = OffsetCommitRequest::default()
+        .with_group_id(text(&asked.group_id).into())
+        .with_generation_id_or_member_epoch(asked.generation_id)
+        .with_member_id(text(&asked.member_id))
+        .with_group_instance_id(asked.group_instance_id.as_deref().filter(|_| is_static).map(text))
+        .with_retention_time_ms(asked.retention_time_ms.unwrap_or(-1));
+    for topic in &asked.topics {
+        let partitions = topic.partitions.iter().map(|one| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(one.partition)
+                .with_committed_offset(one.offset)
+                .with_committed_metadata(Some(text(one.metadata.as_deref().unwrap_or_default())))
+        });
+        let named = OffsetCommitRequestTopic::default().with_name(text(&topic.name).into());
+        request.topics.push(named.with_partitions(partitions.collect()));
+    }
+    let mut codes = Codes::new();
+    for topic in connection.ask(&request, newest).await?.topics {
+        let name: Arc<str> = topic.name.as_str().into();
+        codes
+            .extend(topic.partitions.iter().map(|one| ((name.clone(), one.partition_index), one.error_code)));
+    }
+    Ok(codes)
+}
+
+async fn commit_in_transaction(
+    call: &mut Call<'_>,
+    asked: &CommitRequest,
+    transaction: InTransaction<'_>,
+) -> Result<Codes, NotPassed> {
+    let newest = transaction.version.min(EXPLICIT_TXN_COMMIT);
+    let mut request = TxnOffsetCommitRequest::default()
+        .with_transactional_id(text(transaction.id).into())
+        .with_group_id(text(&asked.group_id).into())
+        .with_producer_id(transaction.producer.id.into())
+        .with_producer_epoch(transaction.producer.epoch);
+    if call.version::<TxnOffsetCommitRequest>(newest) >= FENCED_TXN_COMMIT {
+        request.generation_id = asked.generation_id;
+        request.member_id = text(&asked.member_id);
+        request.group_instance_id = asked.group_instance_id.as_deref().map(text);
+    }
+    for topic in &asked.topics {
+        let partitions = topic.partitions.iter().map(|one| {
+            TxnOffsetCommitRequestPartition::default()
+                .with_partition_index(one.partition)
+                .with_committed_offset(one.offset)
+                .with_committed_metadata(Some(text(one.metadata.as_deref().unwrap_or_default())))
+        });
+        let named = TxnOffsetCommitRequestTopic::default().with_name(text(&topic.name).into());
+        request.topics.push(named.with_partitions(partitions.collect()));
+    }
+    let mut codes = Codes::new();
+    for topic in call.ask(&request, newest).await?.topics {
+        let name: Arc<str> = topic.name.as_str().into();
+        codes
+            .extend(topic.partitions.iter().map(|one| ((name.clone(), one.partition_index), one.error_code)));
+    }
+    Ok(codes)
+}
+
+/// Asks a coordinator of the source for offsets: error code and offsets of each group, in their order.
+pub async fn fetch(
+    connection: &Connection,
+    wanted: &[Wanted<'_>],
+    stable: bool,
+) -> milena_admin::Result<Vec<(i16, Theirs)>> {
+    let version = connection.version::<OffsetFetchRequest>(i16::MAX)?;
+    let request = OffsetFetchRequest::default().with_require_stable(stable && version >= STABLE_FETCH);
+    if version < BATCHED_FETCH {
+        let asked = wanted.iter().map(|group| fetch_one(connection, request.clone(), *group));
+        return try_join_all(asked.collect::<Vec<_>>()).await;
+    }
+    let group = |group: &Wanted<'_>| {
+        let topic = |topic: &FetchTopic| {
+            let named = OffsetFetchRequestTopics::default().with_name(text(&topic.name).into());
+            named.with_partition_indexes(topic.partitions.clone())
+        };
+        OffsetFetchRequestGroup::default()
+            .with_group_id(text(group.group_id).into())
+            .with_member_id(group.member.0.map(text))
+            .with_member_epoch(group.member.1)
+            .with_topics(group.topics.map(|topics| topics.iter().map(topic).collect()))
+    };
+    let request = request.with_groups(wanted.iter().map(group).collect());
+    let mut answers = BTreeMap::new();
+    for group in connection.ask(&request, version).await?.groups {
+        let mut theirs = Theirs::new();
+        for topic in group.topics {
+            let name: Arc<str> = topic.name.as_str().into();
+            for one in topic.partitions {
+                let offset = fetched(one.partition_index, one.committed_offset, one.metadata, one.error_code);
+                theirs.insert((name.clone(), offset.partition), offset);
+            }
+        }
+        answers.insert(group.group_id.to_string(), (group.error_code, theirs));
+    }
+    let unanswered = (Error::CoordinatorNotAvailable.code(), Theirs::new());
+    Ok(wanted
+        .iter()
+        .map(|group| answers.remove(group.group_id).unwrap_or_else(|| unanswered.clone()))
+        .collect())
+}
+
+async fn fetch_one(
+    connection: &Connection,
+    request: OffsetFetchRequest,
+    group: Wanted<'_>,
+) -> milena_admin::Result<(i16, Theirs)> {
+    let topic = |topic: &FetchTopic| {
+        let named = OffsetFetchRequestTopic::default().with_name(text(&topic.name).into());
+        named.with_partition_indexes(topic.partitions.clone())
+    };
+    let topics = group.topics.map(|topics| topics.iter().map(topic).collect());
+    let request = request.with_group_id(text(group.group_id).into()).with_topics(topics);
+    let (answer, mut theirs) = (connection.ask(&request, i16::MAX).await?, Theirs::new());
+    for topic in answer.topics {
+        let name: Arc<str> = topic.name.as_str().into();
+        for one in topic.partitions {
+            let offset = fetched(one.partition_index, one.committed_offset, one.metadata, one.error_code);
+            theirs.insert((name.clone(), offset.partition), offset);
+        }
+    }
+    Ok((answer.error_code, theirs))
+}
+
+fn fetched(partition: i32, offset: i64, metadata: Option<StrBytes>, code: i16) -> FetchedOffset {
+    let metadata = metadata.map(|text| text.to_string()).unwrap_or_default();
+    FetchedOffset { partition, offset, leader_epoch: -1, metadata, error: Error::from_code(code) }
+}

@@ -1,0 +1,173 @@
+//! Lists the open transactions of this cluster and of the source, and the group offsets that are pending in them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use kafka_protocol::messages::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
+    ListTransactionsResponse,
+};
+use milena_coordinators::{
+    groups::Error as GroupError,
+    transactions::{Error, Producer, State},
+};
+use milena_mirror::records::OpenTransaction;
+use milena_node::coordinators::TRANSACTIONS_TOPIC;
+
+use super::{
+    follow::Unfinished,
+    follow_groups::Groups,
+    link::{Link, check},
+};
+
+/// Timeout of a request to another broker of this cluster.
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The states in which a coordinator will still write markers.
+const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
+
+/// Offsets that are pending in a transaction here, and whose committed value is the source's. The cutover leaves them alone.
+#[derive(Default)]
+pub struct CarriedOffsets(BTreeMap<String, BTreeSet<(Arc<str>, i32)>>);
+
+impl CarriedOffsets {
+    pub fn contains(&self, group_id: &str, topic: &Arc<str>, partition: i32) -> bool {
+        self.0.get(group_id).is_some_and(|places| places.contains(&(topic.clone(), partition)))
+    }
+}
+
+impl Link {
+    /// Returns the transactions that a coordinator of this cluster will end. Fails unless all coordinators respond.
+    pub async fn open_here(&self) -> Result<Vec<OpenTransaction>, Unfinished> {
+        let (image, coordinators) = (self.image(), &self.relay.coordinators);
+        let unavailable =
+            || Unfinished::because("a transaction coordinator of this cluster is not available");
+        let states = image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
+        let leaders: Option<BTreeSet<i32>> = states.map(|state| state.as_ref()?.leader).collect();
+        let mut open = Vec::new();
+        for leader in leaders.ok_or_else(unavailable)? {
+            if leader == self.relay.node.id {
+                coordinators.transactions.loaded().ok_or_else(unavailable)?;
+                coordinators.transactions.act_on_each(&mut |here, _, _| {
+                    let listed = here.list().filter(|(_, one)| OPEN_STATES.contains(&one.state));
+                    open.extend(listed.map(|(id, one)| OpenTransaction {
+                        id: id.to_string(),
+                        producer: one.producer,
+                        state: one.state,
+                        partitions: one.partitions.clone(),
+                    }));
+                });
+                continue;
+            }
+            let peers = coordinators.peers();
+            let listed = peers.ask(leader, 0, &list_request(&OPEN_STATES), PEER_TIMEOUT).await;
+            if let Some(request) =
+                describe_request(listed.map_err(|_| unavailable())?).map_err(|_| unavailable())?
+            {
+                let response =
+                    peers.ask(leader, 0, &request, PEER_TIMEOUT).await.map_err(|_| unavailable())?;
+                open.extend(described(response).map_err(|_| unavailable())?);
+            }
+        }
+        // A coordinator that moved meanwhile may have been missed on both brokers.
+        let is_settled = self.image().topic(TRANSACTIONS_TOPIC) == image.topic(TRANSACTIONS_TOPIC);
+        is_settled.then_some(open).ok_or_else(unavailable)
+    }
+
+    /// Returns the ongoing transactions of the source, or None if it cannot list them (before Kafka 3.0).
+    pub async fn open_at_source(&self) -> milena_admin::Result<Option<Vec<OpenTransaction>>> {
+        let (source, mut open) = (self.mirror.source().await?, Vec::new());
+        for (broker, listed) in source.ask_all(&list_request(&[State::Ongoing]), i16::MAX).await? {
+            if matches!(listed, Err(milena_admin::Error::Unsupported { .. })) {
+                return Ok(None);
+            }
+            if let Some(request) = describe_request(listed?)? {
+                open.extend(described(source.ask(broker, &request, i16::MAX).await?)?);
+            }
+        }
+        open.retain(|transaction| transaction.state == State::Ongoing);
+        Ok(Some(open))
+    }
+
+    /// Finds the pending offsets that can be carried across a cutover.
+    pub async fn carried_offsets(&self, groups: &Groups) -> Result<CarriedOffsets, Unfinished> {
+        let (mut carried, mut outcome) = (CarriedOffsets::default(), Ok(()));
+        if !groups.by_broker.values().flatten().any(|group| group.has_undecided_offsets) {
+            return Ok(carried);
+        }
+        let image = self.image();
+        for (_, group, theirs) in self.fetch_offsets(groups, false, &mut outcome).await {
+            if !group.has_undecided_offsets {
+                continue;
+            }
+            let undecided = self
+                .relay
+                .coordinators
+                .groups
+                .with(&group.id, |here, _, _| here.undecided_offsets(&group.id));
+            let mut places = undecided.await.unwrap_or_default();
+            places.retain(|place| {
+                let committed_there =
+                    theirs.get(place).map(|there| there.offset).filter(|offset| *offset >= 0);
+                self.topic(&image, &place.0).is_some()
+                    && group.offsets.get(place).map(|here| here.value.offset) == committed_there
+            });
+            carried.0.insert(group.id.clone(), places);
+        }
+        outcome.map(|()| carried)
+    }
+
+    /// Returns whether a group that this broker coordinates has offsets pending at the source that cannot be carried.
+    pub async fn has_uncarried_offsets(&self) -> Result<bool, Unfinished> {
+        let groups = self.locate_groups().await?;
+        let (carried, mut outcome) = (self.carried_offsets(&groups).await?, Ok(()));
+        let fetched = self.fetch_offsets(&groups, true, &mut outcome).await;
+        let found = fetched.iter().any(|(_, group, theirs)| {
+            theirs.iter().any(|((topic, partition), there)| {
+                there.error == Some(GroupError::UnstableOffsetCommit)
+                    && !carried.contains(&group.id, topic, *partition)
+            })
+        });
+        outcome.map(|()| found)
+    }
+}
+
+fn list_request(states: &[State]) -> ListTransactionsRequest {
+    ListTransactionsRequest::default()
+        .with_state_filters(states.iter().map(|state| state.name().into()).collect())
+}
+
+/// Returns None if nothing is listed.
+fn describe_request(
+    listed: ListTransactionsResponse,
+) -> milena_admin::Result<Option<DescribeTransactionsRequest>> {
+    check(listed.error_code, "the list of transactions")?;
+    let ids: Vec<_> = listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
+    Ok((!ids.is_empty()).then(|| DescribeTransactionsRequest::default().with_transactional_ids(ids)))
+}
+
+/// Returns the described transactions that are still open.
+fn described(response: DescribeTransactionsResponse) -> milena_admin::Result<Vec<OpenTransaction>> {
+    let mut open = Vec::new();
+    for one in response.transaction_states {
+        if one.error_code != Error::TransactionalIdNotFound.code() {
+            check(one.error_code, &one.transactional_id)?;
+        }
+        let Some(state) = OPEN_STATES.into_iter().find(|state| *one.transaction_state == *state.name())
+        else {
+            continue;
+        };
+        let topics = one.topics.into_iter();
+        open.push(OpenTransaction {
+            id: one.transactional_id.to_string(),
+            producer: Producer { id: one.producer_id.0, epoch: one.producer_epoch },
+            state,
+            partitions: topics
+                .map(|topic| (topic.topic.as_str().into(), topic.partitions.into_iter().collect()))
+                .collect(),
+        });
+    }
+    Ok(open)
+}

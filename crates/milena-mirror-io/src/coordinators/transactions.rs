@@ -1,0 +1,381 @@
+//! What transactional producers ask. The source decides, and this broker's coordinator then does the same. Its markers go to
+//! this cluster's groups and own topics; in a mirrored partition it waits for the source's.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use futures::future::BoxFuture;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest,
+        InitProducerIdRequest, add_partitions_to_txn_request::AddPartitionsToTxnTopic,
+        describe_transactions_response::TransactionState,
+    },
+};
+use milena_control::cluster::ClusterImage;
+use milena_coordinators::transactions::{
+    Add, Adopt, Effects, End, Error, Generation, Init, Producer, Response, State, Topics, Transaction,
+};
+use milena_crds::mirror::{MirrorPlan, Phase};
+use milena_mirror::coordinators::Stage;
+use milena_node::coordinators::{OFFSETS_TOPIC, PartitionRelay, TransactionCoordinator};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{
+    Kind, MAX_HOLD, NotPassed, Relay, UNAVAILABLE,
+    link::{Call, Link},
+    text,
+};
+
+/// From this version on InitProducerId says which producer goes on (KIP-360).
+const RESUMING_INIT: i16 = 3;
+/// The last version of AddPartitionsToTxn that is for clients.
+const CLIENT_ADD: i16 = 3;
+/// The last version of EndTxn that leaves the epoch as it is.
+pub const PLAIN_END: i16 = 4;
+/// A transaction does not time out here for so long after the source was asked to end it.
+const END_GRACE_MS: i64 = 30_000;
+
+/// A change of a transactional id here, which answers by its token.
+pub type Change<'a> = Box<
+    dyn FnOnce(
+            &mut TransactionCoordinator,
+            oneshot::Sender<Response>,
+            i64,
+            &mut Effects<oneshot::Sender<Response>>,
+        ) + Send
+        + 'a,
+>;
+
+/// Counts a request that a cut has to wait for. It is taken before the stage is read, and the mirror's task reads the count
+/// after the stage: one of them sees the other.
+struct UnderWay(Arc<Link>);
+
+impl UnderWay {
+    fn new(link: &Arc<Link>) -> UnderWay {
+        link.transactions_under_way.fetch_add(1, Ordering::SeqCst);
+        UnderWay(link.clone())
+    }
+}
+
+impl Drop for UnderWay {
+    fn drop(&mut self) {
+        self.0.transactions_under_way.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl Relay {
+    /// Admits a request that may end a transaction at the source. It waits during a cutover round, so that each transaction is
+    /// either complete or open in all its partitions when the round is decided.
+    async fn admit_ending(&self, id: &str) -> Result<UnderWay, NotPassed> {
+        let deadline = Instant::now() + MAX_HOLD;
+        loop {
+            let link = self.route(Kind::Transaction, id).await?;
+            let (counted, stage) = (UnderWay::new(&link), link.stage());
+            if stage == Stage::Following {
+                return Ok(counted);
+            }
+            drop(counted);
+            let left = deadline.saturating_duration_since(Instant::now());
+            self.node.wait_for(left, |_| (link.stage() != stage).then_some(())).await.ok_or(UNAVAILABLE)?;
+        }
+    }
+
+    /// InitProducerId with a transactional id.
+    ///
+    /// # Errors
+    /// See [`NotPassed`], here and below.
+    pub async fn init(&self, version: i16, asked: &Init) -> Result<Producer, NotPassed> {
+        let counted = self.admit_ending(&asked.id).await?;
+        let link = &counted.0;
+        let timeout_ms = asked.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
+        // The new epoch would erase the outcome of a commit that is in doubt.
+        link.resolve_commit(&link.lock_ending(&asked.id)?).await?;
+        let mut call = link.call(Kind::Transaction, &asked.id).await?;
+        let mut request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(text(&asked.id).into()))
+            .with_transaction_timeout_ms(timeout_ms);
+        match asked.producer {
+            Some(producer) if call.version::<InitProducerIdRequest>(version) >= RESUMING_INIT => {
+                (request.producer_id, request.producer_epoch) = (producer.id.into(), producer.epoch);
+            }
+            // An old source gives the next epoch to any producer, also to one that is fenced.
+            Some(producer) => {
+                let code = call.ask(&probe(&asked.id, producer), PLAIN_END).await?.error_code;
+                if code != Error::InvalidTxnState.code() {
+                    call.check(code)?;
+                }
+            }
+            None => {}
+        }
+        let answer = call.ask(&request, version).await?;
+        call.check(answer.error_code)?;
+        let producer = Producer { id: answer.producer_id.0, epoch: answer.producer_epoch };
+        let last_epoch = asked.producer.map(|last| last.epoch);
+        link.adopt(Adopt { last_epoch, timeout_ms: Some(timeout_ms), ..adoption(&asked.id, producer) })
+            .await?;
+        Ok(producer)
+    }
+
+    /// AddPartitionsToTxn, and AddOffsetsToTxn for `group_id`.
+    pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotPassed> {
+        self.check_partitions(asked)?;
+        let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
+        let (link, here, _counted) = loop {
+            let link = self.route(Kind::Transaction, id).await?;
+            if !link.concerns_source(&link.image(), &asked.partitions) {
+                return Err(NotPassed::Here);
+            }
+            let here = link.look_at_rest(id).await?;
+            let counted = UnderWay::new(&link);
+            let stage = link.stage();
+            if matches!(stage, Stage::Following | Stage::Draining) {
+                break (link, here, counted);
+            }
+            drop(counted);
+            let left = deadline.saturating_duration_since(Instant::now());
+            self.node.wait_for(left, |_| (link.stage() != stage).then_some(())).await.ok_or(UNAVAILABLE)?;
+        };
+        let known = here.as_ref().map(|here| here.producer);
+        if known.is_some_and(|known| known.id == asked.producer.id && known.epoch > asked.producer.epoch) {
+            return Err(Error::ProducerFenced.into());
+        }
+        let open = here.filter(|here| here.state == State::Ongoing && here.producer == asked.producer);
+        let (image, mut topics) = (link.image(), Vec::new());
+        for (name, indexes) in asked.partitions.iter().filter(|(name, _)| link.topic(&image, name).is_some())
+        {
+            let added = open.as_ref().and_then(|open| open.partitions.get(name));
+            if added.is_none_or(|added| !indexes.is_subset(added)) {
+                let topic = AddPartitionsToTxnTopic::default().with_name(text(name).into());
+                topics.push(topic.with_partitions(indexes.iter().copied().collect()));
+            }
+        }
+        if let Some(group_id) = group_id {
+            link.add_offsets(version, id, asked.producer, group_id).await?;
+        } else if !topics.is_empty() {
+            let mut call = link.call(Kind::Transaction, id).await?;
+            add_partitions(&mut call, version, asked, topics).await?;
+        } else if open.is_none() {
+            // The group's coordinator asks the source, once the transaction is open here.
+            return Err(NotPassed::Here);
+        }
+        if known != Some(asked.producer) {
+            link.adopt(adoption(id, asked.producer)).await?;
+        }
+        let add = asked.clone();
+        link.change(
+            id,
+            Box::new(|here, token, now_ms, effects| here.add_partitions(add, token, now_ms, effects)),
+        )
+        .await?;
+        Ok(())
+    }
+
+    /// A transaction that the source does not know cannot write to its partitions.
+    fn check_partitions(&self, asked: &Add) -> Result<(), NotPassed> {
+        let image = &self.node.view().image;
+        for name in asked.partitions.keys().filter(|_| !image.mirrors.is_empty()) {
+            let mirror = image.topic(name).and_then(|topic| topic.mirror.as_deref());
+            let Some(link) = mirror.and_then(|mirror| self.link(mirror)) else { continue };
+            if link.stage().takes_copies() && !link.owns(image, Kind::Transaction, &asked.id) {
+                link.tell_not_passed(&asked.id);
+                return Err(ResponseError::PolicyViolation.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// For a producer that sends no AddOffsetsToTxn itself (KIP-890), by the group's coordinator.
+    pub async fn add_offsets(&self, id: &str, producer: Producer, group_id: &str) -> Result<(), NotPassed> {
+        self.find_link(Kind::Transaction, id).await?.add_offsets(i16::MAX, id, producer, group_id).await
+    }
+
+    /// EndTxn: the producer that goes on, where the source gave it another epoch.
+    pub async fn end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotPassed> {
+        if matches!(self.stage_of(Kind::Transaction, &asked.id), None | Some((Stage::Returning, _))) {
+            return Err(NotPassed::Here);
+        }
+        let (counted, asked) = (self.admit_ending(&asked.id).await?, asked.clone());
+        // What the source has decided is written here, even if the client goes away.
+        tokio::spawn(async move { counted.0.end(version, asked).await }).await.unwrap_or(Err(UNAVAILABLE))
+    }
+
+    /// DescribeTransactions, one id. This cluster describes what the source cannot.
+    pub async fn describe_transaction(&self, id: &str) -> Result<TransactionState, NotPassed> {
+        let link = self.route(Kind::Transaction, id).await?;
+        let mut call = link.call(Kind::Transaction, id).await.map_err(|_| NotPassed::Here)?;
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+        let answer = call.ask(&request, i16::MAX).await.ok().and_then(|mut all| all.transaction_states.pop());
+        answer.filter(|state| call.check(state.error_code).is_ok()).ok_or(NotPassed::Here)
+    }
+
+    /// The highest `transaction.version` that producers are told of. At level 1 they say everything that any source needs.
+    pub fn transaction_version_limit(image: &ClusterImage) -> i16 {
+        let passes = |plan: &MirrorPlan| plan.phase != Phase::Here && !plan.transactional_ids.0.is_empty();
+        if image.mirrors.values().any(passes) { 1 } else { i16::MAX }
+    }
+}
+
+impl PartitionRelay for Relay {
+    fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>> {
+        let image = &self.node.view().image;
+        (!image.mirrors.is_empty() || image.from_memory).then(|| {
+            let added = async move {
+                super::answered(self.add(i16::MAX, asked, None).await.map(|()| 0), |code| code)
+            };
+            Box::pin(added) as BoxFuture<'a, Option<i16>>
+        })
+    }
+}
+
+/// Asks whether a producer is fenced, where the source cannot describe it: an abort changes nothing while no transaction is open.
+pub fn probe(id: &str, producer: Producer) -> EndTxnRequest {
+    let request = EndTxnRequest::default().with_transactional_id(text(id).into());
+    request.with_producer_id(producer.id.into()).with_producer_epoch(producer.epoch)
+}
+
+/// A producer that has begun no transaction.
+pub fn adoption(id: &str, producer: Producer) -> Adopt {
+    Adopt {
+        id: id.to_owned(),
+        producer,
+        last_epoch: None,
+        timeout_ms: None,
+        is_committed: None,
+        replaces: None,
+    }
+}
+
+async fn add_partitions(
+    call: &mut Call<'_>,
+    version: i16,
+    asked: &Add,
+    topics: Vec<AddPartitionsToTxnTopic>,
+) -> Result<(), NotPassed> {
+    let request = AddPartitionsToTxnRequest::default()
+        .with_v3_and_below_transactional_id(text(&asked.id).into())
+        .with_v3_and_below_producer_id(asked.producer.id.into())
+        .with_v3_and_below_producer_epoch(asked.producer.epoch)
+        .with_v3_and_below_topics(topics);
+    let topics = call.ask(&request, version.min(CLIENT_ADD)).await?.results_by_topic_v3_and_below;
+    let codes =
+        topics.iter().flat_map(|topic| &topic.results_by_partition).map(|one| one.partition_error_code);
+    // It takes all or none, and only one code says why.
+    let code = codes
+        .filter(|code| *code != 0)
+        .min_by_key(|code| *code == ResponseError::OperationNotAttempted.code());
+    call.check(code.unwrap_or(0))
+}
+
+impl Link {
+    async fn add_offsets(
+        &self,
+        version: i16,
+        id: &str,
+        producer: Producer,
+        group_id: &str,
+    ) -> Result<(), NotPassed> {
+        let mut call = self.call(Kind::Transaction, id).await?;
+        let request = AddOffsetsToTxnRequest::default()
+            .with_transactional_id(text(id).into())
+            .with_producer_id(producer.id.into())
+            .with_producer_epoch(producer.epoch)
+            .with_group_id(text(group_id).into());
+        let answer = call.ask(&request, version).await?;
+        call.check(answer.error_code)
+    }
+
+    async fn end(&self, version: i16, mut asked: End) -> Result<Option<Producer>, NotPassed> {
+        let id = asked.id.clone();
+        let ending = self.lock_ending(&id)?;
+        self.resolve_commit(&ending).await?;
+        let here = self.look_at_rest(&id).await?.filter(|here| here.producer.id == asked.producer.id);
+        let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, asked.producer));
+        // A transaction of this cluster's own topics, a repeated request, or a fenced producer.
+        let is_answered_here = |here: Transaction| {
+            let is_same = here.producer == asked.producer;
+            here.producer.epoch > asked.producer.epoch
+                || is_same && (here.state == State::Ongoing || asked.generation == Generation::First)
+        };
+        if !is_open && here.is_some_and(is_answered_here) {
+            return Err(NotPassed::Here);
+        }
+        if is_open && asked.is_commit {
+            return self.commit(&ending, &asked).await;
+        }
+        let transactions = &self.relay.coordinators.transactions;
+        let is_still_open = transactions
+            .with(&id, |here, now_ms, _| here.postpone_timeout(&id, now_ms.saturating_add(END_GRACE_MS)));
+        if !is_still_open.await? && is_open {
+            return Err(Error::ConcurrentTransactions.into());
+        }
+        let mut call = self.call(Kind::Transaction, &id).await?;
+        let answer = call.ask(&probe(&id, asked.producer).with_committed(asked.is_commit), version).await?;
+        call.check(answer.error_code)?;
+        let next = Producer { id: answer.producer_id.0, epoch: answer.producer_epoch };
+        let next = Some(next).filter(|next| next.id >= 0 && *next != asked.producer);
+        if is_open {
+            asked.generation =
+                if next.is_some() { Generation::EpochPerTransaction } else { Generation::First };
+            asked.new_id = next.map_or(asked.new_id, |next| next.id);
+            self.change(
+                &id,
+                Box::new(|here, token, now_ms, effects| here.end(&asked, token, now_ms, effects)),
+            )
+            .await?;
+        } else if let Some(next) = next {
+            let (last_epoch, is_committed) = (Some(asked.producer.epoch), Some(asked.is_commit));
+            self.adopt(Adopt { last_epoch, is_committed, ..adoption(&id, next) }).await?;
+        }
+        Ok(next)
+    }
+
+    /// Whether the source has to know of these partitions of a transaction.
+    pub fn concerns_source(&self, image: &ClusterImage, partitions: &Topics) -> bool {
+        partitions.keys().any(|name| **name == *OFFSETS_TOPIC || self.topic(image, name).is_some())
+    }
+
+    fn is_open_at_source(&self, here: &Transaction, producer: Producer) -> bool {
+        here.state == State::Ongoing
+            && here.producer == producer
+            && self.concerns_source(&self.image(), &here.partitions)
+    }
+
+    /// A transactional id here, once its last change is through.
+    pub async fn look_at_rest(&self, id: &str) -> Result<Option<Transaction>, Error> {
+        let rest = self.change(
+            id,
+            Box::new(|here, token, now_ms, effects| here.wait_for_rest(id, token, now_ms, effects)),
+        );
+        match rest.await {
+            Err(Error::TransactionalIdNotFound) => return Ok(None),
+            rested => rested?,
+        };
+        self.relay.coordinators.transactions.with(id, |here, _, _| here.describe(id).cloned()).await
+    }
+
+    /// Gives a transactional id here the source's producer. The transaction of the last one may take a while to end.
+    pub async fn adopt(&self, adopt: Adopt) -> Result<Producer, Error> {
+        let deadline = Instant::now() + MAX_HOLD / 2;
+        loop {
+            let change: Change<'_> =
+                Box::new(|here, token, now_ms, effects| here.adopt(adopt.clone(), token, now_ms, effects));
+            match self.change(&adopt.id, change).await {
+                Err(Error::ConcurrentTransactions)
+                    if adopt.replaces.is_none() && Instant::now() < deadline => {}
+                adopted => return adopted,
+            }
+        }
+    }
+
+    pub fn change<'a>(&'a self, id: &'a str, change: Change<'a>) -> BoxFuture<'a, Response> {
+        Box::pin(async move { self.relay.coordinators.transactions.ask(id, change).await? })
+    }
+
+    pub fn tell_not_passed(&self, id: &str) {
+        let message = format!(
+            "transactional id {id} is refused for mirrored topics while the source serves: add it to spec.transactionalIds"
+        );
+        self.tell("TransactionNotPassedOn", message);
+    }
+}

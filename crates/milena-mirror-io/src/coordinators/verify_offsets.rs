@@ -1,0 +1,75 @@
+//! Keeps committed offsets from following a source whose log is no longer the one that this cluster copied. Topic ids do not
+//! show this if the source has none, or if it kept its metadata but not its disks.
+
+use std::collections::BTreeSet;
+
+use milena_admin::Topics;
+use milena_coordinators::groups::OffsetChange;
+use milena_mirror::{coordinators::Place, topics::Listing};
+
+use super::{follow::Unfinished, follow_groups::Group, link::Link};
+use crate::topics::{follow::side_by_side, logs::Log};
+
+impl Link {
+    /// Removes the changes that must not be applied. Offsets move back or are deleted only after a comparison of the logs.
+    ///
+    /// # Errors
+    /// Some changes were removed because that comparison failed.
+    pub async fn verify_offsets(
+        &self,
+        changed: &mut [(&Group, Vec<OffsetChange>)],
+    ) -> Result<(), Unfinished> {
+        let (image, plan, mut rewound) = (self.image(), self.mirror.plan(), BTreeSet::new());
+        for (group, changes) in changed.iter_mut() {
+            changes.retain(|change| {
+                image.topic(&change.topic).is_some_and(|topic| {
+                    let state = topic.partition(change.partition);
+                    state.is_some_and(|state| state.mirror.is_some())
+                        && !plan.diverged.contains(topic.id, change.partition)
+                })
+            });
+            for change in changes.iter() {
+                let place = (change.topic.clone(), change.partition);
+                let here = group.offsets.get(&place).map(|known| known.value.offset);
+                if here > change.value.as_ref().map(|value| value.offset) {
+                    rewound.insert(place);
+                }
+            }
+        }
+        if rewound.is_empty() {
+            return Ok(());
+        }
+        let verified = self.matching_logs(&rewound).await.unwrap_or_default();
+        rewound.retain(|place| !verified.contains(place));
+        for (_, changes) in changed.iter_mut() {
+            changes.retain(|change| !rewound.contains(&(change.topic.clone(), change.partition)));
+        }
+        rewound.first().map_or(Ok(()), |(topic, index)| {
+            Err(Unfinished::because(format!(
+                "offsets of {topic}-{index} moved back at the source, and its log could not be verified"
+            )))
+        })
+    }
+
+    /// Returns the partitions whose logs here may be prefixes of the source's.
+    async fn matching_logs(&self, places: &BTreeSet<Place>) -> milena_admin::Result<BTreeSet<Place>> {
+        let mut names: Vec<&str> = places.iter().map(|(topic, _)| &**topic).collect();
+        names.dedup();
+        let source = self.mirror.source().await?;
+        let listing = Listing::of(&source.metadata(&Topics::Named(&names)).await?);
+        let (view, peers) = (self.relay.node.view(), self.relay.coordinators.peers());
+        let mut jobs = Vec::new();
+        for place @ (name, index) in places {
+            let Some((here, there)) = view.image.topic(name).zip(listing.topic(name)) else { continue };
+            let own = view.hosted.partition(here.id, *index).map(|own| &**own);
+            if let (Ok(ours), Ok(theirs)) =
+                (Log::here(peers, here, *index, own), Log::there(&source, name, there, *index))
+            {
+                jobs.push(async move {
+                    ours.compare_with(theirs).await.ok()?.logs.may_be_prefix().then(|| place.clone())
+                });
+            }
+        }
+        Ok(side_by_side(jobs).await.into_iter().flatten().collect())
+    }
+}

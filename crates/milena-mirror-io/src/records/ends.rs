@@ -1,0 +1,258 @@
+//! Where the source's logs end: in a cut, so that nothing is left there, and after it, for a client may still write there.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures::future::join_all;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        BrokerId, FetchRequest, ListOffsetsRequest,
+        fetch_request::{FetchPartition, FetchTopic},
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    },
+};
+use milena_admin::Connection;
+use milena_crds::{mirror::Phase, partition::PartitionKey};
+use milena_mirror::records::{Fault, Sighting};
+use milena_replicas::{Partition, PartitionError};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{
+    Mirror, fault_of_code,
+    keep::replicas_of,
+    link::Link,
+    route::SourceTopics,
+    session::{BY_NAME, Key},
+    slot::{LogOf, Slot},
+    topic_name,
+};
+use crate::Mirrors;
+
+/// What ListOffsets takes in place of a time.
+pub(super) const LATEST: i64 = -1;
+pub(super) const EARLIEST: i64 = -2;
+/// The first version of it with leader epochs, and the newest one that is used.
+const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 6);
+/// Between two looks during a cut.
+const CUT_INTERVAL: Duration = Duration::from_millis(5);
+/// After the cut the source is looked at less and less often, within these bounds.
+const WATCH_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
+/// Limits of a look at what has come there: for a partition, and in all.
+const WATCH_BYTES: (i32, i32) = (16 << 10, 1 << 20);
+
+/// Asks what each phase needs, for as long as the mirror lives.
+pub(super) async fn ask_ends(mirror: Arc<Mirror>) {
+    let (mut plans, mut watch) = (mirror.plan_changes(), Watch::default());
+    loop {
+        let plan = plans.borrow_and_update().clone();
+        if plan.phase != Phase::Here || plan.keep_source_in_step {
+            watch = Watch { was_in_step: plan.phase == Phase::Here, ..Watch::default() };
+            mirror.records.written.lock().clear();
+        }
+        let work = async {
+            match plan.phase {
+                Phase::Holding => ask_for_cut(&mirror, plan.round).await,
+                // The way back writes there, and notices others that do.
+                Phase::Here if !plan.keep_source_in_step => watch.run(&mirror).await,
+                _ => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            _ = plans.changed() => {}
+        }
+    }
+}
+
+async fn ask_for_cut(mirror: &Mirror, round: i64) {
+    // The plan says Holding, so nothing more is passed on.
+    while mirror.records.unanswered.load(Ordering::SeqCst) > 0 {
+        sleep(CUT_INTERVAL).await;
+    }
+    loop {
+        let mut unasked = BTreeMap::<i32, (Arc<Link>, Vec<_>)>::new();
+        for slot in mirror.records.slots() {
+            let status = slot.status.lock();
+            if let Some(route) =
+                status.sure_route().filter(|_| status.asked_end.is_none_or(|(of, _)| of != round))
+            {
+                let (_, slots) =
+                    unasked.entry(route.link.broker).or_insert_with(|| (route.link.clone(), Vec::new()));
+                slots.push((slot.clone(), status.ticket, route.leader_epoch));
+            }
+        }
+        join_all(unasked.values().map(|(link, slots)| ask_leader_for_cut(link, slots, round))).await;
+        sleep(CUT_INTERVAL * 4).await;
+    }
+}
+
+/// What fails is asked again; the fetches say what is wrong.
+async fn ask_leader_for_cut(link: &Link, slots: &[(Arc<Slot>, u64, i32)], round: i64) {
+    let asked: Vec<_> = slots.iter().map(|(slot, _, epoch)| (key_of(&slot.replica), *epoch)).collect();
+    let Ok(connection) = link.cluster.broker(link.broker).await else { return };
+    let Ok(ends) = list_offsets(&connection, &asked, LATEST).await else { return };
+    for ((slot, ticket, _), (key, _)) in slots.iter().zip(&asked) {
+        let mut status = slot.status.lock();
+        if let Some(Ok(end)) = ends.get(key).filter(|_| status.ticket == *ticket) {
+            status.asked_end = Some((round, *end));
+        }
+    }
+}
+
+/// Waits until a mirrored partition has committed all that the source has now.
+///
+/// # Errors
+/// It has not by `deadline`; clients ask again after this one.
+pub async fn wait_for_source_end(
+    mirrors: &Mirrors,
+    replica: &Partition,
+    deadline: Instant,
+) -> Result<(), PartitionError> {
+    let Some(mirror) = replica.state().mirror.as_deref().and_then(|name| mirrors.get(name)) else {
+        return Ok(());
+    };
+    let reached = async {
+        let mut end = None;
+        while replica.is_mirrored() {
+            if end.is_none() {
+                end = ask_source_end(&mirror, replica).await;
+            }
+            if end.is_some_and(|end| replica.high_watermark() >= end) {
+                break;
+            }
+            sleep(CUT_INTERVAL * 4).await;
+        }
+    };
+    let message = "the partition lacks records of the mirror's source";
+    let behind = |_| PartitionError::new(replica.index, ResponseError::LeaderNotAvailable, message);
+    timeout_at(deadline, reached).await.map_err(behind)
+}
+
+/// None where the partition does not follow, or the source does not tell.
+async fn ask_source_end(mirror: &Mirror, replica: &Partition) -> Option<i64> {
+    let slot = mirror.records.slots.read().get(&replica.key()).cloned()?;
+    let route = slot.status.lock().sure_route().cloned()?;
+    let connection = route.link.cluster.broker(route.link.broker).await.ok()?;
+    let asked = [(key_of(replica), route.leader_epoch)];
+    let mut ends = list_offsets(&connection, &asked, LATEST).await.ok()?;
+    ends.remove(&key_of(replica))?.ok()
+}
+
+fn key_of(replica: &Partition) -> Key {
+    (replica.topic.clone(), replica.index)
+}
+
+/// Where partitions, which the source leads in these epochs, begin or end.
+pub(super) async fn list_offsets(
+    connection: &Connection,
+    partitions: &[(Key, i32)],
+    at: i64,
+) -> milena_admin::Result<HashMap<Key, Result<i64, Fault>>> {
+    let version = connection.version::<ListOffsetsRequest>(LIST_OFFSETS_VERSIONS.1)?;
+    let mut topics = BTreeMap::<&str, Vec<_>>::new();
+    for ((topic, index), epoch) in partitions {
+        let asked = ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(at);
+        let epoch = if version >= LIST_OFFSETS_VERSIONS.0 { *epoch } else { -1 };
+        topics.entry(topic).or_default().push(asked.with_current_leader_epoch(epoch));
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
+    });
+    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
+    let mut found = HashMap::new();
+    for topic in connection.ask(&request, version).await?.topics {
+        let name: Arc<str> = topic.name.as_str().into();
+        for partition in topic.partitions {
+            let offset = Some(partition.offset).filter(|offset| *offset >= 0).ok_or(Fault::Missing);
+            let offset = fault_of_code(partition.error_code).map_or(offset, Err);
+            found.insert((name.clone(), partition.partition_index), offset);
+        }
+    }
+    Ok(found)
+}
+
+/// What was seen at the source after the cut.
+#[derive(Default)]
+struct Watch {
+    seen: HashMap<PartitionKey, Sighting>,
+    /// The source has got records from here since the cut.
+    was_in_step: bool,
+}
+
+impl Watch {
+    async fn run(&mut self, mirror: &Mirror) {
+        let mut interval = WATCH_INTERVAL.0;
+        loop {
+            sleep(interval).await;
+            interval = (interval + interval / 8).min(WATCH_INTERVAL.1);
+            let view = mirror.node.view();
+            let led: Vec<&Partition> = replicas_of(mirror, &view)
+                .filter(|replica| replica.is_leader() && !replica.is_mirrored())
+                .map(Arc::as_ref)
+                .collect();
+            // A source that is gone is no trouble any more.
+            if !led.is_empty()
+                && let Ok(found) = SourceTopics::ask(mirror, led.iter().copied()).await
+            {
+                let mut by_leader = BTreeMap::<i32, Vec<&Partition>>::new();
+                for replica in &led {
+                    if let Ok(place) = found.place(&view, replica) {
+                        by_leader.entry(place.leader).or_default().push(replica);
+                    }
+                }
+                for (leader, replicas) in by_leader {
+                    if let Ok(connection) = found.cluster.broker(leader).await {
+                        let _ = self.look(&connection, &replicas).await;
+                    }
+                }
+            }
+            let written = led.iter().filter_map(|replica| match self.seen.get(&replica.key())? {
+                Sighting::Written(offset) => Some((replica.topic.clone(), replica.index, *offset)),
+                _ => None,
+            });
+            *mirror.records.written.lock() = written.collect();
+        }
+    }
+
+    /// Fetches what has come at one broker of the source, and compares it with the logs here.
+    async fn look(&mut self, connection: &Connection, replicas: &[&Partition]) -> milena_admin::Result<()> {
+        let asked: Vec<_> = replicas.iter().map(|replica| (key_of(replica), -1)).collect();
+        let ends = list_offsets(connection, &asked, LATEST).await?;
+        let (mut request, mut grown) =
+            (FetchRequest::default().with_max_bytes(WATCH_BYTES.1), HashMap::new());
+        for (replica, (key, _)) in replicas.iter().zip(asked) {
+            let Some(&Ok(end)) = ends.get(&key) else { continue };
+            let cut_at = replica.cut_at().filter(|_| !self.was_in_step);
+            let seen = self.seen.entry(replica.key()).or_insert_with(|| Sighting::first(cut_at, end));
+            let Some(offset) = seen.to_fetch(end) else { continue };
+            let partition = FetchPartition::default().with_partition(replica.index).with_fetch_offset(offset);
+            let partitions = vec![partition.with_partition_max_bytes(WATCH_BYTES.0)];
+            request
+                .topics
+                .push(FetchTopic::default().with_topic(topic_name(&key.0)).with_partitions(partitions));
+            grown.insert(key, (*replica, end));
+        }
+        if grown.is_empty() {
+            return Ok(());
+        }
+        for topic in connection.ask(&request, BY_NAME).await?.responses {
+            for data in topic.partitions {
+                let Some((replica, end)) = grown.get(&(topic.topic.as_str().into(), data.partition_index))
+                else {
+                    continue;
+                };
+                let Some(seen) = self.seen.get_mut(&replica.key()) else { continue };
+                if data.error_code == ResponseError::OffsetOutOfRange.code() {
+                    *seen = Sighting::SameBelow(*end);
+                } else {
+                    seen.on_records(&data.records.unwrap_or_default(), &LogOf(replica));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,283 @@
+//! Keeps a slot for each mirrored partition that this broker leads, holds writes on the way back, and reports.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use milena_crds::mirror::{Lag, MirrorPlan, PartReport, Phase, ReadyPartition};
+use milena_mirror::{
+    records::{Ends, Fault, Faults, Readiness},
+    topics::claims::may_fetch,
+};
+use milena_node::throttle::UNLIMITED;
+use milena_replicas::{Hold, Partition, View};
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::{
+    Mirror,
+    slot::{Slot, Status},
+    steady_ms,
+};
+
+/// Its name among the parts of a mirror.
+pub(super) const PART: &str = "records";
+
+/// Between two reports, and while clients wait for a cut or the way back.
+const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
+/// Changes of the view that come within that time are acted on together.
+const GATHER: Duration = Duration::from_millis(2);
+// Times in milliseconds.
+/// On the way back, transactions that are under way have so long to reach further partitions.
+const LAST_PARTITIONS_MS: i64 = 500;
+/// What an election at the source brings is told once it has lasted so long.
+const GRACE_MS: i64 = 3_000;
+/// A fetch that has no answer by then is told of.
+const SILENT_MS: i64 = 5_000;
+/// So is a partition that gets nothing for so long, though answers have room.
+const WITHHELD_MS: i64 = 30_000;
+/// Records that were missed are told of for so long.
+const MISSED_MS: i64 = 3_600_000;
+
+/// This broker's replicas of the mirror's topics, before the cut and after it.
+pub(super) fn replicas_of<'a>(
+    mirror: &'a Mirror,
+    view: &'a View,
+) -> impl Iterator<Item = &'a Arc<Partition>> {
+    view.hosted.replicas().filter(move |replica| is_of_mirror(mirror, view, replica))
+}
+
+fn is_of_mirror(mirror: &Mirror, view: &View, replica: &Partition) -> bool {
+    view.image.topic_by_id(replica.topic_id).is_some_and(|topic| topic.mirror.as_ref() == Some(&mirror.name))
+}
+
+/// Works for as long as the mirror lives.
+pub(super) async fn keep_slots(mirror: Arc<Mirror>) {
+    let (mut plans, mut views) = (mirror.plan_changes(), mirror.node.view_changes());
+    let mut keeper = Keeper {
+        mirror,
+        returning_since: None,
+        held: Vec::new(),
+        shown: BTreeSet::new(),
+        told: BTreeSet::new(),
+    };
+    loop {
+        let plan = plans.borrow_and_update().clone();
+        views.mark_unchanged();
+        let view = keeper.mirror.node.view();
+        keeper.share_rate(&plan, &view);
+        keeper.follow_leaders(&plan, &view);
+        keeper.hold_writes(&plan, &view);
+        keeper.report(&plan);
+        drop(view);
+        let clients_wait = matches!(plan.phase, Phase::Holding | Phase::Returning);
+        tokio::select! {
+            () = sleep(if clients_wait { INTERVAL.1 } else { INTERVAL.0 }) => {}
+            Ok(()) = plans.changed() => {}
+            Ok(()) = views.changed() => sleep(GATHER).await,
+        }
+    }
+}
+
+struct Keeper {
+    mirror: Arc<Mirror>,
+    returning_since: Option<i64>,
+    held: Vec<Arc<Partition>>,
+    /// Topics in the metrics.
+    shown: BTreeSet<Arc<str>>,
+    /// Reasons of troubles that are in the log.
+    told: BTreeSet<String>,
+}
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        self.mirror.records.slots.write().drain().for_each(|(_, slot)| slot.close());
+        self.held.iter().for_each(|replica| replica.hold_writes(Hold::Nothing));
+        self.show(&BTreeMap::new());
+    }
+}
+
+impl Keeper {
+    fn follow_leaders(&self, plan: &MirrorPlan, view: &View) {
+        let (records, name) = (&self.mirror.records, &self.mirror.name);
+        let follows = |replica: &Partition| {
+            replica.is_mirrored()
+                && replica.is_leader()
+                && replica.state().mirror.as_ref() == Some(name)
+                && view.image.topic_by_id(replica.topic_id).is_some_and(|topic| may_fetch(name, topic))
+        };
+        let mut slots = records.slots.write();
+        slots.retain(|_, slot| {
+            let stays = slot.is_current() && follows(&slot.replica);
+            if !stays {
+                slot.close();
+            }
+            stays
+        });
+        for replica in view.hosted.replicas().filter(|replica| follows(replica)) {
+            slots.entry(replica.key()).or_insert_with(|| {
+                records.unrouted.notify_one();
+                let slot = Slot::new(replica.clone());
+                if plan.diverged.contains(replica.topic_id, replica.index) {
+                    slot.assume_diverged();
+                }
+                Arc::new(slot)
+            });
+        }
+    }
+
+    /// Each broker that leads something takes an equal share. The last records of a cut are not kept waiting.
+    fn share_rate(&self, plan: &MirrorPlan, view: &View) {
+        let share = plan.bytes_per_second.filter(|_| plan.phase != Phase::Holding).map(|rate| {
+            let states = view.image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
+            let mirrored = states.filter(|state| state.mirror.as_ref() == Some(&self.mirror.name));
+            let leaders: BTreeSet<i32> = mirrored.filter_map(|state| state.leader).collect();
+            (rate / i64::try_from(leaders.len()).unwrap_or(1).max(1)).max(1)
+        });
+        self.mirror.records.throttle.set_rate(share.unwrap_or(UNLIMITED));
+    }
+
+    /// Followers hold, too, for they may lead next. A hold outlasts the phase, as the plan may say Following before the
+    /// partition's state does.
+    fn hold_writes(&mut self, plan: &MirrorPlan, view: &View) {
+        // A topic that leaves the mirror during a round never follows, so nothing else would end its hold.
+        self.held.retain(|replica| {
+            let stays = is_of_mirror(&self.mirror, view, replica);
+            if !stays {
+                replica.hold_writes(Hold::Nothing);
+            }
+            stays
+        });
+        if plan.phase == Phase::Returning {
+            let now = steady_ms();
+            let lasts = now - *self.returning_since.get_or_insert(now);
+            let hold = if lasts < LAST_PARTITIONS_MS { Hold::Plain } else { Hold::All };
+            self.held = replicas_of(&self.mirror, view).cloned().collect();
+            self.held.iter().for_each(|replica| replica.hold_writes(hold));
+            return;
+        }
+        self.returning_since = None;
+        self.held.retain(|replica| {
+            let stays = plan.phase != Phase::Here && !replica.is_mirrored();
+            replica.hold_writes(if stays { Hold::All } else { Hold::Nothing });
+            stays
+        });
+    }
+
+    fn report(&mut self, plan: &MirrorPlan) {
+        let (records, now) = (&self.mirror.records, steady_ms());
+        let (mut report, mut faults) = (PartReport::default(), Faults::default());
+        let mut topics = BTreeMap::<Arc<str>, (Lag, i64)>::new();
+        let mut slots = records.slots();
+        // The same partition is named first each time.
+        slots.sort_by(|a, b| (&a.replica.topic, a.replica.index).cmp(&(&b.replica.topic, b.replica.index)));
+        let mut has_silent_link = false;
+        for slot in &slots {
+            let (replica, mut status) = (&slot.replica, slot.status.lock());
+            note_undecided(replica, &mut status, now);
+            let mut fault = fault_of(slot, &status, now);
+            if status.loss.is_some() || fault.as_ref().is_some_and(Fault::is_loss) {
+                report.topics.diverged.insert(replica.topic_id, replica.index);
+            } else if status.sure_route().is_some() && plan.diverged.contains(replica.topic_id, replica.index)
+            {
+                report.topics.recovered.insert(replica.topic_id, replica.index);
+            }
+            has_silent_link |=
+                status.route.as_ref().is_some_and(|route| route.link.waits_for(now) > GRACE_MS);
+            match readiness(slot, &status, plan, now) {
+                Readiness::Ready if fault.is_none() => {
+                    report.ready.push(ReadyPartition(
+                        replica.topic_id,
+                        replica.index,
+                        replica.state().leader_epoch,
+                    ));
+                }
+                Readiness::Written => faults.add(&replica.topic, replica.index, &Fault::WrittenBeforeCut),
+                Readiness::Ready | Readiness::Waits => {}
+            }
+            let (lag, stopped) = topics.entry(replica.topic.clone()).or_default();
+            lag.add(status.lag.lag(status.heard(), now));
+            *stopped += i64::from(fault.is_some());
+            if let Some((missed, _)) = status.missed.as_ref().filter(|(_, at)| now - at < MISSED_MS) {
+                fault.get_or_insert_with(|| missed.clone());
+            }
+            fault.iter().for_each(|fault| faults.add(&replica.topic, replica.index, fault));
+            report.blockers.extend(status.has_missed_tombstones.then(|| slot.missed_tombstones_blocker()));
+            let source_start = status.sure_route().map(|_| status.source_start);
+            drop(status);
+            // Followers may have lacked it when the source told.
+            source_start.into_iter().for_each(|start| replica.follow_log_start(start));
+        }
+        if has_silent_link {
+            records.doubt_leaders();
+        }
+        for (topic, index, offset) in records.written.lock().iter().filter(|_| plan.phase == Phase::Here) {
+            faults.add(topic, *index, &Fault::WrittenAfterCut { offset: *offset });
+        }
+        report.lag = topics.iter().map(|(topic, (lag, _))| (topic.to_string(), *lag)).collect();
+        report.blockers.dedup();
+        report.troubles = faults.troubles();
+        for trouble in report.troubles.iter().filter(|trouble| !self.told.contains(&trouble.reason)) {
+            warn!(mirror = %self.mirror.name, reason = trouble.reason, "{}", trouble.message);
+        }
+        self.told = report.troubles.iter().map(|trouble| trouble.reason.clone()).collect();
+        self.show(&topics);
+        self.mirror.note(PART, plan, report);
+    }
+
+    fn show(&mut self, topics: &BTreeMap<Arc<str>, (Lag, i64)>) {
+        let (metrics, name) = (&self.mirror.node.metrics.mirrors, &self.mirror.name);
+        self.shown
+            .iter()
+            .filter(|topic| !topics.contains_key(*topic))
+            .for_each(|topic| metrics.hide(name, topic));
+        topics.iter().for_each(|(topic, (lag, stopped))| metrics.show(name, topic, *lag, *stopped));
+        self.shown = topics.keys().cloned().collect();
+    }
+}
+
+/// What people have to know of a partition.
+fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
+    let (end, link) =
+        (slot.replica.reader().log_end_offset(), status.route.as_ref().map(|route| &route.link));
+    let silent = link.filter(|link| link.waits_for(now) > SILENT_MS).map(|link| {
+        Fault::Unreachable(format!("broker {} of the source gives no answer, or is very slow", link.broker))
+    });
+    if let Some(since) = status.unsure_since {
+        let lasts = now - since > GRACE_MS;
+        let shorter = status.lag.source_end().filter(|there| lasts && link.is_some() && *there < end);
+        // An election here refuses an append, too.
+        let is_news = |fault: &&Fault| lasts || !(fault.may_pass() || matches!(fault, Fault::Storage(_)));
+        return (status.loss.clone())
+            .or(shorter.map(|there| Fault::Shorter { there, here: end }))
+            .or_else(|| status.fault.as_ref().filter(is_news).cloned())
+            .or(silent);
+    }
+    let is_withheld = |since: i64| link.is_some_and(|link| link.roomy_at() - since > WITHHELD_MS);
+    if status.lag.stuck_since().is_some_and(is_withheld) {
+        return Some(Fault::Withheld { offset: end });
+    }
+    let undecided = status.undecided.filter(|(_, since)| now - since > GRACE_MS);
+    silent.or(undecided.map(|(offset, _)| Fault::Undecided { offset }))
+}
+
+/// Notes a transaction that is open here and has ended at the source, although the log has all that the source has.
+fn note_undecided(replica: &Partition, status: &mut Status, now: i64) {
+    let (reader, committed) = (replica.reader(), replica.high_watermark());
+    let first = reader.last_stable_offset(committed);
+    let has_all = status.unsure_since.is_none() && status.lag.source_end() == Some(committed);
+    let has_ended = has_all && (status.source_start..status.source_stable.min(committed)).contains(&first);
+    status.undecided =
+        status.undecided.filter(|(offset, _)| *offset == first).or(has_ended.then_some((first, now)));
+}
+
+fn readiness(slot: &Slot, status: &Status, plan: &MirrorPlan, now: i64) -> Readiness {
+    let asked = status.asked_end.filter(|(round, _)| plan.phase == Phase::Holding && *round == plan.round);
+    let Some(((_, asked), fetched)) = asked.zip(status.lag.source_end()) else { return Readiness::Waits };
+    let checked = status.checked_end.filter(|(round, _)| *round == plan.round);
+    let stable = checked.map_or(-1, |(_, end)| end.min(slot.replica.high_watermark()));
+    let of_others = status.of_others.map(|(end, at)| (end, now - at));
+    Ends { asked, fetched, log: slot.replica.reader().log_end_offset(), stable, of_others }.readiness()
+}

@@ -1,0 +1,427 @@
+//! Fetches from one broker of the source, for all partitions that it leads. The next fetch is under way while the answer to
+//! the last one is appended.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicI64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use kafka_protocol::{
+    ResponseError,
+    messages::{FetchRequest, FetchResponse, fetch_response::PartitionData},
+};
+use milena_admin::{Cluster, Connection, Pending};
+use milena_crds::mirror::Phase;
+use milena_mirror::records::{Answer, Cursor, Fault, Fingerprint, OwnLog as _, Step, Taken, rewrite};
+use milena_node::memory;
+use milena_records::Batches;
+use milena_replicas::{Partition, clock::now_ms};
+use prometheus_client::metrics::counter::Counter;
+use tokio::{
+    sync::mpsc,
+    task::{JoinSet, yield_now},
+    time::sleep,
+};
+
+use super::{
+    Mirror, duration,
+    ends::{EARLIEST, LATEST, list_offsets},
+    fault_of, fault_of_code,
+    route::Place,
+    session::{Entry, Key, Session},
+    slot::{LogOf, Slot},
+    steady_ms,
+};
+
+/// How long the source waits for records, in milliseconds.
+const MAX_WAIT_MS: i32 = 500;
+/// The limit of an answer begins at the first, and grows to the second while answers come quickly.
+const ANSWER_BYTES: (usize, usize) = (128 << 10, 4 << 20);
+/// So many links have the memory for one answer each; more of them share that.
+const FULL_LINKS: usize = 4;
+/// An answer that takes longer, in milliseconds, halves the limit.
+const SLOW_ANSWER_MS: i64 = 2_000;
+/// Within so many milliseconds between two answers no topic is deleted, made anew and filled beyond the old one's end.
+const NO_BREAK_MS: i64 = 2_000;
+/// After an answer that came at once and brought nothing.
+const IDLE_BACKOFF: Duration = Duration::from_millis(10);
+/// In place of a time.
+const NEVER: i64 = -1;
+
+/// The way to one broker of the source.
+pub(super) struct Link {
+    pub cluster: Cluster,
+    pub broker: i32,
+    added: mpsc::UnboundedSender<(Arc<Slot>, u64, Place)>,
+    /// Some of its partitions are no longer its own.
+    has_stale: AtomicBool,
+    heard_at: AtomicI64,
+    asked_at: AtomicI64,
+    /// When an answer had room for more.
+    roomy_at: AtomicI64,
+}
+
+impl Link {
+    pub fn start(mirror: &Arc<Mirror>, cluster: &Cluster, broker: i32, tasks: &mut JoinSet<()>) -> Arc<Link> {
+        let (added, inbox) = mpsc::unbounded_channel();
+        let [heard_at, asked_at, roomy_at] = [NEVER; 3].map(AtomicI64::new);
+        let (cluster, has_stale) = (cluster.clone(), AtomicBool::new(false));
+        let link = Arc::new(Link { cluster, broker, added, has_stale, heard_at, asked_at, roomy_at });
+        let fetcher = Fetcher {
+            fetched_bytes: mirror.node.metrics.mirrors.fetched_bytes(&mirror.name),
+            mirror: mirror.clone(),
+            link: link.clone(),
+            inbox,
+            session: Session::default(),
+            max_bytes: ANSWER_BYTES.0,
+            rewritten: Vec::new(),
+        };
+        tasks.spawn(fetcher.run());
+        link
+    }
+
+    /// Has a partition fetched for as long as that ticket is its newest.
+    pub fn add(&self, slot: Arc<Slot>, ticket: u64, place: Place) {
+        // The task lives as long as anything is routed.
+        let _ = self.added.send((slot, ticket, place));
+    }
+
+    /// Has it look for partitions whose ticket is void.
+    pub fn sweep(&self) {
+        self.has_stale.store(true, Ordering::Release);
+    }
+
+    pub fn heard_at(&self) -> i64 {
+        self.heard_at.load(Ordering::Relaxed)
+    }
+
+    /// For how many milliseconds it has been waiting for the source.
+    pub fn waits_for(&self, now: i64) -> i64 {
+        Some(self.asked_at.load(Ordering::Relaxed)).filter(|at| *at != NEVER).map_or(0, |at| now - at)
+    }
+
+    /// When an answer had room for more.
+    pub fn roomy_at(&self) -> i64 {
+        self.roomy_at.load(Ordering::Relaxed)
+    }
+}
+
+struct Fetcher {
+    mirror: Arc<Mirror>,
+    link: Arc<Link>,
+    inbox: mpsc::UnboundedReceiver<(Arc<Slot>, u64, Place)>,
+    session: Session,
+    max_bytes: usize,
+    /// Memory for batches on their way to a log.
+    rewritten: Vec<u8>,
+    fetched_bytes: Counter,
+}
+
+/// Batches that are to be appended.
+struct Due {
+    key: Key,
+    slot: Arc<Slot>,
+    records: Bytes,
+    taken: Taken,
+}
+
+impl Fetcher {
+    async fn run(mut self) {
+        while let Some(added) = self.inbox.recv().await {
+            self.add(added);
+            let ended = self.fetch().await;
+            self.link.asked_at.store(NEVER, Ordering::Relaxed);
+            if let Err(error) = ended {
+                // What waits was routed by what the source said before it broke off.
+                self.take_news();
+                let fault = fault_of(&error);
+                self.session.entries().for_each(|(_, entry)| entry.slot.fail(entry.ticket, fault.clone()));
+                self.mirror.records.unrouted.notify_one();
+            }
+            (self.session, self.rewritten) = Default::default();
+        }
+    }
+
+    fn add(&mut self, (slot, ticket, place): (Arc<Slot>, u64, Place)) {
+        let loss = match &*slot.status.lock() {
+            status if status.ticket == ticket => status.loss.clone(),
+            _ => return,
+        };
+        let cursor = Cursor::new(&LogOf(&slot.replica), loss.as_ref());
+        self.session.add(slot, ticket, place, cursor);
+    }
+
+    fn take_news(&mut self) {
+        if self.link.has_stale.swap(false, Ordering::AcqRel) {
+            let stale =
+                self.session.entries().filter(|(_, entry)| entry.slot.status.lock().ticket != entry.ticket);
+            for key in stale.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+                self.session.remove(&key);
+            }
+        }
+        while let Ok(added) = self.inbox.try_recv() {
+            self.add(added);
+        }
+    }
+
+    fn fail(&mut self, key: &Key, fault: Fault) {
+        if let Some(entry) = self.session.remove(key) {
+            entry.slot.fail(entry.ticket, fault);
+            self.mirror.records.unrouted.notify_one();
+        }
+    }
+
+    /// Fetches over one connection, until that breaks or no partition is left.
+    async fn fetch(&mut self) -> milena_admin::Result<()> {
+        self.link.asked_at.store(steady_ms(), Ordering::Relaxed);
+        let connection = self.link.cluster.apart(self.link.broker).await?;
+        self.max_bytes = ANSWER_BYTES.0;
+        let (mut due, mut pause) = (Vec::new(), Duration::ZERO);
+        loop {
+            if !pause.is_zero() || !self.mirror.records.throttle.pause().is_zero() {
+                self.store(&mut due);
+                sleep(pause).await;
+                while let pause = self.mirror.records.throttle.pause()
+                    && !pause.is_zero()
+                {
+                    sleep(pause).await;
+                }
+            }
+            self.take_news();
+            if self.session.is_empty() {
+                return Ok(());
+            }
+            let version = connection.version::<FetchRequest>(self.session.newest_version())?;
+            let sent = self.send(&connection, version).await;
+            // The connection's task writes the request before this one is busy with the disk.
+            yield_now().await;
+            self.store(&mut due);
+            let asked_at = steady_ms();
+            self.link.asked_at.store(asked_at, Ordering::Relaxed);
+            let (pending, limit) = sent?;
+            let answer = pending.answer().await?;
+            self.link.asked_at.store(NEVER, Ordering::Relaxed);
+            let now = steady_ms();
+            if Session::goes_by_names(version) && now - self.link.heard_at() > NO_BREAK_MS {
+                self.session.entries().for_each(|(_, entry)| entry.cursor.doubt());
+            }
+            self.adapt_limits(&answer, limit, now - asked_at);
+            let throttled = duration(answer.throttle_time_ms.into());
+            let has_moved = self.take_answer(&connection, answer, &mut due).await?;
+            self.link.heard_at.store(now, Ordering::Relaxed);
+            let is_hasty = !has_moved && duration(now - asked_at) < IDLE_BACKOFF;
+            pause = if is_hasty { throttled.max(IDLE_BACKOFF) } else { throttled };
+        }
+    }
+
+    /// Sends the next fetch; answers its limit, too.
+    async fn send(
+        &mut self,
+        connection: &Connection,
+        version: i16,
+    ) -> milena_admin::Result<(Pending<FetchRequest>, usize)> {
+        let records = &self.mirror.records;
+        let share = memory::budgets().answer_bytes().min(ANSWER_BYTES.1) * FULL_LINKS
+            / records.links.load(Ordering::Relaxed).max(FULL_LINKS);
+        let limit = self.max_bytes.min(share.max(ANSWER_BYTES.0)).min(records.throttle.piece());
+        let bytes = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
+        let request = self.session.request(version, bytes(ANSWER_BYTES.1));
+        let request = request.with_max_wait_ms(MAX_WAIT_MS).with_min_bytes(1).with_max_bytes(bytes(limit));
+        Ok((connection.send(&request, version).await?, limit))
+    }
+
+    fn adapt_limits(&mut self, answer: &FetchResponse, limit: usize, took_ms: i64) {
+        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let bytes: usize =
+            partitions.filter_map(|partition| partition.records.as_ref()).map(Bytes::len).sum();
+        self.mirror.records.throttle.took(bytes);
+        self.fetched_bytes.inc_by(u64::try_from(bytes).unwrap_or(0));
+        if took_ms > SLOW_ANSWER_MS {
+            self.max_bytes = (self.max_bytes / 2).max(ANSWER_BYTES.0);
+        } else if bytes > 0 {
+            self.max_bytes = (self.max_bytes * 2).min(ANSWER_BYTES.1);
+        } else {
+            self.rewritten = Vec::new();
+        }
+        if bytes <= limit / 2 && answer.throttle_time_ms == 0 {
+            self.link.roomy_at.store(steady_ms(), Ordering::Relaxed);
+        }
+    }
+
+    /// Decides on each partition of an answer; says whether any has moved.
+    async fn take_answer(
+        &mut self,
+        connection: &Connection,
+        answer: FetchResponse,
+        due: &mut Vec<Due>,
+    ) -> milena_admin::Result<bool> {
+        self.session.on_answer(&answer);
+        let ends_session = [
+            ResponseError::FetchSessionIdNotFound,
+            ResponseError::InvalidFetchSessionEpoch,
+            ResponseError::FetchSessionTopicIdError,
+        ];
+        if let Some(error) = milena_admin::Kafka::new(answer.error_code, None)
+            && !ends_session.into_iter().any(|code| error.is(code))
+        {
+            return Err(milena_admin::Error::Refused { what: "a fetch from the source".to_owned(), error });
+        }
+        let (mut has_moved, mut out_of_range) = (false, Vec::new());
+        for topic in answer.responses {
+            let Some(mut key) = self.session.topic_of(&topic) else { continue };
+            for data in topic.partitions {
+                key.1 = data.partition_index;
+                if data.error_code == ResponseError::OffsetOutOfRange.code() {
+                    out_of_range.extend(self.session.entry(&key).map(|entry| (key.clone(), entry.place)));
+                } else if let Some(fault) = fault_of_code(data.error_code) {
+                    self.fail(&key, fault);
+                } else {
+                    has_moved |= self.take_partition(&key, data, due);
+                }
+            }
+        }
+        if !out_of_range.is_empty() {
+            self.find_range(connection, &out_of_range).await?;
+        }
+        Ok(has_moved)
+    }
+
+    fn take_partition(&mut self, key: &Key, data: PartitionData, due: &mut Vec<Due>) -> bool {
+        let Some(Entry { slot, ticket, cursor, .. }) = self.session.entry(key) else { return false };
+        let (records, asked, log) =
+            (data.records.unwrap_or_default(), cursor.next_offset(), LogOf(&slot.replica));
+        let answer = Answer { start: data.log_start_offset, end: data.high_watermark, records: &records };
+        let taken = match cursor.on_answer(&answer, &log) {
+            Step::Stop(fault) => {
+                self.fail(key, fault);
+                return false;
+            }
+            Step::Store(taken) => Some((records.slice(taken.bytes.clone()), taken)),
+            Step::Nothing | Step::SkipTo(_) => None,
+        };
+        if let Some((records, taken)) = &taken {
+            slot.check_tombstones(records, taken.from);
+        }
+        let (now, mut status) = (steady_ms(), slot.status.lock());
+        if status.ticket != *ticket {
+            return false;
+        }
+        // Other partitions of the transaction may be ready without its marker, and this cluster could then decide otherwise
+        // (rule 15). The plan is read under the status lock: a marker that passes counts in the source's end before the
+        // partition can be reported ready.
+        if let Some((records, _)) = &taken
+            && let plan = self.mirror.plan()
+            && plan.phase == Phase::Holding
+            && !plan.without_source
+            && ends_open_transaction(records, &slot.replica)
+        {
+            drop(status);
+            self.fail(key, Fault::EndedDuringCutover);
+            return false;
+        }
+        let (heard, position) =
+            (status.heard(), if cursor.follows() { cursor.next_offset() } else { log.end() });
+        let age = taken
+            .as_ref()
+            .filter(|(_, taken)| taken.timestamp > 0)
+            .map(|(_, taken)| now_ms() - taken.timestamp);
+        status.lag.on_answer(position, data.high_watermark, age, heard.unwrap_or(NEVER), now);
+        if cursor.follows() {
+            slot.note_following(&mut status);
+            (status.source_start, status.source_stable) = (data.log_start_offset, data.last_stable_offset);
+        } else {
+            status.note_unsure();
+        }
+        if let Some((records, taken)) = taken {
+            if let Some(end) = Fingerprint::end_of_others(&records, &status.passed_on) {
+                status.of_others = Some((end, now));
+            }
+            due.push(Due { key: key.clone(), slot: slot.clone(), records, taken });
+        }
+        drop(status);
+        if cursor.follows() {
+            slot.replica.follow_log_start(data.log_start_offset);
+        }
+        let has_moved = cursor.next_offset() != asked;
+        if has_moved {
+            self.session.note_moved(key);
+        }
+        has_moved
+    }
+
+    /// Asks where logs begin and end that lack the offset that was fetched.
+    async fn find_range(
+        &mut self,
+        connection: &Connection,
+        lacking: &[(Key, Place)],
+    ) -> milena_admin::Result<()> {
+        let asked: Vec<_> = lacking.iter().map(|(key, place)| (key.clone(), place.leader_epoch)).collect();
+        let starts = list_offsets(connection, &asked, EARLIEST).await?;
+        let ends = list_offsets(connection, &asked, LATEST).await?;
+        for (key, _) in lacking {
+            let range = starts.get(key).cloned().zip(ends.get(key).cloned());
+            let range = range.map_or(Err(Fault::Missing), |(start, end)| Ok((start?, end?)));
+            let Some(entry) = self.session.entry(key) else { continue };
+            match range.and_then(|(start, end)| skip(entry, start, end)) {
+                Ok(()) => self.session.note_moved(key),
+                Err(fault) => self.fail(key, fault),
+            }
+        }
+        Ok(())
+    }
+
+    fn store(&mut self, due: &mut Vec<Due>) {
+        for Due { key, slot, records, taken } in due.drain(..) {
+            let (leader_epoch, offset) = (slot.replica.state().leader_epoch, taken.from);
+            let stored = rewrite(&records, leader_epoch, &mut self.rewritten)
+                .map_err(|error| Fault::Unreadable { offset, reason: error.to_string() })
+                .and_then(|()| {
+                    slot.replica.store_mirrored(&self.rewritten, offset, leader_epoch).map_err(|error| {
+                        match error.code {
+                            ResponseError::CorruptMessage => {
+                                Fault::Unreadable { offset, reason: error.to_string() }
+                            }
+                            _ => Fault::Storage(error.to_string()),
+                        }
+                    })
+                });
+            if let Err(fault) = stored {
+                self.fail(&key, fault);
+            }
+        }
+    }
+}
+
+/// Returns whether fetched batches contain the marker of a transaction that is open in the log.
+fn ends_open_transaction(records: &[u8], replica: &Partition) -> bool {
+    let mut markers = Batches::new(records).flatten().filter(|batch| batch.header.is_control());
+    markers.any(|marker| {
+        let producers = replica.active_producers().unwrap_or_default();
+        let mut open = producers.iter().filter(|one| one.current_txn_first_offset.is_some());
+        open.any(|one| one.producer_id == marker.header.producer_id)
+    })
+}
+
+/// Goes on within the source's `start..end`, if that is right.
+fn skip(entry: &mut Entry, start: i64, end: i64) -> Result<(), Fault> {
+    let (replica, log) = (&entry.slot.replica, LogOf(&entry.slot.replica));
+    let own_end = log.end();
+    match entry.cursor.on_out_of_range(start, end, &log) {
+        Step::Stop(fault) => return Err(fault),
+        Step::SkipTo(start) => {
+            let skipped = replica.skip_mirrored(start, own_end, replica.state().leader_epoch);
+            skipped.map_err(|error| Fault::Storage(error.to_string()))?;
+            // A log that has never had anything has missed nothing.
+            if own_end > 0 {
+                entry.slot.note_missed(own_end, start);
+            }
+        }
+        Step::Nothing | Step::Store(_) => {}
+    }
+    entry.slot.status.lock().note_unsure();
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! Topics, their settings and users' rights follow the source. The live broker of the lowest id compares and acts; in a cut
+//! every broker compares once more, after what it has passed on is answered.
+
+pub(super) mod ask;
+mod claims;
+pub(super) mod follow;
+pub(super) mod logs;
+pub mod pass_on;
+pub(super) mod rights;
+
+use std::{sync::Arc, time::Duration};
+
+use milena_admin::Error;
+use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
+use milena_mirror::topics::{shorten, stopping};
+use milena_node::peers::Peers;
+use tokio::{task::JoinSet, time::sleep};
+
+use super::{Mirror, way_back};
+
+const PART: &str = "topics";
+/// Between two comparisons: so long for each topic, within these bounds.
+const PAUSE_PER_TOPIC: Duration = Duration::from_millis(2);
+const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// The same while a cut waits.
+const PAUSE_IN_CUT: Duration = Duration::from_millis(20);
+
+/// Starts the tasks that keep topics in step, in both directions.
+pub(super) fn start(mirror: &Arc<Mirror>, peers: &Arc<Peers>, tasks: &mut JoinSet<()>) {
+    mirror.expect_part(PART);
+    tasks.spawn(run(mirror.clone(), peers.clone()));
+    tasks.spawn(claims::run(mirror.clone()));
+    way_back::start(mirror, tasks);
+}
+
+async fn run(mirror: Arc<Mirror>, peers: Arc<Peers>) {
+    let mut plans = mirror.plan_changes();
+    let mut comparer = Comparer {
+        follower: follow::Follower::new(mirror.clone(), peers.clone()),
+        keeper: way_back::topics::Keeper::new(mirror.clone(), peers),
+        found: PartReport {
+            waits_for: vec!["the first comparison of topics".to_owned()],
+            ..Default::default()
+        },
+        mirror,
+    };
+    loop {
+        let plan = plans.borrow_and_update().clone();
+        // Whatever is broken off is found again by the next comparison.
+        tokio::select! {
+            () = comparer.act_on(&plan) => {}
+            Ok(()) = plans.changed() => {}
+        }
+    }
+}
+
+struct Comparer {
+    mirror: Arc<Mirror>,
+    follower: follow::Follower,
+    keeper: way_back::topics::Keeper,
+    /// By the last comparison.
+    found: PartReport,
+}
+
+impl Comparer {
+    /// Never ends.
+    async fn act_on(&mut self, plan: &MirrorPlan) {
+        match plan.phase {
+            // New transactions wait in this phase: not for a comparison, which the next one makes.
+            Phase::Draining => self.mirror.note(PART, plan, self.found.clone()),
+            Phase::Holding => drop(self.mirror.passing_on.write().await),
+            Phase::Following | Phase::Here | Phase::Returning => {}
+        }
+        loop {
+            self.found = self.compare(plan).await.unwrap_or_else(|error| unanswered(&error));
+            self.found.troubles = shorten(std::mem::take(&mut self.found.troubles));
+            self.mirror.note(PART, plan, self.found.clone());
+            let is_last = matches!(plan.phase, Phase::Holding | Phase::Returning);
+            let is_idle = plan.phase == Phase::Here && !plan.keep_source_in_step;
+            if is_idle || is_last && self.found.waits_for.is_empty() {
+                return std::future::pending().await;
+            }
+            let topics = u32::try_from(self.mirror.node.view().image.topics.len()).unwrap_or(u32::MAX);
+            let usual = PAUSE_PER_TOPIC.saturating_mul(topics).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+            let is_stopped = self.found.troubles.iter().any(|trouble| trouble.stops_cut);
+            let pause = match self.found.waits_for.is_empty() || is_stopped {
+                true => usual,
+                false if is_last => PAUSE_IN_CUT,
+                // What was made is about to show.
+                false => usual / 5,
+            };
+            sleep(pause).await;
+        }
+    }
+
+    async fn compare(&mut self, plan: &MirrorPlan) -> milena_admin::Result<PartReport> {
+        let (node, image) = (&self.mirror.node, self.mirror.node.view().image.clone());
+        let first = image.brokers.iter().find(|(_, broker)| broker.alive).map(|(id, _)| *id);
+        let acts = first == Some(node.id) && !image.from_memory;
+        match plan.phase {
+            Phase::Following | Phase::Draining | Phase::Holding if acts => self.follower.follow(plan).await,
+            Phase::Holding => self.follower.check(plan).await,
+            Phase::Here | Phase::Returning if acts && plan.keep_source_in_step => {
+                self.keeper.keep(plan).await
+            }
+            _ => Ok(PartReport::default()),
+        }
+    }
+}
+
+fn unanswered(error: &Error) -> PartReport {
+    let reason = match error {
+        Error::Unreachable { .. } | Error::Lost { .. } => "SourceUnreachable",
+        _ => "SourceRefuses",
+    };
+    PartReport {
+        waits_for: vec!["the source's list of topics".to_owned()],
+        troubles: vec![stopping(reason, format!("the source's topics cannot be listed: {error}"))],
+        ..PartReport::default()
+    }
+}

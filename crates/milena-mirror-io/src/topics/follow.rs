@@ -1,0 +1,501 @@
+//! One comparison with the source while it serves, and what is done about each difference.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::{Bound, ControlFlow},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::{StreamExt as _, stream};
+use kafka_protocol::ResponseError;
+use milena_admin::{Cluster, Error, Result};
+use milena_config::MinInSync;
+use milena_control::{
+    ConfigChanges, Mirrored, NewTopic, Refusal,
+    cluster::{ClusterImage, Topic},
+};
+use milena_crds::{
+    deleted::kept_for,
+    mirror::{MirrorPlan, PartReport, Phase, Trouble},
+    moves::Moves,
+    settings::Config,
+};
+use milena_mirror::topics::{
+    Difference, Listing, SourceTopic, belongs_to,
+    claims::check_topic,
+    compare,
+    deletions::{DeletionGuard, Deletions, Fate, Review, fate_of},
+    first_few, free_id, is_taken_by, outdated_plan, replicas_here,
+    settings::{Defaults, SourceSettings, cautious},
+    skipped_after_cutover, stopping, told,
+};
+use milena_node::{node::Node, peers::Peers, topics};
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+use uuid::Uuid;
+
+use super::{ask, logs::Log, rights::Rights};
+use crate::Mirror;
+
+/// The settings of so many topics are asked for at a time: an answer has a few kilobytes for each.
+pub const SETTINGS_AT_ONCE: usize = 500;
+/// So many changes are on their way to the control plane at a time.
+const CHANGES_AT_ONCE: usize = 32;
+/// A topic that could not be claimed is looked at again after so long.
+const CLAIM_AGAIN: Duration = Duration::from_secs(10);
+/// A difference that lasts so long is a trouble.
+const OVERDUE: Duration = Duration::from_secs(60);
+/// For so long a condition tells that a topic was made anew.
+const MADE_ANEW_TOLD_FOR: Duration = Duration::from_secs(600);
+
+/// What the broker that compares remembers from one comparison to the next. Nothing is lost with it.
+pub struct Follower {
+    mirror: Arc<Mirror>,
+    peers: Arc<Peers>,
+    begun: Instant,
+    /// Since when topics differ.
+    differing: BTreeMap<String, Instant>,
+    deletions: Deletions,
+    guard: DeletionGuard,
+    made_anew: BTreeMap<Arc<str>, Instant>,
+    /// Why topics could not be claimed, by our id.
+    refused: HashMap<Uuid, (Instant, Trouble)>,
+    settings: Rotation,
+    /// By topic: the settings that cannot follow, or why none can be read.
+    unfollowed: BTreeMap<Arc<str>, std::result::Result<Vec<String>, Error>>,
+    rights: Rights,
+}
+
+/// Goes through all topics, some at a time.
+#[derive(Default)]
+pub struct Rotation(Option<Arc<str>>);
+
+impl Rotation {
+    /// Returns the next wanted topics, or all of them for the last comparison of a cutover or a failback.
+    pub fn next<'a>(
+        &mut self,
+        phase: Phase,
+        image: &'a ClusterImage,
+        is_wanted: &dyn Fn(&Topic) -> bool,
+    ) -> Vec<&'a Topic> {
+        if matches!(phase, Phase::Holding | Phase::Returning) {
+            return image.topics.values().map(|topic| &**topic).filter(|topic| is_wanted(topic)).collect();
+        }
+        let from = self.0.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = image.topics.range::<_, Arc<str>>((from, Bound::Unbounded)).map(|(_, topic)| &**topic);
+        let next: Vec<&Topic> = rest.filter(|topic| is_wanted(topic)).take(SETTINGS_AT_ONCE).collect();
+        self.0 = next.last().filter(|_| next.len() == SETTINGS_AT_ONCE).map(|last| last.name.clone());
+        next
+    }
+}
+
+/// Runs jobs, some at a time.
+pub async fn side_by_side<F: Future>(jobs: Vec<F>) -> Vec<F::Output> {
+    stream::iter(jobs).buffer_unordered(CHANGES_AT_ONCE).collect().await
+}
+
+/// Returns the names of the topics that a cutover has to wait for.
+fn unresolved<'a>(differences: &'a [Difference<'_>]) -> impl Iterator<Item = &'a str> {
+    differences.iter().filter(|one| !matches!(one, Difference::CutOver(_))).map(Difference::name)
+}
+
+fn report(differences: &[Difference<'_>], troubles: Vec<Trouble>) -> PartReport {
+    let names = first_few(unresolved(differences));
+    let waits_for = (!names.is_empty()).then(|| format!("topics that differ from the source's: {names}"));
+    PartReport { waits_for: waits_for.into_iter().collect(), troubles, ..PartReport::default() }
+}
+
+fn stopped_by(trouble: Trouble) -> PartReport {
+    PartReport {
+        waits_for: vec!["the right source".to_owned()],
+        troubles: vec![trouble],
+        ..PartReport::default()
+    }
+}
+
+impl Follower {
+    /// One that has seen nothing.
+    pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Follower {
+        Follower {
+            mirror,
+            peers,
+            begun: Instant::now(),
+            differing: BTreeMap::new(),
+            deletions: Deletions::default(),
+            guard: DeletionGuard::default(),
+            made_anew: BTreeMap::new(),
+            refused: HashMap::new(),
+            settings: Rotation::default(),
+            unfollowed: BTreeMap::new(),
+            rights: Rights::default(),
+        }
+    }
+
+    /// Compares, and leaves the rest to another broker.
+    pub async fn check(&self, plan: &MirrorPlan) -> Result<PartReport> {
+        let listing = ask::list_topics(&self.mirror.source().await?).await?;
+        let view = self.mirror.node.view();
+        Ok(compare(plan, &view.image, &listing).map_or_else(stopped_by, |found| report(&found, Vec::new())))
+    }
+
+    /// Compares, and acts.
+    pub async fn follow(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
+        if let Some(report) = outdated_plan(plan, &self.mirror.node.view().image) {
+            return Ok(report);
+        }
+        let (node, source) = (self.mirror.node.clone(), self.mirror.source().await?);
+        let listing = ask::list_topics(&source).await?;
+        let image = node.view().image.clone();
+        let differences = match compare(plan, &image, &listing) {
+            Ok(differences) => differences,
+            Err(trouble) => return Ok(stopped_by(trouble)),
+        };
+        let pass = Pass { node: &node, plan, source: &source, listing: &listing };
+        let mut troubles = Vec::from_iter(skipped_after_cutover(&differences));
+        let (mut unlisted, mut unclaimed) = (Vec::new(), Vec::new());
+        for difference in &differences {
+            match difference {
+                Difference::Unlisted(here) => unlisted.push(*here),
+                Difference::Unclaimed(here, there) => unclaimed.push((*here, *there)),
+                Difference::Shrunk(here, there) => troubles.push(shrunk(here, there)),
+                Difference::Taken(here) => troubles.push(taken(here)),
+                Difference::Missing(..)
+                | Difference::Grown(..)
+                | Difference::Unsettled(_)
+                | Difference::CutOver(_) => {}
+            }
+        }
+        // First, because a wiped source must not change topics, configs or ACLs either.
+        if self.delete(&pass, &unlisted, &mut troubles).await?.is_break() {
+            return Ok(report(&differences, troubles));
+        }
+        for some in differences.chunks(SETTINGS_AT_ONCE) {
+            troubles.extend(pass.add_missing(some).await?);
+        }
+        let candidates = self.claim(&pass, &unclaimed).await;
+        troubles.extend(self.refused.values().map(|(_, trouble)| trouble.clone()));
+        troubles.extend(self.follow_settings(&pass, &image).await?);
+        troubles.extend(self.rights.follow(&node, plan, &source).await);
+        let overdue = self.note_differences(&differences);
+        if troubles.iter().all(|trouble| !trouble.stops_cut) {
+            troubles.extend(overdue);
+        }
+        let mut report = report(&differences, troubles);
+        report.topics.candidates = candidates;
+        Ok(report)
+    }
+
+    /// Tells of differences that stay although nothing was refused.
+    fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<Trouble> {
+        let since = |name: &str| self.differing.get(name).copied().unwrap_or_else(Instant::now);
+        self.differing = unresolved(differences).map(|name| (name.to_owned(), since(name))).collect();
+        let overdue = self.differing.iter().filter(|(_, since)| since.elapsed() >= OVERDUE);
+        let names = Some(first_few(overdue.map(|(name, _)| name))).filter(|names| !names.is_empty())?;
+        let message = format!(
+            "these topics have differed from the source's for a minute: {names}. Look at the conditions of their \
+             KafkaTopics, and whether every broker of the source can be reached"
+        );
+        Some(stopping("TopicNotFollowed", message))
+    }
+
+    /// Compares the logs of existing topics with the source's, and returns the topics that the controller should claim.
+    async fn claim(&mut self, pass: &Pass<'_>, unclaimed: &[(&Topic, &SourceTopic)]) -> BTreeSet<Uuid> {
+        let (mut refused, mut jobs) = (HashMap::new(), Vec::new());
+        // While the plan lists a topic, its leaders compare it.
+        for (here, there) in unclaimed.iter().filter(|(here, _)| !pass.plan.claims.topics.contains(&here.id))
+        {
+            let known = self.refused.get(&here.id);
+            refused.extend(known.map(|known| (here.id, known.clone())));
+            if known.is_none_or(|(since, _)| since.elapsed() >= CLAIM_AGAIN) {
+                let peers = &*self.peers;
+                jobs.push(async move { (*here, pass.claim(peers, here, there).await) });
+            }
+        }
+        let mut candidates = BTreeSet::new();
+        for (here, outcome) in side_by_side(jobs).await {
+            match outcome {
+                Ok(Ok(())) => {
+                    refused.remove(&here.id);
+                    candidates.extend((!here.follows(&pass.plan.name)).then_some(here.id));
+                }
+                Ok(Err(trouble)) => drop(refused.insert(here.id, (Instant::now(), trouble))),
+                Err(error) => debug!(topic = &*here.name, %error, "logs cannot be compared just now"),
+            }
+        }
+        self.refused = refused;
+        candidates
+    }
+
+    /// Soft-deletes the topics that the source deleted. Breaks if the mirror has to stop instead.
+    async fn delete(
+        &mut self,
+        pass: &Pass<'_>,
+        unlisted: &[&Topic],
+        troubles: &mut Vec<Trouble>,
+    ) -> Result<ControlFlow<()>> {
+        let mut fates = Vec::new();
+        for some in unlisted.chunks(SETTINGS_AT_ONCE) {
+            let request = ask::metadata_of(some.iter().map(|topic| &*topic.name), false);
+            let answers = pass.source.ask_all(&request, i16::MAX).await?;
+            let answers: Vec<_> = answers.into_iter().map(|(_, answer)| answer.ok()).collect();
+            fates.extend(some.iter().map(|topic| (*topic, fate_of(topic, &answers))));
+        }
+        let by_id: Vec<_> = fates.iter().map(|(topic, fate)| (topic.id, *fate)).collect();
+        let due = self.deletions.decide(&by_id, pass.listing, self.begun.elapsed());
+        let is_restorable = kept_for(pass.node.config().values.all()).is_positive();
+        let due = match self.guard.review(pass.plan, &fates, due, is_restorable) {
+            Review::Proceed(due) => due,
+            Review::Stop(trouble) => {
+                troubles.extend(trouble);
+                return Ok(ControlFlow::Break(()));
+            }
+        };
+        for (topic, fate) in fates {
+            let name = &*topic.name;
+            if fate == Fate::Hidden {
+                let message = format!(
+                    "the mirror's login may not describe topic {name} at the source any more: give it that right, or \
+                     add \"!{name}\" to spec.topics and delete its KafkaTopic. Until then it stays, and no cut begins"
+                );
+                troubles.push(stopping("TopicHidden", message));
+            }
+            if !due.contains(&topic.id) {
+                continue;
+            }
+            warn!(
+                mirror = pass.plan.name,
+                topic = name,
+                ?fate,
+                "soft-deleting a topic that was deleted at the source; `milena topics restore` undoes this"
+            );
+            if let Err(refusal) = pass.node.control.soft_delete_topic(topic.id).await {
+                troubles.push(not_followed(name, &refusal));
+            } else if fate == Fate::MadeAnew {
+                self.made_anew.insert(topic.name.clone(), Instant::now());
+            }
+        }
+        self.made_anew.retain(|_, since| since.elapsed() < MADE_ANEW_TOLD_FOR);
+        if !self.made_anew.is_empty() {
+            let names = first_few(self.made_anew.keys());
+            troubles.push(told(
+                "TopicMadeAnew",
+                format!(
+                    "re-created at the source; `milena topics deleted` lists the earlier copies: {names}"
+                ),
+            ));
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    async fn follow_settings(&mut self, pass: &Pass<'_>, image: &ClusterImage) -> Result<Vec<Trouble>> {
+        let is_followed = |topic: &Topic| {
+            belongs_to(pass.plan, topic)
+                && topic.follows(&pass.plan.name)
+                && !pass.plan.diverged.0.contains_key(&topic.id)
+                && is_taken_by(pass.plan, &topic.name)
+                && pass.listing.origin_of(topic).is_some()
+        };
+        let next = self.settings.next(pass.plan.phase, image, &is_followed);
+        let mut jobs = Vec::new();
+        for some in next.chunks(SETTINGS_AT_ONCE) {
+            let names: Vec<&str> = some.iter().map(|topic| &*topic.name).collect();
+            let mut described = ask::describe_settings(pass.source, &names, None).await?;
+            for &topic in some {
+                let theirs = match described.remove(&*topic.name) {
+                    // No later comparison would pick up the change.
+                    Some(Err(error)) if error.is_retriable() && pass.plan.phase == Phase::Holding => {
+                        return Err(error);
+                    }
+                    Some(theirs) => theirs,
+                    None => continue,
+                };
+                let found = theirs.map(|theirs| settings_changes(pass.node, topic, &theirs));
+                if let Some((changes, _)) = found.as_ref().ok().filter(|(changes, _)| !changes.is_empty()) {
+                    let altered = pass.node.control.alter_topic(&topic.name, changes.clone());
+                    jobs.push(async move {
+                        altered.await.err().map(|refusal| not_followed(&topic.name, &refusal))
+                    });
+                }
+                self.unfollowed.insert(topic.name.clone(), found.map(|(_, lacking)| lacking));
+            }
+        }
+        let mut troubles: Vec<Trouble> = side_by_side(jobs).await.into_iter().flatten().collect();
+        self.unfollowed.retain(|name, found| {
+            let is_news =
+                found.as_ref().map_or_else(|error| !error.is_retriable(), |lacking| !lacking.is_empty());
+            is_news && image.topic(name).is_some_and(|topic| is_followed(topic))
+        });
+        troubles.extend(self.unfollowed.iter().map(|(name, found)| match found {
+            Ok(lacking) => {
+                let message = format!("topic {name} goes without these settings of the source: {}", first_few(lacking));
+                told("SettingsLeftOut", message)
+            }
+            Err(error) => {
+                let message = format!(
+                    "the settings of topic {name} cannot be read at the source, so a new topic here keeps all its \
+                     records: {error}"
+                );
+                told("SettingsHidden", message)
+            }
+        }));
+        Ok(troubles)
+    }
+}
+
+/// What one comparison goes by.
+pub struct Pass<'a> {
+    /// This broker.
+    pub node: &'a Node,
+    /// The mirror.
+    pub plan: &'a MirrorPlan,
+    /// Its source.
+    pub source: &'a Cluster,
+    /// What that has listed.
+    pub listing: &'a Listing,
+}
+
+impl Pass<'_> {
+    /// Makes the topics and partitions that only the source has.
+    pub async fn add_missing(&self, differences: &[Difference<'_>]) -> Result<Vec<Trouble>> {
+        let missing = differences.iter().filter(|difference| matches!(difference, Difference::Missing(..)));
+        let names: Vec<&str> = missing.map(Difference::name).collect();
+        let described = ask::describe_settings(self.source, &names, None).await?;
+        let (mut new, mut grown, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
+        for difference in differences {
+            let name = difference.name();
+            match (difference, described.get(name)) {
+                (Difference::Grown(_, there), _) => {
+                    let done = self.node.control.grow_topic(name, there.partitions(), Moves::default());
+                    grown.push(async move { (name, done.await.err()) });
+                }
+                // It may be gone by now.
+                (_, Some(Err(error))) if error.is_retriable() => {}
+                (Difference::Missing(_, there), Some(theirs)) => {
+                    match self.new_topic(name, there, theirs.as_ref().ok()) {
+                        Ok(topic) => new.push((name, topic)),
+                        Err(refusal) => outcomes.push((name, Some(refusal))),
+                    }
+                }
+                _ => {}
+            }
+        }
+        if !new.is_empty() {
+            let (names, new): (Vec<&str>, Vec<NewTopic>) = new.into_iter().unzip();
+            let made = self.node.control.create_topics(new).await;
+            outcomes.extend(names.into_iter().zip(made).map(|(name, made)| (name, made.err())));
+        }
+        let grown = side_by_side(grown).await;
+        let troubles = outcomes.into_iter().chain(grown).filter_map(|(name, refusal)| {
+            // Made a moment ago, by this broker or another.
+            let refusal = refusal.filter(|refusal| refusal.code != ResponseError::TopicAlreadyExists)?;
+            Some(not_followed(name, &refusal))
+        });
+        Ok(troubles.collect())
+    }
+
+    fn new_topic(
+        &self,
+        name: &str,
+        there: &SourceTopic,
+        theirs: Option<&SourceSettings>,
+    ) -> std::result::Result<NewTopic, Refusal> {
+        let view = self.node.view();
+        topics::check_copy(self.node, name, there.partitions())?;
+        let replicas = replicas_here(&view.image, there);
+        let config = theirs.map_or_else(cautious, |theirs| {
+            let usual = usize::try_from(self.node.config().default_replication_factor).unwrap_or(1);
+            let (changes, _) = changes_for(self.node, &Config::new(), replicas.unwrap_or(usual), theirs);
+            changes.into_iter().filter_map(|(name, value)| Some((name, value?.into()))).collect()
+        });
+        Ok(NewTopic {
+            name: name.to_owned(),
+            partitions: there.partitions(),
+            replicas: replicas.and_then(|replicas| i32::try_from(replicas).ok()),
+            assignment: Moves::default(),
+            config,
+            earlier: None,
+            mirrored: Some(Mirrored {
+                id: free_id(&view.image, there),
+                ..self.listing.mirrored(self.plan, there)
+            }),
+        })
+    }
+
+    /// Checks that the logs of an existing topic are prefixes of the source's. If its partitions follow the mirror already, no
+    /// client can have written since, and this completes the claim by recording the topic's origin.
+    async fn claim(
+        &self,
+        peers: &Peers,
+        here: &Topic,
+        there: &SourceTopic,
+    ) -> Result<std::result::Result<(), Trouble>> {
+        let (view, name) = (self.node.view(), &*here.name);
+        if ask::mirrors_us(self.source, name, &view.image.cluster_id).await? {
+            let message = format!(
+                "the source keeps topic {name} in step with this cluster: let its KafkaMirror say serving: Here and \
+                 keepSourceInStep: false, or delete that"
+            );
+            return Ok(Err(stopping("MirrorsInCircle", message)));
+        }
+        let mut logs = Vec::new();
+        for index in 0..here.partition_count().min(there.partitions()) {
+            let own = view.hosted.partition(here.id, index).map(|own| &**own);
+            let (ours, theirs) =
+                (Log::here(peers, here, index, own)?, Log::there(self.source, name, there, index)?);
+            logs.push(ours.compare_with(theirs).await?);
+        }
+        let checked = check_topic(here, there, &logs);
+        if checked.is_err() || !here.follows(&self.plan.name) {
+            return Ok(checked);
+        }
+        info!(
+            mirror = self.plan.name,
+            topic = name,
+            "a topic that exists here follows the source from now on"
+        );
+        let given = self.node.control.give_to_mirror(here.id, self.listing.mirrored(self.plan, there)).await;
+        Ok(given.map_err(|refusal| not_followed(name, &refusal)))
+    }
+}
+
+/// What has to change for a topic to have the source's settings, and those that cannot follow.
+pub fn settings_changes(node: &Node, topic: &Topic, theirs: &SourceSettings) -> (ConfigChanges, Vec<String>) {
+    let replicas = topic.partitions.iter().flatten().map(|state| state.target().len()).min();
+    changes_for(node, &topic.config, replicas.unwrap_or(1), theirs)
+}
+
+fn changes_for(
+    node: &Node,
+    ours: &Config,
+    replicas: usize,
+    theirs: &SourceSettings,
+) -> (ConfigChanges, Vec<String>) {
+    let config = node.config();
+    let min_in_sync = match MinInSync::resolve(&config, &Config::new()) {
+        MinInSync::Set(count) => count,
+        MinInSync::Usual(count) => count.min(replicas.saturating_sub(1)).max(1),
+    };
+    theirs.changes_here(ours, Defaults { brokers: config.values.all(), min_in_sync, replicas })
+}
+
+fn not_followed(name: &str, refusal: &Refusal) -> Trouble {
+    stopping("TopicNotFollowed", format!("topic {name} cannot follow the source: {refusal}"))
+}
+
+fn shrunk(here: &Topic, there: &SourceTopic) -> Trouble {
+    let (name, ours, theirs) = (&here.name, here.partition_count(), there.partitions());
+    let message = format!(
+        "topic {name} has {ours} partitions here and {theirs} at the source: it was made anew there, or its KafkaTopic \
+         was changed. Add partitions at the source, or delete the KafkaTopic to have it mirrored anew"
+    );
+    stopping("PartitionsDiffer", message)
+}
+
+fn taken(here: &Topic) -> Trouble {
+    let (name, other) = (&here.name, here.mirror.as_deref().unwrap_or_default());
+    stopping(
+        "TopicExists",
+        format!("topic {name} belongs to KafkaMirror {other}: add \"!{name}\" to spec.topics"),
+    )
+}

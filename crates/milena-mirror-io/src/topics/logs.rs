@@ -1,0 +1,190 @@
+//! Where a partition's log begins and ends, and a few of its batches: at the source, or at its leader here.
+
+use std::{ops::Range, time::Duration};
+
+use bytes::Bytes;
+use kafka_protocol::{
+    messages::{
+        BrokerId, FetchRequest, ListOffsetsRequest,
+        fetch_request::{FetchPartition, FetchTopic},
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    },
+    protocol::Request,
+};
+use milena_admin::{Cluster, Error, Result};
+use milena_control::cluster::Topic;
+use milena_mirror::{
+    topics::{
+        SourceTopic,
+        claims::{Comparison, Logs},
+    },
+    way_back::{Likeness, compare_records},
+};
+use milena_node::peers::Peers;
+use milena_records::Batches;
+use milena_replicas::Partition;
+use tokio::task::block_in_place;
+
+use super::ask::{check, only, topic_name};
+
+/// So many offsets before an end are compared.
+const COMPARED_OFFSETS: i64 = 16;
+/// Of one read, unless its first batch is larger.
+const READ_BYTES: i32 = 256 << 10;
+/// The last versions that name topics and not their ids.
+const FETCH_VERSION: i16 = 12;
+const LIST_OFFSETS_VERSION: i16 = 7;
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+/// How long another broker of this cluster may take.
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The log of one partition.
+#[derive(Clone, Copy)]
+pub enum Log<'a> {
+    /// At a broker of the source.
+    There(&'a Cluster, Place<'a>),
+    /// At another broker of this cluster.
+    Peer(&'a Peers, Place<'a>),
+    /// On this broker.
+    Own(&'a Partition),
+}
+
+/// A partition and its leader.
+#[derive(Clone, Copy)]
+pub struct Place<'a> {
+    /// Name of the topic.
+    pub topic: &'a str,
+    /// Number of the partition.
+    pub index: i32,
+    /// Id of the broker.
+    pub leader: i32,
+}
+
+fn leaderless(topic: &str, index: i32) -> Error {
+    Error::Missing(format!("leader of partition {index} of topic {topic}"))
+}
+
+impl<'a> Log<'a> {
+    /// A partition of the source.
+    pub fn there(source: &'a Cluster, topic: &'a str, listed: &SourceTopic, index: i32) -> Result<Log<'a>> {
+        let leader = usize::try_from(index).ok().and_then(|index| listed.leaders.get(index).copied());
+        let leader = leader.filter(|leader| *leader >= 0).ok_or_else(|| leaderless(topic, index))?;
+        Ok(Log::There(source, Place { topic, index, leader }))
+    }
+
+    /// A partition of this cluster; `own` is this broker's replica, if it has one.
+    pub fn here(
+        peers: &'a Peers,
+        topic: &'a Topic,
+        index: i32,
+        own: Option<&'a Partition>,
+    ) -> Result<Log<'a>> {
+        let leader = topic.partition(index).and_then(|state| state.leader).filter(|id| *id != peers.node.id);
+        match (own.filter(|own| own.is_leader()), leader) {
+            (Some(own), _) => Ok(Log::Own(own)),
+            (None, Some(leader)) => Ok(Log::Peer(peers, Place { topic: &topic.name, index, leader })),
+            (None, None) => Err(leaderless(&topic.name, index)),
+        }
+    }
+
+    async fn ask<R: Request>(self, request: &R, version: i16) -> Result<R::Response> {
+        match self {
+            Log::There(source, place) => source.ask(place.leader, request, version).await,
+            Log::Peer(peers, place) => {
+                peers.ask(place.leader, version, request, PEER_TIMEOUT).await.map_err(|error| Error::Lost {
+                    address: format!("broker {}", place.leader),
+                    reason: error.to_string(),
+                })
+            }
+            Log::Own(own) => Err(leaderless(&own.topic, own.index)),
+        }
+    }
+
+    /// Its first offset.
+    pub async fn start(self) -> Result<i64> {
+        self.offset(EARLIEST).await
+    }
+
+    /// The offset behind what is committed.
+    pub async fn end(self) -> Result<i64> {
+        self.offset(LATEST).await
+    }
+
+    async fn offset(self, which: i64) -> Result<i64> {
+        let place = match self {
+            Log::Own(own) if which == EARLIEST => return Ok(own.reader().log_start_offset()),
+            Log::Own(own) => return Ok(own.reader().log_end_offset()),
+            Log::There(_, place) | Log::Peer(_, place) => place,
+        };
+        let partition =
+            ListOffsetsPartition::default().with_partition_index(place.index).with_timestamp(which);
+        let topic =
+            ListOffsetsTopic::default().with_name(topic_name(place.topic)).with_partitions(vec![partition]);
+        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        let answer = only(only(self.ask(&request, LIST_OFFSETS_VERSION).await?.topics)?.partitions)?;
+        check(answer.error_code, None, place.topic).map(|()| answer.offset)
+    }
+
+    async fn read_once(self, offsets: Range<i64>) -> Result<Bytes> {
+        let place = match self {
+            Log::Own(own) => {
+                let most = usize::try_from(READ_BYTES).unwrap_or_default();
+                let read = block_in_place(|| own.reader().read(offsets.start, most, i64::MAX, true));
+                let unreadable =
+                    |reason| Error::Malformed { what: format!("the log of {}", own.name()), reason };
+                return read.map(|read| read.bytes).map_err(|error| unreadable(error.to_string()));
+            }
+            Log::There(_, place) | Log::Peer(_, place) => place,
+        };
+        let partition = FetchPartition::default()
+            .with_partition(place.index)
+            .with_fetch_offset(offsets.start)
+            .with_partition_max_bytes(READ_BYTES);
+        let topic =
+            FetchTopic::default().with_topic(topic_name(place.topic)).with_partitions(vec![partition]);
+        let request = FetchRequest::default().with_max_bytes(READ_BYTES).with_topics(vec![topic]);
+        let answer = only(only(self.ask(&request, FETCH_VERSION).await?.responses)?.partitions)?;
+        check(answer.error_code, None, place.topic).map(|()| answer.records.unwrap_or_default())
+    }
+
+    /// Shows the whole batches that hold these offsets, as far as they are not deleted, in order.
+    pub async fn read(self, mut offsets: Range<i64>, show: &mut (dyn FnMut(&[u8]) + Send)) -> Result<()> {
+        if !offsets.is_empty() {
+            offsets.start = offsets.start.max(self.start().await?);
+        }
+        while !offsets.is_empty() {
+            let bytes = self.read_once(offsets.clone()).await?;
+            let mut last = None;
+            for batch in
+                Batches::new(&bytes).flatten().take_while(|batch| batch.header.base_offset < offsets.end)
+            {
+                show(batch.bytes);
+                last = Some(batch.header.next_offset());
+            }
+            offsets.start = last.filter(|next| *next > offsets.start).unwrap_or(offsets.end);
+        }
+        Ok(())
+    }
+
+    /// Compares this log with the source's. It reads this log's end first, because the source is ahead of a log that follows.
+    pub async fn compare_with(self, theirs: Log<'_>) -> Result<Comparison> {
+        let (our_end, their_end) = (self.end().await?, theirs.end().await?);
+        if our_end == 0 {
+            let logs = Logs { our_end, their_end, likeness: Likeness::Unknown };
+            return Ok(Comparison { logs, our_start: 0, their_start: 0 });
+        }
+        let logs =
+            Logs { our_end, their_end, likeness: self.compare_before(theirs, our_end.min(their_end)).await? };
+        Ok(Comparison { logs, our_start: self.start().await?, their_start: theirs.start().await? })
+    }
+
+    /// Compares the last records before an offset that both logs have reached.
+    pub async fn compare_before(self, other: Log<'_>, end: i64) -> Result<Likeness> {
+        let offsets = (end - COMPARED_OFFSETS).max(0)..end;
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        self.read(offsets.clone(), &mut |batch| ours.extend_from_slice(batch)).await?;
+        other.read(offsets, &mut |batch| theirs.extend_from_slice(batch)).await?;
+        Ok(compare_records(&ours, &theirs))
+    }
+}

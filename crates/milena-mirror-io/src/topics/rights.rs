@@ -1,0 +1,175 @@
+//! The source's access control lists and quotas, asked for and written here.
+
+use std::time::Duration;
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{DescribeAclsRequest, DescribeClientQuotasRequest, create_acls_request::AclCreation},
+};
+use milena_admin::{Cluster, Error, Result};
+use milena_auth::acl::Binding;
+use milena_control::quotas::{Quota, QuotaEntity, Whose};
+use milena_crds::mirror::{MirrorPlan, Phase, Trouble};
+use milena_mirror::topics::{
+    first_acls::AllRules,
+    first_few,
+    rights::{SourceQuotas, shared_quota_changes, user_changes},
+    stopping, told,
+};
+use milena_node::{auth::bindings, node::Node};
+use tokio::time::Instant;
+
+use super::{
+    ask::{check, is_transient},
+    follow::side_by_side,
+};
+
+/// A source that refuses is asked no more often, but for the last time in a cut: it logs each refusal.
+const AFTER_REFUSAL: Duration = Duration::from_secs(30);
+
+/// What was found last.
+#[derive(Default)]
+pub struct Rights {
+    refused: Option<Instant>,
+    quotas: SourceQuotas,
+    troubles: Vec<Trouble>,
+}
+
+impl Rights {
+    /// Brings the mirror's KafkaUsers and shared quotas in line. A cutover is retried if its last comparison fails temporarily.
+    pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<Trouble> {
+        if plan.phase != Phase::Holding && self.refused.is_some_and(|since| since.elapsed() < AFTER_REFUSAL) {
+            return self.troubles.clone();
+        }
+        let (mut left_out, mut troubles) = (Vec::new(), Vec::new());
+        let rules = list_rules(source, &mut left_out).await;
+        let quotas = list_quotas(source, &mut left_out).await;
+        self.refused = [rules.as_ref().err(), quotas.as_ref().err()]
+            .into_iter()
+            .flatten()
+            .any(is_refusal)
+            .then(Instant::now);
+        let failure = [rules.as_ref().err(), quotas.as_ref().err()]
+            .into_iter()
+            .flatten()
+            .find(|error| is_transient(error));
+        if let Some(error) = failure.filter(|_| plan.phase == Phase::Holding) {
+            return vec![stopping(
+                "SourceUnreachable",
+                format!("cannot read the source's ACLs and quotas: {error}"),
+            )];
+        }
+        let users = node.view().image.users.clone();
+        // A cluster that checks no rights needs none.
+        if let Some(error) = rules.as_ref().err().filter(|it| users.authorization.is_some() && is_refusal(it))
+        {
+            troubles.push(told("RightsHidden", format!("access control lists do not follow: {error}")));
+        }
+        let changes = user_changes(plan, &users, rules.as_deref().ok(), quotas.as_ref().ok());
+        let mut jobs: Vec<_> =
+            changes.into_iter().map(|(object, spec)| node.control.put_user(&object, spec)).collect();
+        if let Ok(quotas) = &quotas {
+            let (changes, differing) = shared_quota_changes(&users, &self.quotas, quotas);
+            jobs.extend(
+                changes.into_iter().map(|(entity, changes)| node.control.alter_quotas(entity, changes)),
+            );
+            let named = |(entity, quota): (QuotaEntity, Quota)| {
+                format!("{} of {}, which has another value here", quota.name(), shown(&entity))
+            };
+            left_out.extend(differing.into_iter().map(named));
+        }
+        match side_by_side(jobs).await.into_iter().find_map(std::result::Result::err) {
+            Some(refusal) => {
+                troubles.push(told("RightsLeftOut", format!("rights cannot be written: {refusal}")))
+            }
+            None => self.quotas = quotas.unwrap_or_else(|_| std::mem::take(&mut self.quotas)),
+        }
+        if !left_out.is_empty() {
+            let message =
+                format!("these rights and quotas of the source do not hold here: {}", first_few(left_out));
+            troubles.push(told("RightsLeftOut", message));
+        }
+        self.troubles = troubles;
+        self.troubles.clone()
+    }
+}
+
+fn is_refusal(error: &Error) -> bool {
+    error.kafka().is_some_and(|error| error.is(ResponseError::ClusterAuthorizationFailed))
+}
+
+fn shown(entity: &QuotaEntity) -> String {
+    let part = |kind: &str, whose: &Option<Whose>| match whose.as_ref()? {
+        Whose::Others => Some(format!("the default {kind}")),
+        Whose::Named(name) => Some(format!("{kind} {name}")),
+    };
+    [part("user", &entity.user), part("client", &entity.client)]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(" with ")
+}
+
+/// Lists the source's ACLs. Those that this cluster cannot represent are added to `left_out`.
+pub async fn list_rules(source: &Cluster, left_out: &mut Vec<String>) -> Result<Vec<Binding>> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(bindings::ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(bindings::ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(bindings::ANY)
+        .with_permission_type(bindings::ANY);
+    let response = match source.ask_any(&request, i16::MAX).await {
+        Err(Error::Unsupported { .. }) => source.ask_any(&AllRules, 0).await?.0,
+        response => response?,
+    };
+    check(response.error_code, response.error_message.as_deref(), "the source")?;
+    let mut rules = Vec::new();
+    for resource in &response.resources {
+        for acl in &resource.acls {
+            let rule = AclCreation::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone())
+                .with_resource_pattern_type(resource.pattern_type)
+                .with_principal(acl.principal.clone())
+                .with_host(acl.host.clone())
+                .with_operation(acl.operation)
+                .with_permission_type(acl.permission_type);
+            let has_address =
+                |rule: &Binding| rule.host == "*" || rule.host.parse::<std::net::IpAddr>().is_ok();
+            match bindings::read(&rule).ok().filter(has_address) {
+                Some(rule) => rules.push(rule),
+                None => left_out
+                    .push(format!("{} from {} on {}", acl.principal, acl.host, resource.resource_name)),
+            }
+        }
+    }
+    Ok(rules)
+}
+
+async fn list_quotas(source: &Cluster, left_out: &mut Vec<String>) -> Result<SourceQuotas> {
+    let response = source.ask_any(&DescribeClientQuotasRequest::default(), i16::MAX).await?;
+    check(response.error_code, response.error_message.as_deref(), "the source")?;
+    let mut quotas = SourceQuotas::new();
+    for entry in response.entries.unwrap_or_default() {
+        let whose = |kind: &str| {
+            let name = &entry.entity.iter().find(|part| *part.entity_type == *kind)?.entity_name;
+            Some(name.as_ref().map_or(Whose::Others, |name| Whose::Named(name.to_string())))
+        };
+        let entity = QuotaEntity { user: whose("user"), client: whose("client-id") };
+        for limit in &entry.values {
+            let quota = Quota::ALL.into_iter().find(|quota| *quota.name() == *limit.key);
+            match quota
+                .filter(|_| entity != QuotaEntity::default() && limit.value.is_finite() && limit.value > 0.0)
+            {
+                Some(quota) => {
+                    let value = if quota.is_whole() { limit.value.ceil() } else { limit.value };
+                    quotas.insert((entity.clone(), quota), value);
+                }
+                None => left_out.push(format!("{}={}", limit.key, limit.value)),
+            }
+        }
+    }
+    Ok(quotas)
+}

@@ -1,0 +1,238 @@
+//! Ends at the source the transactions that were open there at cutover, with the outcome that they have in this cluster.
+//!
+//! The log here has one placeholder for each of them right after the source's last record, so the source's markers get offsets
+//! that no record needs. All of this is read from the two logs, so a new leader can continue at any point.
+
+use std::{ops::Range, time::Duration};
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        BrokerId, EndTxnRequest, ListOffsetsRequest, ListTransactionsRequest,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    },
+};
+use milena_admin::{Cluster, Error, Result};
+use milena_coordinators::transactions::{Placeholder, PlaceholderKind};
+use milena_mirror::way_back::{is_commit_marker, placeholder_in};
+use milena_records::Batches;
+use milena_replicas::Partition;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    transaction::{CLASSIC_VERSION, find_coordinator, is_busy},
+    writer::{Stop, not_ours},
+};
+use crate::topics::{
+    ask::{check, only, text, topic_name},
+    logs::{Log, Place},
+};
+
+/// Interval between searches of our log for the markers of carried transactions.
+const SCAN_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval between checks whether the source has ended a transaction on its own.
+const SOURCE_INTERVAL: Duration = Duration::from_secs(1);
+/// The last version of ListOffsets that is used.
+const LIST_OFFSETS_VERSION: i16 = 6;
+const LATEST: i64 = -1;
+const READ_COMMITTED: i8 = 1;
+
+/// A run of placeholders in our log.
+pub struct Reserved {
+    offsets: Range<i64>,
+    transactions: Vec<Carried>,
+}
+
+struct Carried {
+    placeholder: Placeholder,
+    /// The outcome in this cluster, once it is known.
+    is_commit: Option<bool>,
+    /// Whether nothing more needs to be asked of the source.
+    is_ended: bool,
+}
+
+impl Reserved {
+    /// Finds the placeholders at, or right before, the source's end.
+    pub async fn around(replica: &Partition, source_end: i64) -> Result<Option<Reserved>> {
+        let (mut offsets, mut placeholders) = (source_end..source_end, Vec::new());
+        while let Some(placeholder) = placeholder_at(replica, offsets.start - 1).await? {
+            offsets.start -= 1;
+            placeholders.push(placeholder);
+        }
+        while let Some(placeholder) = placeholder_at(replica, offsets.end).await? {
+            offsets.end += 1;
+            placeholders.push(placeholder);
+        }
+        let carried = |placeholder: Placeholder| Carried {
+            is_commit: (placeholder.kind == PlaceholderKind::Direct).then_some(false),
+            is_ended: source_end == offsets.end,
+            placeholder,
+        };
+        let transactions: Vec<Carried> = placeholders.into_iter().map(carried).collect();
+        Ok((!transactions.is_empty()).then_some(Reserved { offsets, transactions }))
+    }
+
+    /// Ends each transaction at the source as soon as it has ended here, and returns when all have.
+    pub async fn end_at_source(
+        &mut self,
+        replica: &Partition,
+        source: &Cluster,
+        place: Place<'_>,
+    ) -> Result<()> {
+        let (mut scanned, mut source_read) = (self.offsets.end, None::<Instant>);
+        loop {
+            if source_read.is_none_or(|at| at.elapsed() >= SOURCE_INTERVAL) {
+                source_read = Some(Instant::now());
+                let log = Log::There(source, place);
+                let filled = self.offsets.start..self.offsets.end.min(log.end().await?);
+                for (producer_id, _) in markers_in(log, filled).await? {
+                    self.of_producer(producer_id).for_each(|one| one.is_ended = true);
+                }
+            }
+            let committed = replica.high_watermark().max(scanned);
+            for (producer_id, is_commit) in markers_in(Log::Own(replica), scanned..committed).await? {
+                self.of_producer(producer_id).for_each(|one| _ = one.is_commit.get_or_insert(is_commit));
+            }
+            scanned = committed;
+            for one in self.transactions.iter_mut().filter(|one| !one.is_ended) {
+                if let Some(is_commit) = one.is_commit {
+                    end_transaction(source, &one.placeholder, is_commit).await?;
+                    one.is_ended = true;
+                }
+            }
+            if self
+                .transactions
+                .iter()
+                .all(|one| one.is_ended && (one.is_commit.is_some() || !one.has_records()))
+            {
+                return Ok(());
+            }
+            sleep(SCAN_INTERVAL).await;
+        }
+    }
+
+    /// Checks that the source has only markers at the reserved offsets, and that they agree with ours.
+    pub async fn check_outcomes(&self, source: Log<'_>) -> std::result::Result<(), Stop> {
+        let (filled, mut batches) =
+            (self.offsets.start..self.offsets.end.min(source.end().await?), Vec::new());
+        source.read(filled.clone(), &mut |batch| batches.extend_from_slice(batch)).await?;
+        for batch in Batches::new(&batches).flatten() {
+            let Some(is_commit) = is_commit_marker(&batch) else {
+                return Err(Stop::Unkept(not_ours(filled.end)));
+            };
+            let differs = |one: &&Carried| {
+                one.placeholder.producer.id == batch.header.producer_id
+                    && one.has_records()
+                    && one.is_commit != Some(is_commit)
+            };
+            if let Some(Carried { placeholder, .. }) = self.transactions.iter().find(differs) {
+                let (there, here) =
+                    if is_commit { ("committed", "aborted") } else { ("aborted", "committed") };
+                let name =
+                    placeholder.id.clone().unwrap_or_else(|| format!("producer {}", placeholder.producer.id));
+                return Err(Stop::Unkept(format!(
+                    "the source {there} the transaction of {name}, which was open at cutover and is {here} here. Delete the \
+                     topic at the source to have it written again, or leave it out of spec.topics"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn of_producer(&mut self, producer_id: i64) -> impl Iterator<Item = &mut Carried> {
+        self.transactions.iter_mut().filter(move |one| one.placeholder.producer.id == producer_id)
+    }
+}
+
+impl Carried {
+    fn has_records(&self) -> bool {
+        self.placeholder.kind == PlaceholderKind::Records
+    }
+}
+
+async fn placeholder_at(replica: &Partition, offset: i64) -> Result<Option<Placeholder>> {
+    let mut found = None;
+    if (0..replica.reader().log_end_offset()).contains(&offset) {
+        let mut note =
+            |bytes: &[u8]| found = Batches::new(bytes).flatten().find_map(|batch| placeholder_in(&batch));
+        Log::Own(replica).read(offset..offset + 1, &mut note).await?;
+    }
+    Ok(found)
+}
+
+/// Returns the producer id and the outcome of each marker at these offsets, in order.
+async fn markers_in(log: Log<'_>, offsets: Range<i64>) -> Result<Vec<(i64, bool)>> {
+    let mut markers = Vec::new();
+    let mut note = |bytes: &[u8]| {
+        let batches = Batches::new(bytes).flatten();
+        markers
+            .extend(batches.filter_map(|batch| Some((batch.header.producer_id, is_commit_marker(&batch)?))));
+    };
+    log.read(offsets, &mut note).await?;
+    Ok(markers)
+}
+
+/// Asks the source to end a transaction, and waits for its markers. It is no error if the source has ended it in another way,
+/// or if a transaction with records cannot be ended from here: the source's log shows both.
+async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit: bool) -> Result<()> {
+    use ResponseError::{
+        InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced,
+        TransactionalIdAuthorizationFailed,
+    };
+    let Some(id) = transactional_id(source, placeholder).await? else { return Ok(()) };
+    let request = EndTxnRequest::default()
+        .with_transactional_id(text(&id).into())
+        .with_producer_id(placeholder.producer.id.into())
+        .with_producer_epoch(placeholder.producer.epoch)
+        .with_committed(is_commit);
+    let end = async {
+        let (coordinator, mut attempts) = (find_coordinator(source, &id).await?, 0);
+        // The first response precedes the markers. The response to a repeated request follows them.
+        for _ in 0..2 {
+            let mut code = source.ask(coordinator, &request, CLASSIC_VERSION).await?.error_code;
+            while is_busy(code, &mut attempts).await {
+                code = source.ask(coordinator, &request, CLASSIC_VERSION).await?.error_code;
+            }
+            check(code, None, &format!("transactional id {id}"))?;
+        }
+        Ok::<(), Error>(())
+    };
+    let is_final = |error: &milena_admin::Kafka| {
+        let ended = [InvalidTxnState, InvalidProducerEpoch, ProducerFenced, InvalidProducerIdMapping];
+        ended.into_iter().any(|code| error.is(code))
+            || (error.is(TransactionalIdAuthorizationFailed) && placeholder.kind == PlaceholderKind::Records)
+    };
+    end.await.or_else(|error| if error.kafka().is_some_and(is_final) { Ok(()) } else { Err(error) })
+}
+
+/// Returns None if the source does not reveal the id, as before Kafka 3.0.
+async fn transactional_id(source: &Cluster, placeholder: &Placeholder) -> Result<Option<String>> {
+    if placeholder.id.is_some() {
+        return Ok(placeholder.id.clone());
+    }
+    let request =
+        ListTransactionsRequest::default().with_producer_id_filters(vec![placeholder.producer.id.into()]);
+    let responses =
+        source.ask_all(&request, i16::MAX).await?.into_iter().filter_map(|(_, response)| response.ok());
+    let mut listed = responses.flat_map(|response| response.transaction_states);
+    Ok(listed
+        .find(|one| one.producer_id.0 == placeholder.producer.id)
+        .map(|one| one.transactional_id.to_string()))
+}
+
+/// Returns the first offset of the oldest transaction that is open in a partition of the source.
+pub async fn first_open_offset(source: &Cluster, place: Place<'_>) -> Result<Option<i64>> {
+    // The end is read first, because a marker may arrive between the two requests.
+    let end = Log::There(source, place).end().await?;
+    let partition = ListOffsetsPartition::default().with_partition_index(place.index).with_timestamp(LATEST);
+    let topic =
+        ListOffsetsTopic::default().with_name(topic_name(place.topic)).with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level(READ_COMMITTED)
+        .with_topics(vec![topic]);
+    let stable =
+        only(only(source.ask(place.leader, &request, LIST_OFFSETS_VERSION).await?.topics)?.partitions)?;
+    check(stable.error_code, None, place.topic)?;
+    Ok((0..end).contains(&stable.offset).then_some(stable.offset))
+}

@@ -1,0 +1,236 @@
+//! What the writers of one broker share: the source's list of topics, and requests that carry batches of many partitions.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use kafka_protocol::messages::{
+    ProduceRequest, ProduceResponse,
+    produce_request::{PartitionProduceData, TopicProduceData},
+};
+use milena_admin::{Cluster, Connection, Error, Result};
+use milena_mirror::topics::Listing;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{OnceCell, Semaphore, mpsc, oneshot},
+    time::Instant,
+};
+
+use crate::{
+    Mirror,
+    topics::{
+        ask::{self, check, topic_name},
+        logs::Place,
+    },
+};
+
+/// So many partitions have records in memory at a time.
+const STEPS_AT_ONCE: usize = 256;
+/// Requests to one broker are filled up to so many bytes together.
+const ROUND_BYTES: usize = 8 << 20;
+/// What the source has said of a topic serves all its writers for so long.
+pub const SHARED_FOR: Duration = Duration::from_secs(1);
+/// The last version in which a Produce adds no partition to a transaction, and names topics.
+pub const PRODUCE_VERSION: i16 = 11;
+
+/// The way to the source.
+pub struct Link {
+    /// Whose it is.
+    pub mirror: Arc<Mirror>,
+    /// Held during a step.
+    pub steps: Semaphore,
+    listing: tokio::sync::Mutex<Option<(Instant, Arc<Listing>)>>,
+    /// By topic: whether the source mirrors it from this cluster, and when that was asked.
+    circles: Mutex<HashMap<String, Circle>>,
+    /// By the source's broker and the kind of job. Its task ends when the queue is dropped.
+    queues: Mutex<HashMap<(i32, Delivery), mpsc::UnboundedSender<Job>>>,
+}
+
+type Circle = (Instant, Arc<OnceCell<bool>>);
+
+/// How the batches of a job are kept in order.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Delivery {
+    /// By their sequence numbers. The source acknowledges each batch.
+    Sequenced,
+    /// By the connection. All batches but the last use `acks=0`, and a broker that rejects such a batch closes the connection
+    /// without reading the next request.
+    Chained,
+}
+
+/// Batches of one partition, in order.
+struct Job {
+    topic: String,
+    index: i32,
+    batches: Vec<Bytes>,
+    /// The offset of each acknowledged batch.
+    answer: oneshot::Sender<Vec<Result<i64>>>,
+}
+
+impl Link {
+    /// Connects to nothing yet.
+    pub fn new(mirror: Arc<Mirror>) -> Link {
+        let steps = Semaphore::new(STEPS_AT_ONCE);
+        Link {
+            mirror,
+            steps,
+            listing: Default::default(),
+            circles: Mutex::default(),
+            queues: Mutex::default(),
+        }
+    }
+
+    /// The source's topics as they were at most so long ago.
+    pub async fn listing(&self, source: &Cluster, age: Duration) -> Result<Arc<Listing>> {
+        let mut known = self.listing.lock().await;
+        if let Some((_, listing)) = known.as_ref().filter(|(since, _)| since.elapsed() < age) {
+            return Ok(listing.clone());
+        }
+        let listing = Arc::new(ask::list_topics(source).await?);
+        *known = Some((Instant::now(), listing.clone()));
+        Ok(listing)
+    }
+
+    /// Whether the source keeps a topic in step with this cluster by a mirror of its own.
+    pub async fn is_circle(&self, source: &Cluster, topic: &str) -> Result<bool> {
+        let answer = {
+            let mut circles = self.circles.lock();
+            let known = circles.entry(topic.to_owned()).or_insert_with(|| (Instant::now(), Arc::default()));
+            if known.1.initialized() && known.0.elapsed() > SHARED_FOR * 10 {
+                *known = (Instant::now(), Arc::default());
+            }
+            known.1.clone()
+        };
+        let our_id = self.mirror.node.view().image.cluster_id.clone();
+        answer.get_or_try_init(|| ask::mirrors_us(source, topic, &our_id)).await.copied()
+    }
+
+    /// Produces batches in order, and answers the offset of each.
+    pub async fn produce(&self, place: Place<'_>, batches: Vec<Bytes>) -> Vec<Result<i64>> {
+        self.submit(place, batches, Delivery::Sequenced).await
+    }
+
+    /// Produces batches of several producers in one round trip, and returns the offset of the last one. After an error the
+    /// source has a prefix of the batches.
+    pub async fn produce_chain(&self, place: Place<'_>, batches: Vec<Bytes>) -> Result<i64> {
+        self.submit(place, batches, Delivery::Chained).await.pop().unwrap_or_else(|| Err(unanswered()))
+    }
+
+    async fn submit(&self, place: Place<'_>, batches: Vec<Bytes>, delivery: Delivery) -> Vec<Result<i64>> {
+        let (answer, answered) = oneshot::channel();
+        let job = Job { topic: place.topic.to_owned(), index: place.index, batches, answer };
+        let start = || {
+            let (queue, jobs) = mpsc::unbounded_channel();
+            tokio::spawn(send_jobs(self.mirror.clone(), place.leader, delivery, jobs));
+            queue
+        };
+        let _ = self.queues.lock().entry((place.leader, delivery)).or_insert_with(start).send(job);
+        answered.await.unwrap_or_else(|_| vec![Err(unanswered())])
+    }
+}
+
+fn unanswered() -> Error {
+    Error::Missing("answer of the source".to_owned())
+}
+
+/// A request with one batch for each of some partitions.
+pub fn produce_request<'a>(batches: impl Iterator<Item = (&'a str, i32, &'a Bytes)>) -> ProduceRequest {
+    let mut topics = BTreeMap::<&str, Vec<PartitionProduceData>>::new();
+    for (topic, index, batch) in batches {
+        let data = PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()));
+        topics.entry(topic).or_default().push(data);
+    }
+    let topic =
+        |(name, data)| TopicProduceData::default().with_name(topic_name(name)).with_partition_data(data);
+    ProduceRequest::default()
+        .with_acks(-1)
+        .with_timeout_ms(ask::change_timeout_ms())
+        .with_topic_data(topics.into_iter().map(topic).collect())
+}
+
+/// The offset that a partition's batch got.
+pub fn offset_in(response: &ProduceResponse, topic: &str, index: i32) -> Result<i64> {
+    let topics = response.responses.iter().filter(|answer| *answer.name.0 == *topic);
+    let answer = topics.flat_map(|topic| &topic.partition_responses).find(|answer| answer.index == index);
+    let answer = answer.ok_or_else(unanswered)?;
+    check(answer.error_code, answer.error_message.as_deref(), "the source refuses a batch")
+        .map(|()| answer.base_offset)
+}
+
+async fn send_jobs(
+    mirror: Arc<Mirror>,
+    broker: i32,
+    delivery: Delivery,
+    mut queue: mpsc::UnboundedReceiver<Job>,
+) {
+    let mut chain_connection = None;
+    while let Some(first) = queue.recv().await {
+        let size = |job: &Job| job.batches.iter().map(Bytes::len).sum::<usize>();
+        let (mut bytes, mut jobs) = (size(&first), vec![first]);
+        while bytes < ROUND_BYTES
+            && let Ok(job) = queue.try_recv()
+        {
+            bytes += size(&job);
+            jobs.push(job);
+        }
+        // A writer that has ended may have a successor in this round.
+        jobs.retain(|job| !job.answer.is_closed());
+        let responses = match delivery {
+            Delivery::Sequenced => send_round(&mirror, broker, &jobs).await,
+            Delivery::Chained => vec![send_chains(&mirror, broker, &mut chain_connection, &jobs).await],
+        };
+        for Job { topic, index, batches, answer } in jobs {
+            let offset = |response: &Result<ProduceResponse>| {
+                offset_in(response.as_ref().map_err(Clone::clone)?, &topic, index)
+            };
+            let _ = answer.send(responses.iter().take(batches.len()).map(offset).collect());
+        }
+    }
+}
+
+/// The first batch of each job in one request, the second in the next, without waiting between them.
+async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Vec<Result<ProduceResponse>> {
+    let connection = match async { mirror.source().await?.broker(broker).await }.await {
+        Ok(connection) => connection,
+        Err(error) => return vec![Err(error)],
+    };
+    let mut requests = Vec::new();
+    for turn in 0..jobs.iter().map(|job| job.batches.len()).max().unwrap_or(0) {
+        requests.push(produce_request(
+            jobs.iter().filter_map(|job| Some((&*job.topic, job.index, job.batches.get(turn)?))),
+        ));
+    }
+    let asked: Vec<_> = requests.iter().map(|request| connection.ask(request, PRODUCE_VERSION)).collect();
+    join_all(asked).await
+}
+
+/// Sends the batches of all jobs such that the last request, the only acknowledged one, has the last batch of each job.
+/// Chains have their own connection, because a rejected batch closes it.
+async fn send_chains(
+    mirror: &Mirror,
+    broker: i32,
+    kept: &mut Option<Connection>,
+    jobs: &[Job],
+) -> Result<ProduceResponse> {
+    let connection = match kept.take().filter(|connection| !connection.is_closed()) {
+        Some(connection) => connection,
+        None => mirror.source().await?.apart(broker).await?,
+    };
+    let request = |remaining: usize| {
+        produce_request(
+            jobs.iter()
+                .filter_map(|job| Some((&*job.topic, job.index, job.batches.iter().nth_back(remaining)?))),
+        )
+    };
+    let longest = jobs.iter().map(|job| job.batches.len()).max().unwrap_or(0);
+    for remaining in (1..longest).rev() {
+        connection.send_one_way(&request(remaining).with_acks(0), PRODUCE_VERSION).await?;
+    }
+    let response = connection.ask(&request(0), PRODUCE_VERSION).await?;
+    *kept = Some(connection);
+    Ok(response)
+}

@@ -1,0 +1,163 @@
+//! After the cut the source gets the topics, partitions and settings that are made here. Nothing is ever deleted there.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use milena_admin::{Cluster, Error, Result};
+use milena_control::{Mirrored, cluster::Topic};
+use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
+use milena_mirror::topics::{Listing, active_mirror, first_few, is_taken_by, stopping, told};
+use milena_node::peers::Peers;
+
+use crate::{
+    Mirror,
+    topics::{
+        ask,
+        follow::{Rotation, SETTINGS_AT_ONCE, side_by_side},
+        logs::Log,
+    },
+};
+
+/// Keeps the source's topics in step with ours.
+pub struct Keeper {
+    mirror: Arc<Mirror>,
+    peers: Arc<Peers>,
+    settings: Rotation,
+}
+
+impl Keeper {
+    /// One that has seen nothing.
+    pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Keeper {
+        Keeper { mirror, peers, settings: Rotation::default() }
+    }
+
+    /// Compares, and acts.
+    pub async fn keep(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
+        let source = self.mirror.source().await?;
+        let listing = ask::list_topics(&source).await?;
+        let image = self.mirror.node.view().image.clone();
+        let is_kept = |topic: &Topic| {
+            is_taken_by(plan, &topic.name)
+                && active_mirror(&image, topic).is_none_or(|it| it.name == plan.name)
+        };
+        let is_in_step = |topic: &Topic| {
+            let there = listing.origin_of(topic).filter(|_| topic.mirror.as_deref() == Some(&plan.name));
+            there.is_some_and(|there| there.partitions() == topic.partition_count())
+        };
+        let differing: Vec<&Topic> =
+            image.topics.values().map(|it| &**it).filter(|it| is_kept(it) && !is_in_step(it)).collect();
+        let (mut report, mut jobs) = (PartReport::default(), Vec::new());
+        // The way back would wait for a topic that names the mirror, and nothing writes this one to the source.
+        let is_left_out =
+            |topic: &Topic| topic.mirror.as_deref() == Some(&plan.name) && !is_taken_by(plan, &topic.name);
+        for topic in image.topics.values().filter(|it| is_left_out(it)) {
+            let Some(origin) = topic.origin.clone() else { continue };
+            report.waits_for.push(format!("topic {}, which leaves the mirror", topic.name));
+            let none = Mirrored { mirror: String::new(), id: None, origin };
+            // What fails is tried again by the next comparison.
+            let _ = self.mirror.node.control.give_to_mirror(topic.id, none).await;
+        }
+        for topic in &differing {
+            let brought = self.bring(plan, &source, &listing, topic);
+            jobs.push(async move {
+                let why = match brought.await {
+                    Err(error) if error.is_retriable() => None,
+                    brought => brought.unwrap_or_else(|error| Some(error.to_string())),
+                };
+                Some(stopping(
+                    "SourceNotInStep",
+                    format!("topic {} is not kept in step at the source: {}", topic.name, why?),
+                ))
+            });
+        }
+        report.troubles.extend(side_by_side(jobs).await.into_iter().flatten());
+        if !differing.is_empty() {
+            let names = first_few(differing.iter().map(|topic| &topic.name));
+            report.waits_for.push(format!("topics that the source has to get: {names}"));
+        }
+        let next = self.settings.next(plan.phase, &image, &|topic| is_kept(topic) && is_in_step(topic));
+        for some in next.chunks(SETTINGS_AT_ONCE) {
+            match write_settings(&source, some).await {
+                // After the failback the source's configs would overwrite ours.
+                Err(error) if ask::is_transient(&error) && plan.phase == Phase::Returning => {
+                    return Err(error);
+                }
+                Err(error) => report
+                    .troubles
+                    .push(told("SettingsLeftOut", format!("the source does not take a setting: {error}"))),
+                Ok(()) => {}
+            }
+        }
+        Ok(report)
+    }
+
+    /// Takes the next step for a topic that differs; answers why there is none.
+    async fn bring(
+        &self,
+        plan: &MirrorPlan,
+        source: &Cluster,
+        listing: &Listing,
+        topic: &Topic,
+    ) -> Result<Option<String>> {
+        let (name, count, view) = (&*topic.name, topic.partition_count(), self.mirror.node.view());
+        let Some(listed) = listing.topics.get(name) else {
+            for index in 0..count {
+                let own = view.hosted.partition(topic.id, index).map(|own| &**own);
+                if Log::here(&self.peers, topic, index, own)?.start().await? > 0 {
+                    let why = "it lacks the topic, whose first records are deleted here. Leave it out of spec.topics";
+                    return Ok(Some(why.to_owned()));
+                }
+            }
+            let replicas = topic.partition(0).map_or(1, |state| state.target().len()).min(listing.brokers);
+            let new = CreatableTopic::default()
+                .with_name(ask::topic_name(name))
+                .with_num_partitions(count)
+                .with_replication_factor(i16::try_from(replicas).unwrap_or(1));
+            return match ask::create_topic(source, new, false).await {
+                Err(error) if is_done_already(&error) => Ok(None),
+                made => made.map(|()| None),
+            };
+        };
+        let Some(there) = listed else { return Ok(None) };
+        if there.partitions() > count {
+            return Ok(Some(format!("it has {} partitions there, and {count} here", there.partitions())));
+        }
+        if topic.mirror.as_deref() == Some(&plan.name) && listing.origin_of(topic).is_some() {
+            return match ask::grow_topic(source, name, count, false).await {
+                Err(error) if is_done_already(&error) => Ok(None),
+                grown => grown.map(|()| None),
+            };
+        }
+        for index in 0..there.partitions() {
+            let Ok(log) = Log::there(source, name, there, index) else { return Ok(None) };
+            if log.end().await? > 0 {
+                let why = "another topic of that name has records there. Delete that, or leave it out of spec.topics";
+                return Ok(Some(why.to_owned()));
+            }
+        }
+        // Before its records, which the source's defaults may refuse or delete. What fails is told by the next comparison.
+        let _ = write_settings(source, &[topic]).await;
+        let given = self.mirror.node.control.give_to_mirror(topic.id, listing.mirrored(plan, there)).await;
+        Ok(given.err().map(|refusal| refusal.message))
+    }
+}
+
+/// Whether a change is refused as it was made a moment ago, and the source's list does not show it yet.
+fn is_done_already(error: &Error) -> bool {
+    use kafka_protocol::ResponseError::{InvalidPartitions, TopicAlreadyExists};
+    error.kafka().is_some_and(|error| error.is(TopicAlreadyExists) || error.is(InvalidPartitions))
+}
+
+/// Gives the source the settings of these topics; answers the first refusal.
+async fn write_settings(source: &Cluster, topics: &[&Topic]) -> Result<()> {
+    let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    let (described, mut outcome) = (ask::describe_settings(source, &names, None).await?, Ok(()));
+    for topic in topics {
+        let Some(Ok(theirs)) = described.get(&*topic.name) else { continue };
+        let changes = theirs.changes_there(&topic.config);
+        if !changes.is_empty() {
+            outcome = outcome.and(ask::alter_settings(source, &topic.name, (theirs, &changes), false).await);
+        }
+    }
+    outcome
+}

@@ -1,0 +1,114 @@
+//! Aborted transactions at the source: the one way in which a client fills an offset with something that nobody reads.
+
+use std::time::Duration;
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProducerId,
+        TransactionalId, add_partitions_to_txn_request::AddPartitionsToTxnTopic,
+    },
+};
+use milena_admin::{Cluster, Result};
+use milena_mirror::way_back::{Outgoing, Producer};
+use tokio::time::sleep;
+
+use super::link::{PRODUCE_VERSION, offset_in, produce_request};
+use crate::topics::{
+    ask::{check, only, text, topic_name},
+    logs::Place,
+};
+
+/// The last version of these requests in which an epoch lasts for many transactions, and one key is asked for.
+pub const CLASSIC_VERSION: i16 = 3;
+const TRANSACTION_KEY: i8 = 1;
+const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
+/// While the coordinator is still ending the transaction before, it is asked so often, with this pause.
+const BUSY_ATTEMPTS: usize = 200;
+const BUSY_PAUSE: Duration = Duration::from_millis(2);
+
+/// The transactional producer of one partition.
+pub struct Aborter {
+    id: TransactionalId,
+    coordinator: i32,
+    producer: Producer,
+}
+
+/// Whether a request is to be sent again, after a pause.
+pub async fn is_busy(code: i16, attempts: &mut usize) -> bool {
+    *attempts += 1;
+    let is_busy = code == ResponseError::ConcurrentTransactions.code() && *attempts < BUSY_ATTEMPTS;
+    if is_busy {
+        sleep(BUSY_PAUSE).await;
+    }
+    is_busy
+}
+
+/// Returns the source's broker that coordinates a transactional id.
+pub async fn find_coordinator(source: &Cluster, id: &str) -> Result<i32> {
+    let request = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(TRANSACTION_KEY);
+    let found = source.ask_any(&request, CLASSIC_VERSION).await?;
+    check(found.error_code, None, &format!("transactional id {id}")).map(|()| found.node_id.0)
+}
+
+impl Aborter {
+    /// Fences the partition's former leaders. What one of them left open is aborted, which moves the source's end.
+    pub async fn begin(source: &Cluster, mirror: &str, place: Place<'_>) -> Result<Aborter> {
+        let name = format!("milena-mirror.{mirror}.{}.{}", place.topic, place.index);
+        let what = format!("transactional id {name}");
+        let coordinator = find_coordinator(source, &name).await?;
+        let (id, mut attempts) = (TransactionalId(text(&name)), 0);
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(id.clone()))
+            .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS);
+        loop {
+            let answer = source.ask(coordinator, &request, CLASSIC_VERSION).await?;
+            if !is_busy(answer.error_code, &mut attempts).await {
+                check(answer.error_code, None, &what)?;
+                let producer =
+                    Producer { id: answer.producer_id.0, epoch: answer.producer_epoch, sequence: 0 };
+                return Ok(Aborter { id, coordinator, producer });
+            }
+        }
+    }
+
+    /// Begins a transaction in the partition.
+    pub async fn add_partition(&self, source: &Cluster, place: Place<'_>) -> Result<()> {
+        let topic = AddPartitionsToTxnTopic::default()
+            .with_name(topic_name(place.topic))
+            .with_partitions(vec![place.index]);
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(self.id.clone())
+            .with_v3_and_below_producer_id(ProducerId(self.producer.id))
+            .with_v3_and_below_producer_epoch(self.producer.epoch)
+            .with_v3_and_below_topics(vec![topic]);
+        let mut attempts = 0;
+        loop {
+            let response = source.ask(self.coordinator, &request, CLASSIC_VERSION).await?;
+            let code = only(only(response.results_by_topic_v3_and_below)?.results_by_partition)?
+                .partition_error_code;
+            if !is_busy(code, &mut attempts).await {
+                return check(code, None, &self.id);
+            }
+        }
+    }
+
+    /// Writes a batch in the transaction, and answers its offset.
+    pub async fn produce(&mut self, source: &Cluster, place: Place<'_>, batch: Outgoing) -> Result<i64> {
+        let batch = batch.in_transaction_of(self.producer);
+        let request = produce_request([(place.topic, place.index, &batch.to_bytes())].into_iter());
+        let request = request.with_transactional_id(Some(self.id.clone()));
+        self.producer = batch.next_producer();
+        offset_in(&source.ask(place.leader, &request, PRODUCE_VERSION).await?, place.topic, place.index)
+    }
+
+    /// Ends the transaction. The source writes its marker a moment later.
+    pub async fn abort(&self, source: &Cluster) -> Result<()> {
+        let request = EndTxnRequest::default()
+            .with_transactional_id(self.id.clone())
+            .with_producer_id(ProducerId(self.producer.id))
+            .with_producer_epoch(self.producer.epoch)
+            .with_committed(false);
+        check(source.ask(self.coordinator, &request, CLASSIC_VERSION).await?.error_code, None, &self.id)
+    }
+}

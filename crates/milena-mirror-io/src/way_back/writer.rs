@@ -1,0 +1,413 @@
+//! Keeps one partition of the source in step with this broker's log.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::Duration,
+};
+
+use kafka_protocol::ResponseError;
+use milena_admin::{Cluster, Error};
+use milena_control::cluster::Topic;
+use milena_crds::mirror::Phase;
+use milena_mirror::way_back::{
+    Likeness, Outgoing, Piece, SourceLog, Step, compare_records, first_conflicting_marker, is_commit_marker,
+};
+use milena_records::Batches;
+use milena_replicas::{Partition, Waiter};
+use parking_lot::Mutex;
+use tokio::{
+    task::block_in_place,
+    time::{Instant, sleep},
+};
+use tracing::debug;
+
+use super::{
+    carried::{Reserved, first_open_offset},
+    link::{Link, SHARED_FOR},
+    transaction::Aborter,
+};
+use crate::topics::logs::{Log, Place};
+
+/// Of our log for one step, unless its first batch is larger.
+const STEP_BYTES: usize = 128 << 10;
+/// Number of offsets before the source's end that are compared with our log.
+const COMPARED_OFFSETS: i64 = 16;
+/// An idle partition's end at the source is asked for this often: another client may write there.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// After a failure, doubling.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// Between two looks for a marker.
+const MARKER_PAUSE: Duration = Duration::from_millis(2);
+/// Between two looks at whether writes are held.
+const HELD_PAUSE: Duration = Duration::from_millis(100);
+/// A marker that stays away so long is fetched by a new epoch.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How a partition stands.
+#[derive(Clone)]
+pub struct Standing {
+    /// Of the source's log; none until that is known.
+    pub end: Option<i64>,
+    /// When the source last had all that was decided here.
+    pub in_step: Instant,
+    /// The round of the way back in which the source has all, for good.
+    pub ready_in: Option<i64>,
+    /// Why it does not get on.
+    pub trouble: Option<String>,
+}
+
+/// Why a writer stops.
+pub enum Stop {
+    /// It may go better a moment later, as after an election there.
+    Failed(Error),
+    /// The writer waits for this. It is reported if it lasts.
+    Waits(String),
+    /// It is told at once, and looked at again now and then.
+    Unkept(String),
+    /// Our records lie at other offsets there.
+    Misplaced { wanted: i64, got: i64 },
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Stop {
+        Stop::Failed(error)
+    }
+}
+
+/// The writer of one partition, for one leader epoch.
+pub struct Writer {
+    /// What it reads.
+    pub replica: Arc<Partition>,
+    link: Arc<Link>,
+    topic: Arc<Topic>,
+    epoch: i32,
+    /// Where a batch of ours was to lie at the source, and another client had written.
+    ours_up_to: AtomicI64,
+    standing: Mutex<Standing>,
+}
+
+/// What a writer keeps until something fails.
+struct Session<'a> {
+    source: &'a Cluster,
+    place: Place<'a>,
+    known: SourceLog,
+    aborter: Option<Aborter>,
+}
+
+impl Writer {
+    /// One that knows nothing of the source.
+    pub fn new(link: Arc<Link>, topic: Arc<Topic>, replica: Arc<Partition>) -> Writer {
+        let standing =
+            Mutex::new(Standing { end: None, in_step: Instant::now(), ready_in: None, trouble: None });
+        Writer {
+            epoch: replica.state().leader_epoch,
+            ours_up_to: AtomicI64::new(i64::MAX),
+            replica,
+            link,
+            topic,
+            standing,
+        }
+    }
+
+    /// Whether it is still the right one.
+    pub fn is_for(&self, topic: &Topic, replica: &Arc<Partition>) -> bool {
+        Arc::ptr_eq(&self.replica, replica)
+            && self.epoch == replica.state().leader_epoch
+            && self.topic.origin == topic.origin
+    }
+
+    /// How it stands now.
+    pub fn standing(&self) -> Standing {
+        self.standing.lock().clone()
+    }
+
+    /// Writes until it is ended.
+    pub async fn run(self: Arc<Self>) {
+        let mut pause = SHORTEST_PAUSE;
+        loop {
+            let Err(stop) = self.write(&mut pause).await;
+            let trouble = match stop {
+                Stop::Failed(error) => {
+                    debug!(partition = self.replica.name(), %error, "the way back pauses");
+                    (pause == LONGEST_PAUSE).then(|| error.to_string())
+                }
+                Stop::Waits(why) => (pause == LONGEST_PAUSE).then_some(why),
+                Stop::Unkept(why) => Some(why),
+                Stop::Misplaced { wanted, got } => {
+                    debug!(
+                        partition = self.replica.name(),
+                        wanted, got, "a batch has another offset at the source"
+                    );
+                    self.ours_up_to.store(wanted, Ordering::Relaxed);
+                    Some(not_ours(got))
+                }
+            };
+            let standing = self.standing();
+            *self.standing.lock() =
+                Standing { ready_in: None, trouble: trouble.or(standing.trouble), ..standing };
+            sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+
+    async fn write(&self, pause: &mut Duration) -> Result<std::convert::Infallible, Stop> {
+        let (mirror, name) = (&self.link.mirror, &*self.topic.name);
+        let source = mirror.source().await?;
+        let listing = self.link.listing(&source, SHARED_FOR).await?;
+        let listed = listing
+            .origin_of(&self.topic)
+            .ok_or_else(|| Error::Missing(format!("topic {name} of the mirror")))?;
+        let Log::There(_, place) = Log::there(&source, name, listed, self.replica.index)? else {
+            return Err(Error::Missing(format!("topic {name}")).into());
+        };
+        if self.link.is_circle(&source, name).await? {
+            return Err(Stop::Unkept("it follows this cluster by a KafkaMirror of its own".to_owned()));
+        }
+        let mut session = Session { source: &source, place, known: SourceLog::default(), aborter: None };
+        self.look(&mut session).await?;
+        self.end_open_transactions(&mut session).await?;
+        let (waiter, mut plans) = (Arc::<Waiter>::default(), mirror.plan_changes());
+        loop {
+            self.replica.wake_on_advance(&waiter);
+            let has_written = self.step(&mut session).await?;
+            *pause = SHORTEST_PAUSE;
+            let (plan, end) = (plans.borrow_and_update().clone(), session.known.end());
+            let standing = Standing { end: Some(end), trouble: None, ..self.standing() };
+            *self.standing.lock() = standing.clone();
+            if has_written {
+                continue;
+            }
+            let waits = plan.phase == Phase::Returning && standing.ready_in != Some(plan.round);
+            if waits && self.replica.held_end() == Some(end) {
+                self.look(&mut session).await?;
+                self.standing.lock().ready_in = Some(plan.round).filter(|_| session.known.end() == end);
+                continue;
+            }
+            tokio::select! {
+                () = waiter.woken() => {}
+                Ok(()) = plans.changed() => {}
+                () = sleep(HELD_PAUSE), if waits => {}
+                () = sleep(LOOK_INTERVAL) => {
+                    // A topic that was made anew there is another one.
+                    if self.link.listing(&source, LOOK_INTERVAL).await?.origin_of(&self.topic).is_none() {
+                        return Err(Error::Missing(format!("topic {name} of the mirror")).into());
+                    }
+                    self.look(&mut session).await?;
+                }
+            }
+            // Nothing was to be written until now.
+            session.known.note_end(session.known.end());
+            self.standing.lock().in_step = Instant::now();
+        }
+    }
+
+    /// Ends the transactions that are open in the partition at the source. Their markers would otherwise take offsets that
+    /// our records need.
+    async fn end_open_transactions(&self, session: &mut Session<'_>) -> Result<(), Stop> {
+        let (source, place) = (session.source, session.place);
+        let mut reserved = Reserved::around(&self.replica, session.known.end()).await?;
+        if let Some(reserved) = &mut reserved {
+            reserved.end_at_source(&self.replica, source, place).await?;
+        }
+        if first_open_offset(source, place).await?.is_some() {
+            // A former leader may have left its own transaction open.
+            session.aborter = Some(Aborter::begin(source, &self.link.mirror.name, place).await?);
+            if let Some(offset) = first_open_offset(source, place).await? {
+                return Err(Stop::Waits(format!(
+                    "the transaction that begins at offset {offset} is still open at the source. Writing resumes when it \
+                     ends or times out there"
+                )));
+            }
+        }
+        self.look(session).await?;
+        match &reserved {
+            Some(reserved) => reserved.check_outcomes(Log::There(source, place)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the source's last batches match our log. If the source has abort markers beyond the end of our log, our log
+    /// skips their offsets.
+    async fn compare_tail(&self, source: Log<'_>, end: i64) -> Result<(), Stop> {
+        let reader = self.replica.reader();
+        let (from, own_end) = ((end - COMPARED_OFFSETS).max(0), reader.log_end_offset());
+        if own_end < from {
+            return Err(Stop::Unkept(not_ours(end)));
+        }
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        Log::Own(&self.replica)
+            .read(from..end.min(own_end), &mut |batch| ours.extend_from_slice(batch))
+            .await?;
+        source.read(from..end, &mut |batch| theirs.extend_from_slice(batch)).await?;
+        let open = self.replica.active_producers().map_err(|error| Stop::Waits(error.to_string()))?;
+        let is_open =
+            |id| open.iter().any(|one| one.producer_id == id && one.current_txn_first_offset.is_some());
+        let late_aborts = Batches::new(&theirs).flatten().filter(|batch| {
+            batch.header.base_offset >= own_end
+                && is_commit_marker(batch) == Some(false)
+                && !is_open(batch.header.producer_id)
+        });
+        if late_aborts.count() < (own_end..end).count()
+            || compare_records(&ours, &theirs) == Likeness::Different
+        {
+            return Err(Stop::Unkept(not_ours(end)));
+        }
+        let aborted =
+            block_in_place(|| reader.aborted(from, end)).map_err(|error| Stop::Unkept(error.to_string()))?;
+        let aborted: Vec<_> =
+            aborted.iter().map(|it| (it.producer_id, it.first_offset..it.last_offset)).collect();
+        if let Some(offset) =
+            first_conflicting_marker(Piece { batches: &ours, aborted: &aborted, end }, &theirs)
+        {
+            return Err(Stop::Unkept(not_ours(offset + 1)));
+        }
+        for offset in own_end..end {
+            let skipped = self.replica.skip_offset(self.epoch, offset);
+            skipped
+                .map_err(|error| Stop::Waits(format!("offset {offset} cannot be skipped here: {error}")))?;
+        }
+        Ok(())
+    }
+
+    /// Asks where the source's log ends. What we have not written there ourselves has to be ours.
+    async fn look(&self, session: &mut Session<'_>) -> Result<(), Stop> {
+        let theirs = Log::There(session.source, session.place);
+        let end = theirs.end().await?;
+        if end != session.known.end() {
+            if end > self.ours_up_to.load(Ordering::Relaxed) {
+                return Err(Stop::Unkept(not_ours(end)));
+            }
+            self.compare_tail(theirs, end).await?;
+        }
+        self.ours_up_to.store(i64::MAX, Ordering::Relaxed);
+        session.known.note_end(end);
+        self.standing.lock().end = Some(end);
+        Ok(())
+    }
+
+    /// Takes the next step; false where the source has all that is decided here.
+    async fn step(&self, session: &mut Session<'_>) -> Result<bool, Stop> {
+        let (reader, from) = (self.replica.reader(), session.known.end());
+        let end = reader.last_stable_offset(self.replica.high_watermark());
+        if from >= end || !self.replica.is_leader() {
+            return Ok(false);
+        }
+        if from < reader.log_start_offset() {
+            return Err(Stop::Unkept(format!("offset {from} was deleted here before it was written there")));
+        }
+        let _permit = self.link.steps.acquire().await;
+        let next = block_in_place(|| {
+            let batches = reader.read(from, STEP_BYTES, end, true).map_err(|error| error.to_string())?.bytes;
+            let aborted =
+                reader.aborted_in_read(from, batches.len(), end).map_err(|error| error.to_string())?;
+            let aborted: Vec<_> =
+                aborted.iter().map(|it| (it.producer_id, it.first_offset..it.last_offset)).collect();
+            session
+                .known
+                .next_step(Piece { batches: &batches, aborted: &aborted, end })
+                .map_err(|error| error.to_string())
+        });
+        match next.map_err(Stop::Unkept)? {
+            None => return Ok(false),
+            Some(Step::LookBack(first)) => {
+                let (theirs, known) = (Log::There(session.source, session.place), &mut session.known);
+                theirs.read(first..from, &mut |batch| known.note_batches(from, batch)).await?;
+                known.note_batches(first, &[]);
+            }
+            Some(Step::Produce(batches)) => self.produce(session, &batches).await?,
+            Some(Step::Chain(batches)) => self.produce_chain(session, &batches).await?,
+            Some(Step::Abort { batches, marker }) => self.abort(session, batches, marker).await?,
+        }
+        if session.known.end() >= end {
+            self.standing.lock().in_step = Instant::now();
+        }
+        Ok(true)
+    }
+
+    async fn produce(&self, session: &mut Session<'_>, batches: &[Outgoing]) -> Result<(), Stop> {
+        use ResponseError::{
+            DuplicateSequenceNumber, InvalidProducerEpoch, OutOfOrderSequenceNumber, UnknownProducerId,
+        };
+        let offsets =
+            self.link.produce(session.place, batches.iter().map(Outgoing::to_bytes).collect()).await;
+        for (batch, offset) in batches.iter().zip(offsets) {
+            let codes =
+                [OutOfOrderSequenceNumber, DuplicateSequenceNumber, UnknownProducerId, InvalidProducerEpoch];
+            match offset {
+                Ok(got) if got == batch.offset() => session.known.note_written(batch),
+                Ok(got) => return Err(Stop::Misplaced { wanted: batch.offset(), got }),
+                Err(error) if error.kafka().is_some_and(|error| codes.iter().any(|code| error.is(*code))) => {
+                    // What another leader has written shows once it is committed there.
+                    sleep(SHORTEST_PAUSE).await;
+                    self.look(session).await?;
+                    if session.known.end() == batch.offset() && !session.known.note_refused(batch) {
+                        return Err(error.into());
+                    }
+                    break;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    async fn produce_chain(&self, session: &mut Session<'_>, batches: &[Outgoing]) -> Result<(), Stop> {
+        let Some(wanted) = batches.last().map(Outgoing::offset) else { return Ok(()) };
+        match self.link.produce_chain(session.place, batches.iter().map(Outgoing::to_bytes).collect()).await {
+            Ok(got) if got == wanted => batches.iter().for_each(|batch| session.known.note_written(batch)),
+            Ok(got) => return Err(Stop::Misplaced { wanted, got }),
+            Err(error) => {
+                // The next step sends the first missing batch alone, and so learns why the source rejects it.
+                debug!(partition = self.replica.name(), %error, "the source did not accept all batches of a step");
+                sleep(SHORTEST_PAUSE).await;
+                self.look(session).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn abort(
+        &self,
+        session: &mut Session<'_>,
+        batches: Vec<Outgoing>,
+        marker: i64,
+    ) -> Result<(), Stop> {
+        let (source, place) = (session.source, session.place);
+        let Some(aborter) = &mut session.aborter else {
+            session.aborter = Some(Aborter::begin(source, &self.link.mirror.name, place).await?);
+            return self.look(session).await;
+        };
+        aborter.add_partition(source, place).await?;
+        for batch in batches {
+            let (wanted, got) = (batch.offset(), aborter.produce(source, place, batch).await?);
+            if got != wanted {
+                aborter.abort(source).await?;
+                return Err(Stop::Misplaced { wanted, got });
+            }
+        }
+        aborter.abort(source).await?;
+        let begun = Instant::now();
+        while begun.elapsed() < MARKER_TIMEOUT {
+            match Log::There(source, place).end().await? - marker {
+                ..=0 => sleep(MARKER_PAUSE).await,
+                1 => {
+                    session.known.note_marker(marker);
+                    return Ok(());
+                }
+                _ => return self.look(session).await,
+            }
+        }
+        Err(Error::Missing("marker of an aborted transaction".to_owned()).into())
+    }
+}
+
+pub fn not_ours(end: i64) -> String {
+    format!(
+        "it has records before offset {end} that are not ours. Delete the topic at the source to have it written anew, or \
+         leave it out of spec.topics"
+    )
+}

@@ -1,0 +1,287 @@
+//! Who may do what. Each request asks [`Rights`], which the connection keeps until something changes: a decision is a lookup in
+//! what the KafkaUsers say and, for whom Kubernetes knows, in what its API server has answered.
+
+mod kubernetes;
+mod memory;
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    net::{IpAddr, SocketAddr},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use arc_swap::ArcSwapOption;
+use kafka_protocol::ResponseError;
+use milena_auth::{
+    Principal,
+    acl::{ANY_NAME, AclOperation, AclResourceType, Binding, OfUser, Operations, Verdict, user_of_principal},
+};
+use milena_control::{Refusal, cluster::Users};
+use milena_coordinators::groups::consumer::Viewer;
+use milena_net::Peer;
+use tokio::runtime::Handle;
+
+use crate::trail::Trail;
+pub use kubernetes::{Granted, Kubernetes};
+
+/// Decides for a broker.
+#[derive(Default)]
+pub struct Authorizer {
+    /// None while everybody may do everything.
+    access: ArcSwapOption<Access>,
+    kubernetes: ArcSwapOption<Kubernetes>,
+    trail: Arc<Trail>,
+}
+
+/// What decisions rest on until the next change.
+#[derive(Debug)]
+struct Access {
+    users: Arc<Users>,
+    super_users: HashSet<String>,
+    /// `allow.everyone.if.no.acl.found`
+    open: bool,
+}
+
+/// What a connection keeps of the rights of its client.
+#[derive(Debug, Default)]
+pub struct KnownRights(ArcSwapOption<Limited>);
+
+/// What the client of a connection may do, until something changes.
+#[derive(Clone, Debug, Default)]
+pub struct Rights(Option<Arc<Limited>>);
+
+/// The rights of somebody who may not do everything.
+#[derive(Debug)]
+struct Limited {
+    /// Two are never the same.
+    number: u64,
+    access: Arc<Access>,
+    principal: Arc<Principal>,
+    address: SocketAddr,
+    trail: Arc<Trail>,
+    rules: OfUser,
+    is_super: bool,
+    granted: Option<Arc<Granted>>,
+}
+
+/// Which decisions there were: those of another stamp may be others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp(u64, u64);
+
+/// Kafka's answer to whoever may not do something with a resource of that kind.
+pub fn unauthorized(kind: AclResourceType) -> Refusal {
+    let (code, message) = match kind {
+        AclResourceType::Topic => (ResponseError::TopicAuthorizationFailed, "Topic authorization failed."),
+        AclResourceType::Group => (ResponseError::GroupAuthorizationFailed, "Group authorization failed."),
+        AclResourceType::Cluster => {
+            (ResponseError::ClusterAuthorizationFailed, "Cluster authorization failed.")
+        }
+        AclResourceType::TransactionalId => {
+            (ResponseError::TransactionalIdAuthorizationFailed, "Transactional Id authorization failed.")
+        }
+    };
+    Refusal::new(code, message)
+}
+
+impl Authorizer {
+    /// One that tells of refusals there. Everybody may do everything until it is told more.
+    pub fn new(trail: Arc<Trail>) -> Authorizer {
+        Authorizer { trail, ..Authorizer::default() }
+    }
+
+    /// Goes by these users from now on. `open`: what no rule is about is for everybody.
+    pub fn follow(&self, users: &Arc<Users>, open: bool) {
+        let same = |access: &Arc<Access>| Arc::ptr_eq(&access.users, users) && access.open == open;
+        let known = self.access.load();
+        if known.as_ref().map_or_else(|| users.authorization.is_none(), same) {
+            return;
+        }
+        let access = users.authorization.as_ref().map(|authorization| {
+            let name = |user: &String| user_of_principal(user).unwrap_or(user).to_owned();
+            let super_users = authorization.super_users.iter().map(name).collect();
+            Arc::new(Access { users: users.clone(), super_users, open })
+        });
+        self.access.store(access);
+    }
+
+    /// Asks the API server, too, from now on.
+    pub fn ask_kubernetes(&self, kubernetes: Arc<Kubernetes>) {
+        self.kubernetes.store(Some(kubernetes));
+    }
+
+    /// What RBAC allows to users who are connected here, as far as it was asked.
+    pub fn granted(&self) -> Vec<Binding> {
+        self.kubernetes.load().as_ref().map(|asked| asked.allowed()).unwrap_or_default()
+    }
+
+    /// What the client of a connection may do. A lookup, but for the first one after a change.
+    pub(super) fn of(&self, peer: &Peer, kept: &KnownRights) -> Rights {
+        let access = self.access.load();
+        let Some(access) = access.as_ref() else { return Rights::default() };
+        // Brokers of this cluster and its operator may do everything.
+        if peer.member.get().is_some() {
+            return Rights::default();
+        }
+        let (known, principal) = (kept.0.load(), peer.principal.load());
+        if let Some(limited) = known.as_ref()
+            && Arc::ptr_eq(&limited.access, access)
+            && Arc::ptr_eq(&limited.principal, &principal)
+        {
+            return Rights(Some(limited.clone()));
+        }
+        static NUMBERS: AtomicU64 = AtomicU64::new(1);
+        let kubernetes = self.kubernetes.load();
+        // Others are not in Kubernetes, whatever they are called.
+        let is_known = !principal.groups().is_empty();
+        let limited = Arc::new(Limited {
+            number: NUMBERS.fetch_add(1, Ordering::Relaxed),
+            access: access.clone(),
+            principal: Arc::clone(&principal),
+            address: peer.remote,
+            trail: self.trail.clone(),
+            rules: access.users.acls.of_user(principal.name()),
+            is_super: access.super_users.contains(principal.name()),
+            granted: kubernetes.as_ref().filter(|_| is_known).map(|asked| asked.granted_to(&principal)),
+        });
+        kept.0.store(Some(limited.clone()));
+        Rights(Some(limited))
+    }
+}
+
+impl Limited {
+    fn host(&self) -> IpAddr {
+        self.address.ip().to_canonical()
+    }
+
+    /// Whether everybody may do everything with a resource, for no rule is about it.
+    fn is_open(&self, kind: AclResourceType, name: &str) -> bool {
+        self.access.open && !self.access.users.acls.has_rule_for(kind, name)
+    }
+}
+
+impl Rights {
+    /// Whether nothing has to be asked.
+    pub fn are_all(&self) -> bool {
+        self.0.as_ref().is_none_or(|limited| limited.is_super)
+    }
+
+    /// Whether the API server has a say in it.
+    pub fn asks_kubernetes(&self) -> bool {
+        self.0.as_ref().is_some_and(|limited| !limited.is_super && limited.granted.is_some())
+    }
+
+    /// Which decisions these are.
+    pub fn stamp(&self) -> Stamp {
+        let stamp = |limited: &Arc<Limited>| {
+            Stamp(limited.number, limited.granted.as_ref().map_or(0, |it| it.changes()))
+        };
+        self.0.as_ref().map(stamp).unwrap_or_default()
+    }
+
+    /// Whether an operation is allowed, as far as that is known: see [`Rights::learn`]. Where it is not, its client is refused,
+    /// and the trail says so.
+    pub fn allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
+        let is_allowed = self.would_allow(operation, kind, name);
+        if let (false, Some(limited)) = (is_allowed, &self.0) {
+            limited.trail.refused(&limited.principal, limited.address, operation, (kind, name));
+        }
+        is_allowed
+    }
+
+    /// The same where nobody is refused: what a client may not see is left out, or another right will do.
+    pub fn would_allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
+        let Some(limited) = self.0.as_ref().filter(|limited| !limited.is_super) else { return true };
+        match limited.rules.rights(limited.host(), kind, name).verdict(operation) {
+            Verdict::Allowed => true,
+            Verdict::Denied => false,
+            Verdict::Unsaid => {
+                let granted = limited.granted.as_ref();
+                granted.is_some_and(|granted| granted.allows(operation, kind, name) == Some(true))
+                    || limited.is_open(kind, name)
+            }
+        }
+    }
+
+    /// Whether an operation is allowed on any resource of a kind, whatever its name.
+    pub fn allow_on_any(&self, operation: AclOperation, kind: AclResourceType) -> bool {
+        let Some(limited) = self.0.as_ref().filter(|limited| !limited.is_super) else { return true };
+        // RBAC cannot be asked whether there is any name on which it allows something.
+        limited.granted.is_some()
+            || limited.rules.allows_any(limited.host(), kind, operation)
+            || limited.is_open(kind, ANY_NAME)
+    }
+
+    /// Whether the API server would have to be asked about any of these.
+    pub fn has_to_learn<'a>(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> bool {
+        !self.unknown(operation, kind, names).is_empty()
+    }
+
+    /// Waits until it is known whether an operation is allowed on these. That takes a question to the API server for what it was
+    /// not asked lately; mostly it takes nothing.
+    pub async fn learn<'a>(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        names: impl IntoIterator<Item = &'a str>,
+    ) {
+        let unknown = self.unknown(operation, kind, names);
+        if let Some(granted) = self.0.as_ref().and_then(|limited| limited.granted.as_ref())
+            && !unknown.is_empty()
+        {
+            granted.learn(operation, kind, unknown).await;
+        }
+    }
+
+    /// Those of the names about which the API server has to be asked.
+    fn unknown<'a>(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> Vec<Arc<str>> {
+        let limited = self.0.as_ref().filter(|limited| !limited.is_super);
+        let Some((limited, granted)) = limited.and_then(|limited| Some((limited, limited.granted.as_ref()?)))
+        else {
+            return Vec::new();
+        };
+        let is_unknown = |name: &&str| {
+            limited.rules.rights(limited.host(), kind, name).verdict(operation) == Verdict::Unsaid
+                && granted.allows(operation, kind, name).is_none()
+        };
+        names.into_iter().filter(is_unknown).map(Arc::from).collect()
+    }
+
+    /// The operations that are allowed on a resource, as clients are told (KIP-430).
+    pub async fn operations(&self, kind: AclResourceType, name: &str) -> i32 {
+        let known = Operations::known_to(kind);
+        if self.are_all() {
+            return known.bits();
+        }
+        let mut allowed = Vec::new();
+        for operation in known.iter() {
+            self.learn(operation, kind, [name]).await;
+            allowed.extend(self.would_allow(operation, kind, name).then_some(operation));
+        }
+        allowed.into_iter().collect::<Operations>().bits()
+    }
+}
+
+impl Viewer for Rights {
+    fn keep_visible(&self, topics: &mut BTreeSet<String>) {
+        let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
+        // What a group has looked up has a thread of its own.
+        Handle::current().block_on(self.learn(describe, kind, topics.iter().map(String::as_str)));
+        topics.retain(|name| self.would_allow(describe, kind, name));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,340 @@
+//! Dead-letter topics (KIP-1191): one record for each that a share group gives up, with where it was and why.
+//!
+//! The share coordinator first learns that a record is on its way there, so the next leader goes on after a crash: a dead letter
+//! may be written twice, and the record is not delivered again.
+
+use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ProduceRequest, TopicName,
+        produce_request::{PartitionProduceData, TopicProduceData},
+    },
+    protocol::StrBytes,
+};
+use milena_config::TopicConfig;
+use milena_control::{Refusal, Scope, cluster::Topic};
+use milena_coordinators::{Guard, share_partition::Cause};
+use milena_crds::settings::Config;
+use milena_node::topics::{self, TopicRequest};
+use milena_records::{Batch, BatchBuilder, HEADER_LEN, Header};
+use milena_replicas::{PartitionError, ProduceVersion, Reach, clock};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
+
+use super::{
+    Queues, Settings,
+    metrics::records_in,
+    queue::{Queue, not_leader},
+    read::{fetch_from, read_batches},
+};
+
+/// For so long a topic that may recover is tried again. Then the records are archived without it, and the queue goes on.
+const PATIENCE: Duration = Duration::from_secs(120);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// How long one append may take to be replicated.
+const REPLICATED_MS: u16 = 10_000;
+/// How long a record may take to come from the bucket, and how often it is looked for.
+const BUCKET_WAITS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(20));
+const PRODUCE_VERSION: i16 = 9;
+/// Dead letters are sent together up to so many bytes.
+const MAX_BATCH_BYTES: usize = 1024 * 1024;
+/// What a batch may decompress to for its records to be copied.
+const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
+/// Most bytes of a record beside key, value and headers, and of a header beside its name and value.
+const OVERHEADS: (usize, usize) = (32, 4);
+
+/// Records that have failed alike.
+struct Letters {
+    offsets: Range<i64>,
+    deliveries: i16,
+    cause: Cause,
+}
+
+/// Writes a queue's dead letters as they come; ends with the queue.
+pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
+    loop {
+        queue.failed.notified().await;
+        let (mut all, mut version) = (Vec::new(), 0);
+        queue.look(&mut |records| {
+            version = records.version();
+            let letters = records.dead_letters();
+            all.extend(letters.map(|(run, cause)| Letters {
+                offsets: run.offsets.clone(),
+                deliveries: run.deliveries,
+                cause,
+            }));
+        });
+        if all.is_empty() {
+            continue;
+        }
+        if queue.until_written(version).await.is_err() {
+            return;
+        }
+        let mut left: u64 = all.iter().map(|letters| records_in(&letters.offsets)).sum();
+        // In memory of its own: most queues never need it.
+        if let Err(why) = Box::pin(write(queues, queue, &all, &mut left)).await {
+            let (group, partition) = (&*queue.key.group_id, queue.replica.name());
+            let offsets =
+                (all.first().map(|first| first.offsets.start), all.last().map(|last| last.offsets.end - 1));
+            warn!(group, partition, records = left, ?offsets, %why, "records are archived without dead letters");
+            queues.metrics.lost_dead_letters.inc_by(left);
+        }
+        let settings = queues.settings(&queue.key.group_id);
+        let offsets: Vec<_> = all.into_iter().map(|letters| letters.offsets).collect();
+        queue.change(&settings, |records| records.archive_dead_letters(&offsets));
+        queue.wake_next(&settings);
+    }
+}
+
+/// `left` counts down what is written.
+async fn write(queues: &Queues, queue: &Queue, all: &[Letters], left: &mut u64) -> Result<(), Refusal> {
+    let mut patience = Patience::new();
+    let Destination { settings, index, max_bytes } = loop {
+        match find_destination(queues, queue).await {
+            Ok(found) => break found,
+            Err(why) => patience.pause(why).await?,
+        }
+    };
+    let name = settings.group.dead_letter_topic.as_str();
+    let (mut batch, mut causes, mut bytes) = (BatchBuilder::new(0), Vec::new(), HEADER_LEN);
+    let mut originals = Originals::default();
+    for letters in all {
+        for offset in letters.offsets.clone() {
+            let texts = header_texts(queue, letters, offset);
+            let headers = texts
+                .each_ref()
+                .map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
+            let bare = OVERHEADS.0
+                + texts.iter().map(|(key, value)| OVERHEADS.1 + key.len() + value.len()).sum::<usize>();
+            let original = if settings.group.dead_letter_copy_record {
+                originals.take(queue, offset).await
+            } else {
+                None
+            };
+            // One that is too long for the topic is named, and not copied.
+            let original = original.filter(|original| HEADER_LEN + bare + original.len() <= max_bytes);
+            let original = original.unwrap_or_default();
+            let size = bare + original.len();
+            if !causes.is_empty() && bytes + size > max_bytes.min(MAX_BATCH_BYTES) {
+                let full = std::mem::replace(&mut batch, BatchBuilder::new(0));
+                send(queues, (name, index), full, std::mem::take(&mut causes), left).await?;
+                bytes = HEADER_LEN;
+            }
+            batch
+                .append(clock::now_ms(), original.key.as_deref(), original.value.as_deref(), &headers)
+                .map_err(|error| unfit(&error))?;
+            causes.push(letters.cause);
+            bytes += size;
+        }
+    }
+    send(queues, (name, index), batch, causes, left).await
+}
+
+/// `causes`: of each record in the batch.
+async fn send(
+    queues: &Queues,
+    (name, index): (&str, i32),
+    batch: BatchBuilder,
+    causes: Vec<Cause>,
+    left: &mut u64,
+) -> Result<(), Refusal> {
+    let (records, mut patience) = (batch.build().map_err(|error| unfit(&error))?, Patience::new());
+    while let Err(why) = produce(queues, name, index, records.clone()).await {
+        patience.pause(why).await?;
+    }
+    for cause in causes {
+        queues.metrics.count_dead_letter(cause);
+        *left = left.saturating_sub(1);
+    }
+    Ok(())
+}
+
+fn header_texts(queue: &Queue, letters: &Letters, offset: i64) -> [(&'static str, String); 6] {
+    let message = match letters.cause {
+        Cause::Rejected => "Offset rejected by client.",
+        Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+    };
+    [
+        ("__dlq.errors.topic", queue.replica.topic.to_string()),
+        ("__dlq.errors.partition", queue.key.partition.to_string()),
+        ("__dlq.errors.offset", offset.to_string()),
+        ("__dlq.errors.group", queue.key.group_id.to_string()),
+        ("__dlq.errors.delivery.count", letters.deliveries.to_string()),
+        ("__dlq.errors.message", message.to_owned()),
+    ]
+}
+
+fn unfit(why: &dyn std::fmt::Display) -> Refusal {
+    Refusal::new(ResponseError::InvalidConfig, why.to_string())
+}
+
+/// The time that is left to try something again.
+struct Patience(Instant);
+
+impl Patience {
+    fn new() -> Patience {
+        Patience(Instant::now() + PATIENCE)
+    }
+
+    async fn pause(&mut self, why: Refusal) -> Result<(), Refusal> {
+        let may_pass = why.code.is_retriable() || why.code == ResponseError::TopicAlreadyExists;
+        if !may_pass || Instant::now() >= self.0 {
+            return Err(why);
+        }
+        sleep(RETRY_DELAY).await;
+        Ok(())
+    }
+}
+
+/// The place for a queue's dead letters.
+struct Destination {
+    /// The group's config, which names the topic.
+    settings: Arc<Settings>,
+    /// The partition of the dead-letter topic.
+    index: i32,
+    /// Maximum size of a batch, in bytes.
+    max_bytes: usize,
+}
+
+/// Finds the destination. A failure counts only with current metadata, because the topic may just have been created or configured
+/// through another broker.
+async fn find_destination(queues: &Queues, queue: &Queue) -> Result<Destination, Refusal> {
+    if let Ok(found) = find_in_view(queues, queue).await {
+        return Ok(found);
+    }
+    queues.node.catch_up(Scope::ClusterConfig).await?;
+    let settings = queues.settings(&queue.key.group_id);
+    queues.node.catch_up(Scope::TopicConfig(&settings.group.dead_letter_topic)).await?;
+    find_in_view(queues, queue).await
+}
+
+async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Refusal> {
+    let (node, config) = (&queues.node, queues.node.config());
+    let settings = queues.settings(&queue.key.group_id);
+    let name = settings.group.dead_letter_topic.as_str();
+    let prefix = &config.dead_letter_topic_prefix;
+    if name.is_empty() || name.starts_with("__") || !name.starts_with(prefix.as_str()) {
+        let why = format!(
+            "the topic '{name}' must begin with '{prefix}' (errors.deadletterqueue.topic.name.prefix)"
+        );
+        return Err(unfit(&why));
+    }
+    let known: Option<Arc<Topic>> = node.view().image.topic(name).cloned();
+    let topic = match known {
+        Some(topic) => topic,
+        None if config.dead_letter_auto_create_topics => {
+            let config = Config::from([
+                ("errors.deadletterqueue.group.enable".to_owned(), "true".into()),
+                ("message.timestamp.type".to_owned(), "CreateTime".into()),
+            ]);
+            let request = TopicRequest { name: name.to_owned(), config, ..TopicRequest::default() };
+            topics::create(node, topics::check_new(node, request)?, topics::BY_THE_WAY).await?
+        }
+        None => {
+            let why = format!(
+                "there is no topic '{name}': make it, or set errors.deadletterqueue.auto.create.topics.enable"
+            );
+            return Err(unfit(&why));
+        }
+    };
+    let topic_config = TopicConfig::resolve(&config, &topic.config);
+    if !topic_config.takes_dead_letters {
+        return Err(unfit(&format!("the topic '{name}' needs errors.deadletterqueue.group.enable=true")));
+    }
+    let index = queue.key.partition.checked_rem(topic.partition_count()).unwrap_or(0);
+    Ok(Destination { settings, index, max_bytes: topic_config.max_message_bytes })
+}
+
+/// Appends a batch, here or at another broker, and waits until all in-sync replicas have it.
+async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Result<(), Refusal> {
+    let late = |why: String| Refusal::new(ResponseError::RequestTimedOut, why);
+    let patience = Duration::from_millis(REPLICATED_MS.into());
+    let leader = queues.node.view().image.leader(name, index);
+    let leader = leader.ok_or_else(|| late(format!("{name}-{index} has no leader")))?;
+    if leader == queues.node.id {
+        let refusal = |error: PartitionError| Refusal::new(error.code, error.message);
+        let replica = queues.node.partition(name, index).ok_or_else(not_leader)?;
+        let produced =
+            replica.produce(records, true, ProduceVersion(PRODUCE_VERSION), Guard::Epoch).map_err(refusal)?;
+        let replicated = timeout(patience, replica.replicated(&produced)).await;
+        return replicated.map_err(|_| late(format!("{name}-{index} is not replicated")))?.map_err(refusal);
+    }
+    let partition = PartitionProduceData::default().with_index(index).with_records(Some(records));
+    let topic = TopicProduceData::default()
+        .with_name(TopicName(StrBytes::from_string(name.to_owned())))
+        .with_partition_data(vec![partition]);
+    let request = ProduceRequest::default()
+        .with_acks(-1)
+        .with_timeout_ms(REPLICATED_MS.into())
+        .with_topic_data(vec![topic]);
+    let answer = queues.coordinators.peers().ask(leader, PRODUCE_VERSION, &request, 2 * patience).await;
+    let answer = answer.map_err(|why| late(format!("broker {leader}: {why}")))?;
+    let result = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
+    let result = result.ok_or_else(|| late(format!("broker {leader} has answered nothing")))?;
+    match ResponseError::try_from_code(result.error_code) {
+        None => Ok(()),
+        Some(code) => Err(Refusal::new(code, format!("{name}-{index}: {code}"))),
+    }
+}
+
+/// A record as its producer wrote it.
+#[derive(Default)]
+struct Original {
+    offset: i64,
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+}
+
+impl Original {
+    fn len(&self) -> usize {
+        self.key.iter().chain(&self.value).map(Vec::len).sum()
+    }
+}
+
+/// The rest of the batch that was read last.
+#[derive(Default)]
+struct Originals {
+    records: VecDeque<Original>,
+    /// The offset behind that batch.
+    end: i64,
+}
+
+impl Originals {
+    /// The record at an offset, if the log still has it. Offsets have to rise.
+    async fn take(&mut self, queue: &Queue, offset: i64) -> Option<Original> {
+        let began = Instant::now();
+        while offset >= self.end {
+            let (bytes, _) =
+                read_batches(&queue.replica, fetch_from(offset, Reach::HighWatermark), 1).ok()?;
+            if !bytes.is_empty() {
+                self.take_batch(&bytes, offset)?;
+                break;
+            }
+            if began.elapsed() > BUCKET_WAITS.0 {
+                // The others would wait as long.
+                self.end = i64::MAX;
+                return None;
+            }
+            sleep(BUCKET_WAITS.1).await;
+        }
+        while self.records.front().is_some_and(|record| record.offset < offset) {
+            self.records.pop_front();
+        }
+        self.records.front().filter(|record| record.offset == offset)?;
+        self.records.pop_front()
+    }
+
+    fn take_batch(&mut self, bytes: &[u8], from: i64) -> Option<()> {
+        let batch = Batch::parse(bytes).ok()?;
+        (self.end, self.records) = (batch.header.next_offset(), VecDeque::new());
+        let records = batch.records(MAX_DECOMPRESSED_BYTES).ok()?;
+        for record in records.iter().map_while(Result::ok).filter(|record| record.offset >= from) {
+            let (key, value) = (record.key.map(<[u8]>::to_vec), record.value.map(<[u8]>::to_vec));
+            self.records.push_back(Original { offset: record.offset, key, value });
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,416 @@
+//! The program against a real broker.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+
+mod completions;
+mod daily;
+mod schemas;
+
+use std::{
+    fs::File,
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    process::{Command, Stdio},
+};
+
+use milena_test_support::standalone::{Broker, until};
+
+/// What a command said.
+struct Said {
+    ok: bool,
+    out: String,
+    error: String,
+}
+
+/// Runs `milena` with these words against a broker.
+fn milena(broker: &Broker, words: &[&str], input: &str) -> Said {
+    let mut child = command(broker, words).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    // A command that fails at once does not read.
+    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
+    let output = child.wait_with_output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    Said { ok: output.status.success(), out: text(output.stdout), error: text(output.stderr) }
+}
+
+fn command(broker: &Broker, words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+    command
+        .env("MILENA_BOOTSTRAP_SERVER", broker.address())
+        .env("TZ", "UTC")
+        .args(words)
+        .stdout(Stdio::piped());
+    command
+}
+
+/// What a command says that succeeds.
+fn done(broker: &Broker, words: &[&str], input: &str) -> String {
+    let said = milena(broker, words, input);
+    assert!(said.ok, "{words:?}: {}", said.error);
+    said.out
+}
+
+/// Lines, each with its columns a space apart.
+fn columns(text: &str) -> Vec<String> {
+    text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+}
+
+/// Keeps a broker from deleting records of long ago in the middle of a test.
+const KEEP_OLD_RECORDS: [&str; 2] = ["--config", "log.retention.ms=-1"];
+/// Lets a topic take [`four_records`].
+const TAKE_FUTURE: &str = "--set=message.timestamp.after.max.ms=999999d";
+
+/// Four records from the future: however slow the test is, no group is behind them in time.
+fn four_records() -> String {
+    "{\"value\":\"v\",\"timestamp\":\"2999-01-01T00:00:00Z\"}\n".repeat(4)
+}
+
+#[test]
+fn topics_are_made_changed_and_deleted() {
+    let broker = Broker::start(1, &[]);
+    let said = done(&broker, &["topics", "create", "orders", "-p", "2", "--set", "retention.ms=60000"], "");
+    assert_eq!(said, "topic/orders created\n");
+    assert_eq!(columns(&done(&broker, &["topics"], "")), ["NAME PARTITIONS REPLICAS STATE", "orders 2 1 ok"]);
+    let again = milena(&broker, &["topics", "create", "orders"], "");
+    assert!(!again.ok && again.error.contains("TOPIC_ALREADY_EXISTS"), "{}", again.error);
+    assert!(again.error.contains("milena topics alter"), "{}", again.error);
+
+    done(
+        &broker,
+        &[
+            "topics",
+            "alter",
+            "orders",
+            "-p",
+            "3",
+            "--unset",
+            "retention.ms",
+            "--set",
+            "cleanup.policy=compact",
+        ],
+        "",
+    );
+    let described = done(&broker, &["topics", "describe", "orders"], "");
+    assert!(
+        described.contains("cleanup.policy=compact") && !described.contains("retention.ms"),
+        "{described}"
+    );
+    let settings = done(&broker, &["settings", "topic/orders", "--changed"], "");
+    assert_eq!(columns(&settings)[1], "cleanup.policy compact delete topic");
+    done(&broker, &["settings", "unset", "topic/orders", "cleanup.policy"], "");
+    assert_eq!(done(&broker, &["settings", "topic/orders", "--changed", "-o", "name"], ""), "");
+
+    let missing = milena(&broker, &["topics", "describe", "order"], "");
+    assert!(!missing.ok && missing.error.contains("there is no topic order"), "{}", missing.error);
+    let missing = milena(&broker, &["topics", "alter", "order", "--set", "retention.ms=1"], "");
+    assert!(!missing.ok && missing.error.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{}", missing.error);
+    let missing = milena(&broker, &["topics", "delete", "order"], "");
+    assert!(missing.error.contains("there is no topic order"), "it is not asked first: {}", missing.error);
+    assert_eq!(done(&broker, &["get", "topics", "-o", "name"], ""), "orders\n");
+    let asked = milena(&broker, &["topics", "delete", "ord*"], "");
+    assert!(!asked.ok && asked.error.contains("--yes"), "{}", asked.error);
+    assert_eq!(done(&broker, &["topics", "delete", "ord*", "--yes"], ""), "topic/orders deleted\n");
+    assert_eq!(done(&broker, &["topics", "-o", "json"], ""), "[]\n");
+}
+
+#[test]
+fn records_go_in_and_come_out() {
+    let broker = Broker::start(1, &KEEP_OLD_RECORDS);
+    done(&broker, &["topics", "create", "sample", "-p", "3"], "");
+    let json = r#"{"key":"k","value":{"a":{"b":4}},"headers":{"t":"y"},"timestamp":"2001-01-01T00:00:00Z"}"#;
+    done(&broker, &["produce", "sample", "--json"], &format!("{json}\n"));
+    done(&broker, &["produce", "sample", "--compression", "zstd"], "one\ntwo\x1b[31m\n");
+    done(&broker, &["produce", "sample", "-K", ":", "--header", "h=x"], "k:three:3\n");
+
+    let template = |words: &[&str]| {
+        done(&broker, &[&["consume", "sample", "--template", r"{key}={value}\n"], words].concat(), "")
+    };
+    let sorted = |text: String| {
+        let mut lines: Vec<_> = text.lines().map(ToOwned::to_owned).collect();
+        lines.sort_unstable();
+        lines
+    };
+    // Programs get bytes as they are.
+    assert_eq!(sorted(template(&[])), ["=one", "=two\x1b[31m", "k=three:3", "k={\"a\":{\"b\":4}}"]);
+    assert_eq!(template(&["--header", "h=^x$"]), "k=three:3\n");
+    assert_eq!(template(&["--value", "^t", "--key", "k"]), "k=three:3\n");
+    assert_eq!(template(&["--to", "2001-01-02"]), "k={\"a\":{\"b\":4}}\n");
+    assert_eq!(template(&["--tail", "1"]), "k=three:3\n");
+    assert_eq!(sorted(template(&["--from", "1 hour ago"])).len(), 3);
+    assert_eq!(template(&["--limit", "2"]).lines().count(), 2);
+    assert_eq!(
+        done(&broker, &["consume", "sample", "--from-beginning", "--template", "{value.a.b}"], "").trim(),
+        "4"
+    );
+    // What a terminal would obey is text for people.
+    let people = done(&broker, &["consume", "sample", "--value", "two"], "");
+    assert!(people.ends_with(" two\\u{1b}[31m\n"), "{people:?}");
+
+    // What is read as JSON can be written again.
+    done(&broker, &["topics", "create", "copy", "-p", "3"], "");
+    let read = done(&broker, &["consume", "sample", "-o", "json"], "");
+    done(&broker, &["produce", "copy", "--json"], &read);
+    assert_eq!(sorted(done(&broker, &["consume", "copy", "-o", "json"], "")), sorted(read));
+
+    // As editors and other systems write it; what stands before a mistake is written.
+    done(&broker, &["topics", "create", "typed", "-p", "1"], "");
+    let typed = "\u{feff}{\"value\":\"one\"}\r\n\r\n{\"value\":\"two\"}\r\n{\"valu\":1}\n{}\n";
+    let wrong = milena(&broker, &["produce", "typed", "--json"], typed);
+    assert!(!wrong.ok && wrong.error.contains("line 4") && wrong.error.contains("valu"), "{}", wrong.error);
+    assert_eq!(done(&broker, &["consume", "typed", "--template", "{value} "], ""), "one two ");
+    done(&broker, &["produce", "typed", "-K", r"\t"], "a\tb\n");
+    assert_eq!(done(&broker, &["consume", "typed", "--key", "^a$", "--template", "{value}"], ""), "b");
+    let missing = milena(&broker, &["produce", "other"], "x\n");
+    assert!(missing.error.contains("milena topics create other"), "{}", missing.error);
+}
+
+#[test]
+fn new_records_are_shown_as_they_come() {
+    let broker = Broker::start(1, &[]);
+    done(&broker, &["topics", "create", "sample", "-p", "2"], "");
+    done(&broker, &["produce", "sample"], "old\nlast\n");
+    let words = ["consume", "sample", "--tail", "1", "-f", "--template", r"{value}\n"];
+    let mut child = command(&broker, &words).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let first = lines.next().unwrap().unwrap();
+    assert!(["old", "last"].contains(&first.as_str()), "{first}");
+    done(&broker, &["produce", "sample"], "new\n");
+    assert_eq!(lines.next().unwrap().unwrap(), "new");
+    child.kill().unwrap();
+    child.wait().unwrap();
+}
+
+#[test]
+fn nothing_is_waited_for_that_nobody_reads() {
+    let broker = Broker::start(1, &[]);
+    done(&broker, &["topics", "create", "sample", "-p", "1"], "");
+    done(&broker, &["produce", "sample"], "only\n");
+    let mut child = command(&broker, &["consume", "sample", "-f"]).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    assert!(lines.next().unwrap().unwrap().ends_with(" only"));
+    drop(lines);
+    assert!(child.wait().unwrap().success());
+}
+
+#[test]
+fn the_command_line_outranks_the_environment() {
+    let broker = Broker::start(1, &[]);
+    // No cluster is where this file leads; the broker that the environment names is another one.
+    let none = tempfile::NamedTempFile::new().unwrap();
+    let output = command(&broker, &["--cluster", "demo", "topics"])
+        .env("KUBECONFIG", none.path())
+        .stderr(Stdio::piped())
+        .output()
+        .unwrap();
+    assert!(!output.status.success(), "{output:?}");
+    let both = milena(&broker, &["-b", &broker.address(), "topics", "--cluster", "demo"], "");
+    assert!(!both.ok && both.error.contains("--bootstrap-server"), "{}", both.error);
+}
+
+#[test]
+fn a_group_is_reset_after_it_was_shown_what_changes() {
+    let broker = Broker::start(1, &[]);
+    done(&broker, &["topics", "create", "sample", "-p", "1", TAKE_FUTURE], "");
+    done(&broker, &["produce", "sample", "--json"], &four_records());
+    let reset = |words: &[&str]| milena(&broker, &[&["groups", "reset", "billing"], words].concat(), "");
+    let shown = reset(&["--topic", "sample", "--to", "beginning", "--dry-run"]);
+    assert_eq!(columns(&shown.out)[1], "sample 0 - 0 -");
+    assert_eq!(done(&broker, &["groups", "-o", "name"], ""), "");
+    let nowhere = reset(&["--to", "beginning", "--yes"]);
+    assert!(!nowhere.ok && nowhere.error.contains("--topic"), "{}", nowhere.error);
+    assert!(reset(&["--topic", "sample", "--to", "1"]).error.contains("--yes"));
+    assert!(reset(&["--topic", "sample", "--to", "1", "--yes"]).ok);
+    assert_eq!(columns(&done(&broker, &["groups"], "")), ["NAME STATE LAG", "billing Empty 3"]);
+    assert!(reset(&["--by", "2", "--yes"]).ok);
+    let described = done(&broker, &["groups", "describe", "billing"], "");
+    assert!(columns(&described).contains(&"sample 0 3 4 1 -".to_owned()), "{described}");
+    assert_eq!(done(&broker, &["groups", "delete", "billing", "-y"], ""), "group/billing deleted\n");
+    let missing = milena(&broker, &["groups", "describe", "billing"], "");
+    assert!(missing.error.contains("no group billing"), "{}", missing.error);
+}
+
+#[test]
+fn one_partition_is_reset_alone_and_what_has_not_begun_is_told() {
+    let broker = Broker::start(1, &[]);
+    done(&broker, &["topics", "create", "sample", "empty", "-p", "3", TAKE_FUTURE], "");
+    for partition in ["0", "1", "2"] {
+        done(&broker, &["produce", "sample", "-p", partition, "--json"], &four_records());
+    }
+    let reset =
+        |words: &[&str]| milena(&broker, &[&["groups", "reset", "billing", "--yes"], words].concat(), "");
+    let state = |group: &str| -> Vec<String> {
+        let described = columns(&done(&broker, &["groups", "describe", group], ""));
+        described.into_iter().filter(|line| line.starts_with("sample ") || line.starts_with("Lag")).collect()
+    };
+    // It has read partition 1 alone.
+    assert!(reset(&["--topic", "sample:1", "--to", "1"]).ok);
+    let begun = [
+        "Lag: 3 (1 of 3 partitions begun; the others have 8 records)",
+        "sample 0 - 4 - -",
+        "sample 1 1 4 3 -",
+        "sample 2 - 4 - -",
+    ];
+    assert_eq!(state("billing"), begun);
+    let groups = done(&broker, &["groups"], "");
+    assert_eq!(columns(&groups), ["NAME STATE LAG NOTE", "billing Empty 3 1 of 3 partitions begun"]);
+    let json = done(&broker, &["groups", "-o", "json"], "");
+    assert!(json.contains("\"begunPartitions\": 1") && json.contains("\"unread\": 8"), "{json}");
+
+    assert!(reset(&["--topic", "sample", "--topic", "empty", "--to", "0"]).ok);
+    assert_eq!(columns(&done(&broker, &["groups"], "")), ["NAME STATE LAG", "billing Empty 12"]);
+    for words in
+        [&["--topic", "sample:2", "--by", "1"][..], &["--topic", "sample", "--partition", "2", "--by", "1"]]
+    {
+        assert!(reset(words).ok, "{words:?}");
+    }
+    assert_eq!(state("billing")[1..], ["sample 0 0 4 4 -", "sample 1 0 4 4 -", "sample 2 2 4 2 -"]);
+    let which = reset(&["--partition", "2", "--by", "1"]);
+    assert!(!which.ok && which.error.contains("--topic"), "it reads two topics: {}", which.error);
+    let missing = reset(&["--topic", "sample:7", "--by", "1"]);
+    assert!(!missing.ok && missing.error.contains("partition 7"), "{}", missing.error);
+    assert!(!reset(&["--topic", "sample:x", "--by", "1"]).ok);
+    assert_eq!(state("billing")[3], "sample 2 2 4 2 -", "nothing else has moved");
+}
+
+#[test]
+fn the_first_records_are_those_of_all_partitions() {
+    let broker = Broker::start(1, &KEEP_OLD_RECORDS);
+    done(&broker, &["topics", "create", "one", "two", "-p", "3"], "");
+    let line = |time: i64, partition: i64| {
+        format!(
+            "{{\"value\":\"{time:03}\",\"partition\":{partition},\"timestamp\":{}}}\n",
+            1_772_375_400_000 + time * 1000
+        )
+    };
+    // Partition 0 has the most, and partition 2 the last.
+    let times =
+        |from: i64, to: i64| (from..to).map(|time| line(time, if time % 3 == 1 { 1 } else { time % 2 * 2 }));
+    done(&broker, &["produce", "one", "--json"], &times(0, 300).collect::<String>());
+    done(&broker, &["produce", "two", "--json"], &times(300, 320).collect::<String>());
+    let read =
+        |words: &[&str]| done(&broker, &[&["consume"], words, &["--template", "{value} "]].concat(), "");
+    let from_to = |from: i64, to: i64| (from..to).map(|time| format!("{time:03} ")).collect::<String>();
+    assert_eq!(read(&["one", "--limit", "50"]), from_to(0, 50));
+    assert_eq!(read(&["one", "--limit", "50", "--from", "2026-03-01 14:31:00"]), from_to(60, 110));
+    assert_eq!(read(&["one", "two", "--limit", "15", "--from", "2026-03-01 14:34:50"]), from_to(290, 305));
+    assert_eq!(read(&["t*", "one", "--tail", "25"]), from_to(295, 320));
+    assert_eq!(read(&["one", "--limit", "2", "--value", "9$"]), "009 019 ");
+
+    let lines = columns(&done(&broker, &["consume", "one", "two", "--limit", "1"], ""));
+    assert_eq!(lines, ["2026-03-01 14:30:00.000+00:00 one 0:0 000"]);
+    let json = done(&broker, &["consume", "one", "two", "--tail", "1", "-o", "json"], "");
+    assert!(json.starts_with("{\"topic\":\"two\",\"partition\":"), "{json}");
+
+    // A copy with fewer partitions: the key decides.
+    done(&broker, &["topics", "create", "copy", "-p", "1"], "");
+    let all = done(&broker, &["consume", "one", "-o", "json"], "");
+    assert!(milena(&broker, &["produce", "copy", "--json"], &all).error.contains("--by-key"));
+    done(&broker, &["topics", "delete", "copy", "--yes"], "");
+    done(&broker, &["topics", "create", "copy", "-p", "1"], "");
+    done(&broker, &["produce", "copy", "--json", "--by-key"], &all);
+    assert_eq!(read(&["copy"]).split_whitespace().count(), 300);
+}
+
+#[test]
+fn settings_are_read_and_written_as_people_say_them() {
+    let broker = Broker::start(1, &[]);
+    done(&broker, &["topics", "create", "sample", "other", "--set", "retention.ms=1d"], "");
+    done(&broker, &["settings", "set", "topic/sample", "segment.bytes=512MiB"], "");
+    let settings = columns(&done(&broker, &["settings", "topic/sample"], ""));
+    assert_eq!(
+        settings[1..3],
+        [
+            "retention.ms 86400000 (1d) 604800000 (7d) topic",
+            "segment.bytes 536870912 (512 MiB) 1073741824 (1 GiB) topic"
+        ]
+    );
+    assert!(settings.len() > 10, "the others follow: {settings:?}");
+    let json = done(&broker, &["settings", "topic/sample", "segment.bytes", "-o", "json"], "");
+    assert!(json.contains("\"value\": \"536870912\""), "{json}");
+    let grown = milena(&broker, &["topics", "alter", "sample", "-p", "4"], "");
+    assert!(grown.ok && grown.error.contains("keys go to another partition"), "{}", grown.error);
+    let sorted = |by: &str| done(&broker, &["topics", "--sort", by, "-o", "wide"], "");
+    assert!(columns(&sorted("partitions"))[1].starts_with("sample 4"));
+    assert!(columns(&sorted("-partitions"))[1].starts_with("other 1"));
+    let wrong = milena(&broker, &["topics", "--sort", "lag"], "");
+    assert!(!wrong.ok && wrong.error.contains("name, partitions"), "{}", wrong.error);
+}
+
+#[test]
+fn a_partition_that_is_not_well_says_why() {
+    let broker = Broker::start(3, &[]);
+    done(
+        &broker,
+        &["topics", "create", "sample", "-p", "1", "-r", "3", "--set", "min.insync.replicas=2"],
+        "",
+    );
+    assert_eq!(columns(&done(&broker, &["brokers"], "")).len(), 4);
+    assert!(done(&broker, &["log-dirs"], "").contains("ok"));
+    assert_eq!(done(&broker, &["health"], ""), "All is well: 3 brokers, 1 partition.\n");
+    broker.order(&["stop", "2"]);
+    until("the broker is missed", || {
+        let said = milena(&broker, &["health"], "");
+        !said.ok && said.out.contains("broker 2 does not run") && said.out.contains("under-replicated")
+    });
+    let said = milena(&broker, &["health"], "").out;
+    assert!(said.starts_with("Not well: 1 of 1 partition; 2 brokers running, away: 2."), "{said}");
+    assert_eq!(columns(&done(&broker, &["brokers"], ""))[3], "2 away - 0 1");
+    assert!(columns(&done(&broker, &["log-dirs"], "")).contains(&"2 - away - - - -".to_owned()));
+}
+
+#[test]
+fn quotas_and_transactions_are_listed() {
+    let broker = Broker::start(1, &[]);
+    assert!(milena(&broker, &["quotas"], "").error.contains("Nobody has a quota"));
+    done(
+        &broker,
+        &["quotas", "set", "user/alice,client/app", "producer_byte_rate=1MiB", "request_percentage=12.5"],
+        "",
+    );
+    done(&broker, &["quotas", "set", "client/*", "consumer_byte_rate=2048"], "");
+    let mut quotas = columns(&done(&broker, &["quotas"], ""));
+    quotas.sort_unstable();
+    let expected = [
+        "OF LIMIT VALUE",
+        "client/* consumer_byte_rate 2.0 KiB/s",
+        "user/alice,client/app producer_byte_rate 1.0 MiB/s",
+        "user/alice,client/app request_percentage 12.5",
+    ];
+    assert_eq!(quotas, expected);
+    done(&broker, &["quotas", "unset", "client/*", "consumer_byte_rate"], "");
+    assert_eq!(done(&broker, &["get", "quotas", "-o", "name"], ""), "user/alice,client/app\n");
+    assert!(!milena(&broker, &["quotas", "set", "alice", "producer_byte_rate=1"], "").ok);
+    assert!(milena(&broker, &["transactions"], "").error.contains("No transaction is open"));
+}
+
+/// On a terminal nothing looks as if the command had not worked.
+#[test]
+fn on_a_terminal_it_is_said_that_there_is_nothing() {
+    let broker = Broker::start(1, &[]);
+    done(&broker, &["topics", "create", "sample", "-p", "1"], "");
+    let said = |words: &[&str]| {
+        let ours = rustix::pty::openpt(rustix::pty::OpenptFlags::RDWR).unwrap();
+        rustix::pty::grantpt(&ours).unwrap();
+        rustix::pty::unlockpt(&ours).unwrap();
+        let name = rustix::pty::ptsname(&ours, Vec::new()).unwrap();
+        let theirs = File::options().read(true).write(true).open(name.to_str().unwrap()).unwrap();
+        let mut child = command(&broker, words).stderr(theirs).spawn().unwrap();
+        assert!(child.wait().unwrap().success());
+        let mut said = String::new();
+        // The other end is closed by now: that is an error once all is read.
+        let _ = File::from(ours).read_to_string(&mut said);
+        said
+    };
+    assert!(said(&["consume", "sample"]).contains("There are no records."));
+    done(&broker, &["produce", "sample"], "one\ntwo\n");
+    assert!(said(&["consume", "sample", "--value", "x"]).contains("None of 2 records has that, back to 20"));
+    assert!(said(&["consume", "sample", "--from", "end"]).contains("-f waits"));
+    assert_eq!(said(&["consume", "sample"]), "");
+}
+
+#[test]
+fn what_is_no_broker_is_named() {
+    let broker = Broker::start(1, &[]);
+    let http = format!("127.0.0.1:{}", broker.port - 1);
+    let said = milena(&broker, &["-b", &http, "topics"], "");
+    assert!(!said.ok && said.error.contains("cannot be reached"), "{}", said.error);
+    let said = milena(&broker, &["-X", "security.protocol=SSL", "topics"], "");
+    assert!(!said.ok && said.error.contains("TLS"), "{}", said.error);
+}

@@ -1,0 +1,187 @@
+//! A kube-apiserver and its etcd, alone, in a temporary directory. Tests of several crates include this file, and each
+//! uses a part of it.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client, ResourceExt as _};
+use milena_crds::rules;
+use milena_kubeclient::{Access, Secret, Token, Trust};
+use tempfile::TempDir;
+use tokio::net::TcpSocket;
+
+/// So long is waited for the API server, however slow the machine is: only a failure takes it.
+const TEST_TIMEOUT: Duration = Duration::from_secs(240);
+const TOKEN: &str = "crds-test";
+/// The P-256 key of RFC 6979, A.2.5: published, and good for nothing. The API server asks for some key.
+const SCALAR: &str = "MDECAQEEIMmvqdhFunVRa1xXZ7G5PYsKN7XpLkyTHaR+7iuT3GFyoAoGCCqGSM49AwEH";
+
+/// Runs until it is dropped.
+pub struct ControlPlane {
+    /// Of an administrator.
+    pub access: Access,
+    pub client: Client,
+    assets: PathBuf,
+    flags: Vec<String>,
+    api_server: Option<Process>,
+    _etcd: Process,
+    directory: TempDir,
+}
+
+/// The folder with the binaries `etcd` and `kube-apiserver`; without one the tests are skipped, but not in CI.
+pub fn assets() -> Option<PathBuf> {
+    let assets = std::env::var_os("KUBEBUILDER_ASSETS").map(PathBuf::from);
+    if assets.is_none() {
+        let why = "KUBEBUILDER_ASSETS names no folder with etcd and kube-apiserver";
+        assert!(std::env::var_os("CI").is_none(), "{why}");
+        // Past the capture of tests' output.
+        let test = std::thread::current();
+        let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
+    }
+    assets
+}
+
+impl ControlPlane {
+    pub async fn start(assets: &Path) -> Self {
+        let directory = TempDir::new().unwrap();
+        let [client_port, peer_port, api_port] = free_ports();
+        let etcd = format!("http://127.0.0.1:{client_port}");
+        let peer = format!("http://127.0.0.1:{peer_port}");
+        let flags = [
+            format!("--data-dir={}", directory.path().join("etcd").display()),
+            format!("--listen-client-urls={etcd}"),
+            format!("--advertise-client-urls={etcd}"),
+            format!("--listen-peer-urls={peer}"),
+            "--unsafe-no-fsync".to_owned(),
+        ];
+        let etcd_process = spawn(&assets.join("etcd"), directory.path(), &flags);
+        let flags = api_server_flags(directory.path(), &etcd, api_port);
+        let mut access = Access::to(format!("https://127.0.0.1:{api_port}").parse().unwrap());
+        access.trust = Trust::Anyone;
+        access.token = Token::Fixed(Secret(TOKEN.to_owned()));
+        let client = milena_kubeclient::client(&access, "test").unwrap();
+        let assets = assets.to_owned();
+        let mut plane =
+            Self { access, client, assets, flags, api_server: None, _etcd: etcd_process, directory };
+        plane.start_api_server().await;
+        plane
+    }
+
+    /// Starts the API server, again where it was stopped, and waits until it serves.
+    pub async fn start_api_server(&mut self) {
+        self.api_server =
+            Some(spawn(&self.assets.join("kube-apiserver"), self.directory.path(), &self.flags));
+        tokio::time::timeout(TEST_TIMEOUT, wait_until_ready(&self.client))
+            .await
+            .expect("kube-apiserver did not start");
+    }
+
+    /// A kubeconfig file of an administrator.
+    pub fn kubeconfig(&self) -> String {
+        self.kubeconfig_by(&self.access.server.to_string())
+    }
+
+    /// The same, by another address of the API server.
+    pub fn kubeconfig_by(&self, server: &str) -> String {
+        serde_json::json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "test",
+            "clusters": [{ "name": "test", "cluster": { "server": server, "insecure-skip-tls-verify": true } }],
+            "users": [{ "name": "test", "user": { "token": TOKEN } }],
+            "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }],
+        })
+        .to_string()
+    }
+
+    /// Kills the API server; what it stored stays in etcd.
+    pub fn stop_api_server(&mut self) {
+        self.api_server = None;
+    }
+
+    /// Installs the custom resources.
+    pub async fn install(&self) {
+        let api: Api<CustomResourceDefinition> = Api::all(self.client.clone());
+        for definition in rules::definitions() {
+            let name = definition.name_any();
+            api.patch(&name, &PatchParams::apply("test"), &Patch::Apply(&definition)).await.unwrap();
+        }
+        for definition in rules::definitions() {
+            let established = kube::runtime::conditions::is_crd_established();
+            let name = definition.name_any();
+            let wait = kube::runtime::wait::await_condition(api.clone(), &name, established);
+            tokio::time::timeout(TEST_TIMEOUT, wait).await.expect("not established").unwrap();
+        }
+    }
+}
+
+async fn wait_until_ready(client: &Client) {
+    while client.apiserver_version().await.is_err() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn api_server_flags(directory: &Path, etcd: &str, port: u16) -> Vec<String> {
+    let key = directory.join("key.pem");
+    let (begin, end) = ("-----BEGIN EC PRIVATE KEY-----", "-----END EC PRIVATE KEY-----");
+    std::fs::write(&key, format!("{begin}\n{SCALAR}\n{end}\n")).unwrap();
+    let tokens = directory.join("tokens.csv");
+    std::fs::write(&tokens, format!("{TOKEN},admin,admin,system:masters\n")).unwrap();
+    vec![
+        format!("--etcd-servers={etcd}"),
+        format!("--secure-port={port}"),
+        "--bind-address=127.0.0.1".to_owned(),
+        format!("--cert-dir={}", directory.join("certs").display()),
+        "--service-account-issuer=https://localhost".to_owned(),
+        format!("--service-account-key-file={}", key.display()),
+        format!("--service-account-signing-key-file={}", key.display()),
+        format!("--token-auth-file={}", tokens.display()),
+        "--authorization-mode=RBAC".to_owned(),
+        "--disable-admission-plugins=ServiceAccount".to_owned(),
+        "--service-cluster-ip-range=10.0.0.0/24".to_owned(),
+    ]
+}
+
+/// Killed when it is dropped.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn spawn(program: &Path, directory: &Path, flags: &[String]) -> Process {
+    let name = program.file_name().unwrap().to_string_lossy().into_owned();
+    let log = std::fs::File::create(directory.join(format!("{name}.log"))).unwrap();
+    let mut command = Command::new(program);
+    // A start spends a third of its time on garbage, unless it may have more memory.
+    command.env("GOGC", "400");
+    command.args(flags).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+    Process(command.spawn().unwrap_or_else(|error| panic!("{}: {error}", program.display())))
+}
+
+/// Three that no other test of this process is given, and others in each process. They are below those that the system gives to
+/// outgoing connections and those of the real-client tests, which may take a port before its server has it.
+fn free_ports() -> [u16; 3] {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let row = |_| {
+        let number = std::process::id().wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 333;
+        [0, 1, 2].map(|port| 11_000 + u16::try_from(number).unwrap() * 3 + port)
+    };
+    (0..333).map(row).find(|row| row.iter().all(|port| is_free(*port))).expect("free ports")
+}
+
+/// Whether nobody listens there. The port is taken without listening: a process that another test starts at that moment has the
+/// socket, too, until it runs its own program, and would take connections that are meant for a server.
+fn is_free(port: u16) -> bool {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
+}

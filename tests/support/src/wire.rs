@@ -1,0 +1,326 @@
+//! A broker as a process of its own, and the bytes that clients exchange with it.
+
+pub mod three;
+
+use std::{
+    fmt::Debug,
+    io::{Read, Write},
+    net::{Ipv4Addr, TcpStream},
+    path::Path,
+    process::{Child, Command, Stdio},
+    sync::atomic::{AtomicU16, Ordering},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::{
+    messages::{
+        CreateTopicsRequest, ProduceRequest, RequestHeader, TopicName, create_topics_request::CreatableTopic,
+        produce_request::*,
+    },
+    protocol::{Encodable, Request, StrBytes},
+};
+use milena_records::BatchBuilder;
+use tempfile::TempDir;
+use tokio::net::TcpSocket;
+use uuid::Uuid;
+
+/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(240);
+/// The same in a request: the broker answers before its client gives up.
+pub const TEST_TIMEOUT_MS: i32 = 180_000;
+
+/// Looks until there is what was expected. A failure tells what there was instead.
+pub fn wait_for<T, E: Debug>(what: &str, mut look: impl FnMut() -> Result<T, E>) -> T {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    loop {
+        match look() {
+            Ok(found) => return found,
+            Err(instead) => assert!(Instant::now() < deadline, "{what}: {instead:?}"),
+        }
+        sleep(Duration::from_millis(10));
+    }
+}
+
+/// Waits until something holds.
+pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_for(what, || holds().then_some(()).ok_or("never"));
+}
+
+/// A test cannot run here, as it has to in CI. Says so past the capture of tests' output.
+pub fn left_out(why: &str) {
+    assert!(std::env::var_os("CI").is_none(), "{why}");
+    let test = std::thread::current();
+    let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
+}
+
+/// A broker that ends with the test.
+pub struct Process {
+    child: Child,
+    host: Ipv4Addr,
+    pub port: u16,
+    pub data: TempDir,
+    args: Vec<String>,
+    variables: Vec<(String, String)>,
+}
+
+impl Process {
+    /// A broker on a free port with an empty data directory.
+    pub fn start(args: &[&str]) -> Process {
+        Process::start_with(args, &[])
+    }
+
+    /// The same, with these environment variables.
+    pub fn start_with(args: &[&str], variables: &[(&str, &str)]) -> Process {
+        Process::start_at(Ipv4Addr::LOCALHOST, free_ports(2) + 1, args, variables)
+    }
+
+    /// A process of so many brokers, on as many ports.
+    pub fn start_several(brokers: u16, args: &[&str]) -> Process {
+        Process::start_at(Ipv4Addr::LOCALHOST, free_ports(brokers + 1) + 1, args, &[])
+    }
+
+    /// One at that address of this machine. It tells its metrics on the port below.
+    pub fn start_at(host: Ipv4Addr, port: u16, args: &[&str], variables: &[(&str, &str)]) -> Process {
+        let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let variables: Vec<(String, String)> =
+            variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let data = tempfile::tempdir().unwrap();
+        let child = spawn(host, port, &data, &args, &variables);
+        let mut process = Process { child, host, port, data, args, variables };
+        process.wait();
+        process
+    }
+
+    fn wait(&mut self) {
+        wait_for("the broker serves", || {
+            assert!(self.is_running(), "the broker has ended");
+            TcpStream::connect((self.host, self.port))
+        });
+    }
+
+    /// Kills it outright and starts it again.
+    pub fn kill_and_restart(&mut self) {
+        self.kill_change_restart(|_| {});
+    }
+
+    /// The same, with something done to its data directory meanwhile.
+    pub fn kill_change_restart(&mut self, change: impl FnOnce(&Path)) {
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+        change(self.data.path());
+        self.child = spawn(self.host, self.port, &self.data, &self.args, &self.variables);
+        self.wait();
+    }
+
+    /// Stops it with SIGTERM, and says whether it ended in order.
+    pub fn terminate(&mut self) -> bool {
+        let pid = self.child.id().to_string();
+        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+        self.child.wait().unwrap().success()
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_none()
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Memory that the process holds, in KiB.
+    pub fn resident_kib(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
+        let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse().unwrap()
+    }
+
+    /// A metric of the process, of its first broker where there are several.
+    pub fn metric(&self, name: &str) -> u64 {
+        let mut stream = TcpStream::connect((self.host, self.port - 1)).unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: t\r\nConnection: close\r\n\r\n").unwrap();
+        let mut text = String::new();
+        stream.read_to_string(&mut text).unwrap();
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
+    }
+
+    /// How many requests of an API have arrived.
+    pub fn asked(&self, api: &str) -> u64 {
+        self.metric(&format!("milena_requests_total{{api=\"{api}\"}}"))
+    }
+
+    pub fn connect(&self) -> Client {
+        Client::reach(self.host, self.port).unwrap()
+    }
+}
+
+/// The first of so many free ports in a row, which no other test of this process is given. They are below those that the
+/// system gives to outgoing connections, which may take a port before its broker has it, and apart from other processes'.
+pub fn free_ports(count: u16) -> u16 {
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    // Above those of the real-client tests, which would take the port of a broker that a test has stopped.
+    let base = 20_000 + u16::try_from(std::process::id() % 700).unwrap() * 16;
+    let free = |port: &u16| (*port..*port + count).all(is_free);
+    let candidate = |_| base + NEXT.fetch_add(count, Ordering::Relaxed) % 1_000;
+    (0..300).map(candidate).find(free).expect("free ports")
+}
+
+/// Whether nobody listens there. The port is taken without listening: a process that another test starts at that moment has the
+/// socket, too, until it runs its own program, and would take connections that are meant for a server.
+fn is_free(port: u16) -> bool {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
+}
+
+fn spawn(
+    host: Ipv4Addr,
+    port: u16,
+    data: &TempDir,
+    args: &[String],
+    variables: &[(String, String)],
+) -> Child {
+    Command::new(crate::standalone::program())
+        .args(["--listen", &format!("{host}:{port}"), "--log", "warn"])
+        .args(["--http-listen", &format!("{host}:{}", port - 1)])
+        .arg("--data-dir")
+        .arg(data.path())
+        .args(args)
+        .envs(variables.iter().map(|(name, value)| (name, value)))
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap()
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// One connection.
+pub struct Client {
+    pub stream: TcpStream,
+    correlation: i32,
+}
+
+impl Client {
+    /// A connection to a port of this machine.
+    pub fn connect(port: u16) -> std::io::Result<Client> {
+        Client::reach(Ipv4Addr::LOCALHOST, port)
+    }
+
+    fn reach(host: Ipv4Addr, port: u16) -> std::io::Result<Client> {
+        let stream = TcpStream::connect((host, port))?;
+        stream.set_read_timeout(Some(TEST_TIMEOUT))?;
+        stream.set_nodelay(true)?;
+        Ok(Client { stream, correlation: 0 })
+    }
+
+    /// A connection that is open already.
+    pub fn over(stream: TcpStream) -> Client {
+        Client { stream, correlation: 0 }
+    }
+
+    /// The same connection, for another thread.
+    pub fn twin(&self) -> Client {
+        Client { stream: self.stream.try_clone().unwrap(), correlation: self.correlation }
+    }
+
+    /// Sends a request; the answer is the body of the response in the same version. One that the schema lacks has the form
+    /// of the nearest one.
+    pub fn ask<R: Request + Encodable>(&mut self, version: i16, request: &R) -> R::Response {
+        let mut body = self.ask_raw(version, request).expect("the connection was closed");
+        let schema = version.clamp(R::VERSIONS.min, R::VERSIONS.max);
+        let response =
+            <R::Response as kafka_protocol::protocol::Decodable>::decode(&mut body, schema).unwrap();
+        assert!(body.is_empty(), "{} bytes are left of the answer in version {version}", body.len());
+        response
+    }
+
+    /// Sends a request; the answer is the body's bytes, or none where the connection was closed.
+    pub fn ask_raw<R: Request + Encodable>(&mut self, version: i16, request: &R) -> Option<Bytes> {
+        let mut body = BytesMut::new();
+        request.encode(&mut body, version.clamp(R::VERSIONS.min, R::VERSIONS.max)).unwrap();
+        self.exchange(R::KEY, version, &body)
+    }
+
+    /// Sends a body of any bytes.
+    pub fn exchange(&mut self, key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
+        self.correlation += 1;
+        let frame = framed(key, version, self.correlation, body);
+        self.stream.write_all(&frame).ok()?;
+        let answer = self.receive()?;
+        assert_eq!(answer[..4], self.correlation.to_be_bytes(), "answers come in the order of requests");
+        let header = if milena_protocol::response_header_version(key, version) >= 1 { 5 } else { 4 };
+        Some(answer.slice(header..))
+    }
+
+    /// The next frame.
+    pub fn receive(&mut self) -> Option<Bytes> {
+        let mut length = [0; 4];
+        self.stream.read_exact(&mut length).ok()?;
+        let mut answer = vec![0; usize::try_from(i32::from_be_bytes(length)).unwrap()];
+        self.stream.read_exact(&mut answer).ok()?;
+        Some(Bytes::from(answer))
+    }
+}
+
+/// The frame of a request.
+pub fn frame<R: Request + Encodable>(version: i16, correlation: i32, request: &R) -> Vec<u8> {
+    let mut body = BytesMut::new();
+    request.encode(&mut body, version).unwrap();
+    framed(R::KEY, version, correlation, &body).to_vec()
+}
+
+fn framed(key: i16, version: i16, correlation: i32, body: &[u8]) -> BytesMut {
+    let header = RequestHeader::default()
+        .with_request_api_key(key)
+        .with_request_api_version(version)
+        .with_correlation_id(correlation)
+        .with_client_id(Some(StrBytes::from_static_str("test")));
+    let mut frame = BytesMut::new();
+    frame.put_i32(0);
+    header.encode(&mut frame, milena_protocol::request_header_version(key, version)).unwrap();
+    frame.extend_from_slice(body);
+    let length = i32::try_from(frame.len() - 4).unwrap();
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    frame
+}
+
+/// A topic's or another name.
+pub fn name(text: &str) -> TopicName {
+    TopicName(StrBytes::from_string(text.to_owned()))
+}
+
+/// Makes a topic of one replica; its id.
+pub fn create(client: &mut Client, topic: &str, partitions: i32) -> Uuid {
+    let asked = CreatableTopic::default()
+        .with_name(name(topic))
+        .with_num_partitions(partitions)
+        .with_replication_factor(1);
+    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
+    let answer = client.ask(7, &request);
+    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
+    answer.topics[0].topic_id
+}
+
+/// A batch of one record with a value of so many bytes.
+pub fn batch(bytes: usize) -> Bytes {
+    let mut builder = BatchBuilder::new(0);
+    builder.append(1_000, None, Some(&vec![b'x'; bytes]), &[]).unwrap();
+    builder.build().unwrap()
+}
+
+/// Appends a batch with acks=1.
+pub fn produce(client: &mut Client, topic: Uuid, partition: i32, batch: Bytes) {
+    let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
+    let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
+    let request =
+        ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
+    let answer = client.ask(13, &request);
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+}

@@ -9,7 +9,7 @@ use milena_control::listeners::WantedListeners;
 use milena_crds::listeners::{AuthenticationType, ServedListener};
 use milena_net::{Connection, ConnectionLimits, Entrance, Listener};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
-use tracing::{debug, error, info, warn};
+use tracing::{Instrument as _, debug, error, info, info_span, warn};
 
 use super::{client, stopped};
 use crate::broker::Broker;
@@ -170,7 +170,8 @@ fn admit(
         }
     };
     let broker = broker.clone();
-    connections.spawn(async move {
+    let span = info_span!("connection", peer = %from);
+    let serve = async move {
         let _slot = slot;
         let mut closed = entrance.closed();
         let admitted = tokio::select! {
@@ -182,7 +183,9 @@ fn admit(
             Ok(connection) => {
                 if let Err(error) = client::serve(connection, broker.clone(), closed).await {
                     // Something else than Kafka's protocol, for example TLS where plain text is spoken.
-                    if error.kind() == io::ErrorKind::InvalidData && broker.node.limits.misunderstood.is_due_for(&error.to_string()) {
+                    if error.kind() == io::ErrorKind::InvalidData
+                        && broker.node.limits.misunderstood.is_due_for(&error.to_string())
+                    {
                         warn!(%from, listener, %error, "a client was not understood");
                     } else {
                         debug!(%from, listener, %error, "connection ended");
@@ -195,7 +198,12 @@ fn admit(
                 broker.node.metrics.failed_handshakes.inc();
                 let way = entrance.listener.authentication.as_ref();
                 if way.is_some_and(|way| way.kind == AuthenticationType::Tls) {
-                    broker.node.trail.login_refused(&Denied::silently(error.to_string()), from, listener, "TLS");
+                    broker.node.trail.login_refused(
+                        &Denied::silently(error.to_string()),
+                        from,
+                        listener,
+                        "TLS",
+                    );
                 }
                 if broker.node.limits.handshakes.news.is_due_for(&error.to_string()) {
                     warn!(%from, listener, %error, "no TLS connection; milena_failed_tls_handshakes_total counts them");
@@ -204,7 +212,8 @@ fn admit(
                 }
             }
         }
-    });
+    };
+    connections.spawn(serve.instrument(span));
 }
 
 /// Out of file descriptors, most likely: to try again at once would only burn a processor.

@@ -38,6 +38,9 @@ pub struct DeletedTopic {
     /// Which partitions never moved for load, as [`crate::balance::Pinned`] writes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<String>,
+    /// Its [`names::MIRROR_OF`] annotation, if it was cut over. The annotation keeps mirrors from claiming it (rule 15).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut_over_from: Option<String>,
     /// How many partitions it had, in all objects.
     pub count: i32,
     /// The states of those in this object.
@@ -76,7 +79,8 @@ impl DeletedTopic {
         let id = (names::TOPIC_ID.to_owned(), topic.as_hyphenated().to_string());
         let own = self.own_replicas.clone().map(|own| (names::OWN_REPLICAS.to_owned(), own));
         let pinned = self.pinned.clone().map(|pinned| (names::PINNED.to_owned(), pinned));
-        [id].into_iter().chain(own).chain(pinned).collect()
+        let origin = self.cut_over_from.clone().map(|origin| (names::MIRROR_OF.to_owned(), origin));
+        [id].into_iter().chain(own).chain(pinned).chain(origin).collect()
     }
 }
 
@@ -136,6 +140,7 @@ mod tests {
             spec,
             own_replicas: None,
             pinned: None,
+            cut_over_from: None,
             count: 2,
             partitions: [(1, "replicas=0".to_owned())].into(),
             held: BTreeSet::new(),

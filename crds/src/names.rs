@@ -47,6 +47,8 @@ pub const NOT_FROM_GIT: [(&str, &str); 2] = [
 pub const TOPIC_ID: &str = "milena.dev/topic-id";
 /// Annotation of a KafkaTopic: the name of the KafkaMirror that it belongs to.
 pub const MIRROR: &str = "milena.dev/mirror";
+/// Annotation of a KafkaTopic: the source topic that it was mirrored from.
+pub const MIRROR_OF: &str = "milena.dev/mirror-of";
 /// Annotation of a KafkaMirror: `true` lets the cut go ahead without the source, whose newest records may be missing then.
 pub const CUT_WITHOUT_SOURCE: &str = "milena.dev/cut-without-source";
 /// Annotation of a KafkaMirror: the token from its `SourceLostTopics` condition. It lets the mirror soft-delete those topics.

@@ -76,6 +76,7 @@ impl Partitions<'_> {
             spec: topic.spec.clone(),
             own_replicas: None,
             pinned: None,
+            cut_over_from: None,
             count: 1,
             partitions: [(0, state)].into(),
             held: Default::default(),

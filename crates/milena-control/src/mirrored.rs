@@ -7,7 +7,7 @@ use milena_crds::{KafkaTopic, names};
 use uuid::Uuid;
 
 /// Annotation of a mirror's KafkaTopic: the source's cluster id, the topic's id there and the KafkaMirror's uid, with slashes between them.
-pub const MIRROR_OF: &str = "milena.dev/mirror-of";
+pub const MIRROR_OF: &str = names::MIRROR_OF;
 /// The names of a mirror's KafkaUsers begin so.
 const USER_PREFIX: &str = "mirror.";
 

@@ -246,6 +246,7 @@ impl Writes<'_> {
             spec: KafkaTopicSpec { topic_name: Some(topic.topic_name().to_owned()), ..topic.spec.clone() },
             own_replicas: annotations.and_then(|all| all.get(names::OWN_REPLICAS)).cloned(),
             pinned: annotations.and_then(|all| all.get(names::PINNED)).cloned(),
+            cut_over_from: annotations.and_then(|all| all.get(names::MIRROR_OF)).cloned(),
             count: i32::try_from(self.known_partitions(id)).unwrap_or(i32::MAX),
             partitions: BTreeMap::new(),
             held: BTreeSet::new(),
@@ -270,6 +271,11 @@ fn put_away(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic
     let states =
         object.partitions.iter().filter_map(|(key, text)| Some((is_its(key)?.partition, text.clone())));
     record.partitions = states.collect();
+    let is_mirrored =
+        |text: &String| text.parse::<PartitionState>().is_ok_and(|state| state.mirror.is_some());
+    if record.partitions.values().all(is_mirrored) {
+        record.cut_over_from = None;
+    }
     record.held = object.held.keys().filter_map(|key| Some(is_its(key)?.partition)).collect();
     record.copied = object.held.iter().any(|(key, why)| why == COPIED && is_its(key).is_some());
     let Some(text) = record.text() else { return false };

@@ -79,6 +79,23 @@ fn a_deleted_topic_comes_back_in_epochs_that_no_broker_knows() {
 }
 
 #[test]
+fn restored_topic_keeps_its_origin_only_if_it_was_cut_over() {
+    for is_cut_over in [true, false] {
+        let mut world = keeping();
+        let origin = [(names::MIRROR_OF.to_owned(), "source//uid".to_owned())];
+        world.change("a", |topic| topic.metadata.annotations = Some(origin.into()));
+        if !is_cut_over {
+            let states = world.chunks.values_mut().flat_map(|spec| spec.partitions.values_mut());
+            states.for_each(|state| state.push_str(" mirror=old"));
+            world.restart_controller();
+        }
+        let id = delete(&mut world, "a");
+        let annotations = records(&world)[0].annotations(id);
+        assert_eq!(annotations.contains_key(names::MIRROR_OF), is_cut_over);
+    }
+}
+
+#[test]
 fn large_topics_keep_their_places() {
     let mut world = keeping();
     world.create("large", 300);

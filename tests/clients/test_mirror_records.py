@@ -348,6 +348,10 @@ def test_retention_at_the_source_passes_the_mirror(source, name):
             write(source, name, value)
         delete_records(source, name, 3)
         here.start()
+        if source.kind == "1.1.0":
+            here.tells("SourceLostRecords", "no topic ids")
+            assert [record.value for record in Admin(here.bootstrap).read_all(name)] == [b"mirrored"]
+            return
         here.tells("RecordsMissed", "offsets 1 to 2")
         is_same(here, source, name)
 

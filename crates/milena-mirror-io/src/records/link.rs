@@ -151,7 +151,10 @@ impl Fetcher {
             status if status.ticket == ticket => status.loss.clone(),
             _ => return,
         };
-        let cursor = Cursor::new(&LogOf(&slot.replica), loss.as_ref());
+        let view = self.mirror.node.view();
+        let origin = view.image.topic_by_id(slot.replica.topic_id).and_then(|topic| topic.origin.as_ref());
+        let has_topic_id = origin.is_some_and(|origin| origin.id == Some(place.topic_id));
+        let cursor = Cursor::new(&LogOf(&slot.replica), loss.as_ref()).with_topic_id(has_topic_id);
         self.session.add(slot, ticket, place, cursor);
     }
 

@@ -66,6 +66,8 @@ pub struct Cursor {
     has_moved: bool,
     /// What an earlier check has found. Only records that are the same take it back.
     loss: Option<Fault>,
+    /// Whether a topic id shows that the source's topic is still the same.
+    has_topic_id: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -79,10 +81,24 @@ impl Cursor {
     pub fn new(log: &dyn OwnLog, before: Option<&Fault>) -> Cursor {
         let loss = before.filter(|fault| fault.is_loss()).cloned();
         let (is_doubted, has_moved) = (false, false);
-        let mut cursor =
-            Cursor { next: 0, check: None, source_start: 0, source_epoch: None, is_doubted, has_moved, loss };
+        let mut cursor = Cursor {
+            next: 0,
+            check: None,
+            source_start: 0,
+            source_epoch: None,
+            is_doubted,
+            has_moved,
+            loss,
+            has_topic_id: true,
+        };
         cursor.check_last_batch(log);
         cursor
+    }
+
+    /// Sets whether a topic id identifies the source's topic. Without an id, only equal records do.
+    #[must_use]
+    pub fn with_topic_id(self, has_topic_id: bool) -> Cursor {
+        Cursor { has_topic_id, ..self }
     }
 
     /// The offset to fetch.
@@ -123,6 +139,11 @@ impl Cursor {
         // What is here may be the only copy of what the source has lost.
         if let Some(loss) = &self.loss {
             return Step::Stop(loss.clone());
+        }
+        // After a break, a source that was wiped and refilled looks like one whose retention was faster.
+        let had_break = self.check.is_some() || self.is_doubted;
+        if !self.has_topic_id && had_break && log.start() < log.end() {
+            return Step::Stop(Fault::Disjoint { there: start, here: log.end() });
         }
         self.check_from(start);
         Step::SkipTo(start)

@@ -45,6 +45,13 @@ pub enum Fault {
         /// The log's.
         here: i64,
     },
+    /// It starts after the log ends, and no topic id shows that it is still the same topic.
+    Disjoint {
+        /// The source's log start offset.
+        there: i64,
+        /// The log end offset here.
+        here: i64,
+    },
     /// It has deleted records before they were fetched. The partition goes on.
     Missed {
         /// The first of them.
@@ -80,7 +87,7 @@ pub enum Fault {
 impl Fault {
     /// Whether the log holds records that the source has lost.
     pub fn is_loss(&self) -> bool {
-        matches!(self, Fault::Differs { .. } | Fault::Shorter { .. })
+        matches!(self, Fault::Differs { .. } | Fault::Shorter { .. } | Fault::Disjoint { .. })
     }
 
     /// Whether it comes with any restart of a broker of the source, and is no news unless it lasts.
@@ -123,6 +130,13 @@ impl Fault {
                 "SourceLostRecords",
                 format!(
                     "the source ends at offset {there}, and had reached {here}: it has lost records, or the topic was made anew. {CHOOSE}"
+                ),
+            ),
+            Fault::Disjoint { there, here } => (
+                "SourceLostRecords",
+                format!(
+                    "the source starts at offset {there}, and the log here ends at {here}. The source has no topic ids, so the \
+                     mirror cannot tell retention from a topic that was wiped and refilled. {CHOOSE}"
                 ),
             ),
             Fault::Missed { from, to } => (

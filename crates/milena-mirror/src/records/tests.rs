@@ -227,6 +227,25 @@ fn what_the_source_has_lost_is_not_given_up_to_its_retention() {
 }
 
 #[test]
+fn without_a_topic_id_a_gap_after_a_break_keeps_the_log() {
+    let refilled = Log { start: 8, ..log_of(10..20) };
+    let mut here = log_of(0..5);
+    let mut cursor = Cursor::new(&here, None).with_topic_id(false);
+    let stopped = Some(Fault::Disjoint { there: 8, here: 5 });
+    assert_eq!(here.fetch(&mut cursor.clone(), &refilled, 9), stopped);
+    assert_eq!(here.fetch(&mut cursor, &log_of(0..5), 9), None);
+    let mut doubted = cursor.clone();
+    doubted.doubt();
+    assert_eq!(here.fetch(&mut doubted, &refilled, 9), stopped);
+    assert_eq!(here.records().len(), 5);
+
+    assert_eq!((here.fetch(&mut cursor, &refilled, 9), here.start), (None, 8), "no break");
+    let mut empty = Log::default();
+    let mut cursor = Cursor::new(&empty, None).with_topic_id(false);
+    assert_eq!((empty.fetch(&mut cursor, &refilled, 9), empty.start), (None, 8), "nothing to keep");
+}
+
+#[test]
 fn old_messages_keep_offsets_and_times() {
     for codec in [Compression::None, Compression::Gzip] {
         let mut batch = BatchBuilder::new(0).compression(codec);

@@ -13,13 +13,14 @@ import pytest
 from conftest import Admin
 from harness import wait, wire
 from harness.broker import BINARY
-from harness.mirror import offset
+from harness.mirror import Mirroring, offset
 from harness.transactions import END_TXN, Transaction, one_partition
 from test_mirror_groups import SMALL, mirroring, source  # noqa: F401
 
 pytestmark = pytest.mark.own_broker
 
 BOTH = (0, 1)
+INVALID_PRODUCER_EPOCH = 47
 
 
 def committed(server, topic, partition=0):
@@ -172,6 +173,50 @@ def test_transaction_that_the_source_has_ended_is_not_carried(source, name):
         assert [values(here, name, 0), values(here, name, 1), values(here, local)] == [[b"resumed"]] * 3
 
 
+@pytest.mark.parametrize("then", ["commit", "successor"])
+def test_transaction_that_timed_out_only_here_does_not_block_its_id(source, name, then):
+    Admin(source.bootstrap).create(name)
+    transaction, own = Transaction(source, name).write(name, b"timed out"), [f"{name}*"]
+    # The producer was initialized at the source, so its timeout here is this cluster's maximum.
+    config = {**SMALL, "transaction.max.timeout.ms": 1000}
+    with Mirroring(source, config=config, topics=own, groups=own, transactionalIds=own) as here:
+        here.has(source, name)
+        transaction.server = here
+        wait.until(lambda: transaction.try_add(name) == INVALID_PRODUCER_EPOCH, "the timeout")
+        if then == "commit":
+            assert transaction.end(True) == INVALID_PRODUCER_EPOCH
+            assert values(source, name) == []
+        assert Transaction(here, name).write(name, b"next").end(True) == 0
+        assert values(here, name) == values(source, name) == [b"next"]
+
+
+@pytest.mark.parametrize("at_source", ["records", "offsets"])
+@pytest.mark.parametrize("is_committed", [True, False])
+def test_commit_in_doubt_follows_the_source_after_a_successor_starts_there(start_broker, name, at_source, is_committed):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name)
+        assert transaction.write(name, b"earlier").end(True) == 0
+        transaction.write(name, b"whole") if at_source == "records" else transaction.send_offset(name, name, 1)
+        transaction.write(local, b"whole")
+        source.kill()
+        with wire.Connection(here.bootstrap) as connection:
+            connection.send(END_TXN, 0, transaction.head + b"\1")
+            here.tells("CommitsInDoubt", name)
+            here.kill()
+        source.start()
+        transaction.server = source
+        assert not is_committed or transaction.end(True) == 0
+        successor = Transaction(source, name)
+        if at_source == "records":
+            assert successor.write(name, b"successor").end(not is_committed) == 0
+        here.start()
+        assert values(here, local) == [b"whole"] * is_committed
+
+
 @pytest.mark.parametrize("then", ["nothing", "successor", "cutover without the source"])
 def test_commit_reaches_local_topics_after_producer_and_coordinator_die(start_broker, name, then):
     source = start_broker(config=SMALL)
@@ -213,6 +258,64 @@ def test_failback_ends_carried_transactions_at_the_source(source, name):
         assert values(source, name) == [b"before", b"plain", b"after", b"last"]
         for partition in BOTH:
             assert committed(source, name, partition) == committed(here, name, partition)
+
+
+@pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.long)])
+def test_failback_waits_for_a_prepared_transaction_and_names_it(source, name, brokers):
+    Admin(source.bootstrap).create(name, partitions=2)
+    with mirroring(source, name, brokers=brokers, keepSourceInStep=True) as here:
+        here.has(source, name, BOTH)
+        here.cut()
+        prepared = Transaction(here, f"{name}-sink").write(name, b"prepared")
+        here.set_serving("Source")
+        here.tells("'type': 'Ready'", "failback waits", prepared.id)
+        here.tells("'type': 'Ready'", "CatchingUp", prepared.id)
+        rounds = here.output().count("ReturnGivenUp")
+        assert Transaction(here, f"{name}-other").write(name, b"other", (1,)).end(True) == 0
+        assert (here.status()["phase"], here.output().count("ReturnGivenUp")) == ("Here", rounds)
+        assert prepared.end(True) == 0
+        here.serves("Source")
+        assert (values(source, name, 0), values(source, name, 1)) == ([b"prepared"], [b"other"])
+
+
+def test_failback_lets_a_busy_pipeline_finish_its_transaction(source, name):
+    Admin(source.bootstrap).create(name, partitions=2)
+    with mirroring(source, name, keepSourceInStep=True) as here:
+        here.has(source, name, BOTH)
+        here.cut()
+        pipeline, done = Transaction(here, name).add(name), 0
+        records = here.data_dir / "__cluster_metadata-1/mirrors/all.yaml"
+        here.set_serving("Source")
+
+        def process_one():
+            nonlocal done
+            pipeline.write(name, b"out")
+            is_last = "Returning" in records.read_text()
+            done += 1
+            assert pipeline.write(name, b"out", (1,)).send_offset(name, name, done).end(True) == 0
+            # After the failback, the source does not know this producer.
+            return is_last or pipeline.try_add(name) != 0
+
+        wait.until(process_one, "a failback round", every=0)
+        here.serves("Source")
+        assert Admin(source.bootstrap).committed(name, name) == done
+        assert [len(values(source, name, partition)) for partition in BOTH] == [done, done]
+
+
+def test_failback_succeeds_after_deleting_a_source_topic_with_a_marker_at_a_record(source, name):
+    there = Admin(source.bootstrap)
+    there.create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        here.cut()
+        write(here, name, b"here")
+        assert Transaction(source, name).add(name).end(False) == 0
+        wait.until(lambda: offset(source, name) == 1, "the marker")
+        here.apply(keepSourceInStep=True, serving="Source")
+        here.tells("SourceNotInStep", "Delete the topic at the source")
+        there.call("delete_topic", topic=name)
+        here.serves("Source")
+        assert committed(source, name) == [(0, b"here")]
 
 
 def test_failback_is_refused_if_the_source_aborted_what_is_committed_here(source, name):

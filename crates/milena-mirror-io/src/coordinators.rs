@@ -7,7 +7,7 @@
 //! | `members`, `streams`, `offsets`, `transactions` | requests that are passed on |
 //! | `follow` | the task of one mirror, phase by phase |
 //! | `follow_groups`, `follow_transactions`, `return_offsets`, `share_groups` | what it compares with the source |
-//! | `commits` | commits that span both clusters |
+//! | `commits`, `outcome` | commits that span both clusters |
 //! | `carry`, `open_transactions` | transactions that stay open across a cutover |
 
 mod carry;
@@ -19,6 +19,7 @@ mod link;
 mod members;
 mod offsets;
 mod open_transactions;
+mod outcome;
 mod return_offsets;
 mod share_groups;
 mod streams;

@@ -64,7 +64,7 @@ pub enum Phase {
     /// The source serves, and requests are passed on to it.
     #[default]
     Following,
-    /// A cut has begun: open transactions end, and new ones wait.
+    /// A cutover has begun: requests that may end a transaction wait, and open transactions stay open.
     Draining,
     /// Nothing is passed on, and the rest is fetched.
     Holding,

@@ -45,8 +45,12 @@ class Transaction:
 
         return wait.until(attempt, f"a response to request {api} of {self.id}")
 
+    def try_add(self, topic, partition=0):
+        """Returns the error code."""
+        return self._ask(ADD_PARTITIONS_TO_TXN, 0, self.head + one_partition(topic, partition))[0]
+
     def add(self, topic, partition=0):
-        assert self._ask(ADD_PARTITIONS_TO_TXN, 0, self.head + one_partition(topic, partition))[0] == 0
+        assert self.try_add(topic, partition) == 0
         return self
 
     def write(self, topic, value, partitions=(0,)):

@@ -20,8 +20,8 @@ use super::{
 
 /// The version of EndTxn that raises the producer epoch (KIP-890).
 const END_WITH_NEW_EPOCH: i16 = 5;
-/// The responses to a commit that prove that the source will not commit the transaction.
-const NOT_COMMITTED: [ResponseError; 5] = [
+/// The responses to EndTxn that mean that the transaction is not open at the source.
+const NOT_OPEN: [ResponseError; 5] = [
     ResponseError::InvalidTxnState,
     ResponseError::InvalidProducerEpoch,
     ResponseError::ProducerFenced,
@@ -54,8 +54,8 @@ fn commit_request(id: &str, producer: Producer, generation: Generation) -> End {
     End { id: id.to_owned(), producer, is_commit: true, generation, new_id: new_producer_id() }
 }
 
-fn is_not_committed(error: NotPassed) -> bool {
-    NOT_COMMITTED.into_iter().any(|code| error == NotPassed::from(code))
+fn is_not_open(error: NotPassed) -> bool {
+    NOT_OPEN.into_iter().any(|code| error == NotPassed::from(code))
 }
 
 impl Link {
@@ -72,41 +72,69 @@ impl Link {
             Box::new(|here, token, now_ms, effects| here.begin_commit(asked, token, now_ms, effects)),
         )
         .await?;
-        self.finish_commit(asked.clone()).await
+        match self.commit_at_source(asked).await {
+            Ok(next) => self.commit_here(asked.clone(), next).await.map(|()| next),
+            Err(error) if is_not_open(error) => self.abort_here(lock).await.and(Err(error)),
+            Err(error) => Err(error),
+        }
     }
 
     /// Completes an earlier commit of this id, if one is in doubt.
     pub async fn resolve_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotPassed> {
+        // A decided transaction is not in doubt, and its markers may depend on the request that the caller is about to proxy.
+        if self.look_up(lock.id).await?.is_some_and(|here| here.state.is_ending()) {
+            return Ok(());
+        }
         let Some(here) = self.look_at_rest(lock.id).await?.filter(|here| here.is_in_doubt) else {
             return Ok(());
         };
-        match self.finish_commit(commit_request(lock.id, here.producer, here.generation)).await {
-            Err(error) if !is_not_committed(error) => Err(error),
-            _ => Ok(()),
+        let end = commit_request(lock.id, here.producer, here.generation);
+        match self.commit_at_source(&end).await {
+            Ok(next) => self.commit_here(end, next).await,
+            // The earlier request may have succeeded before a successor initialized the id at the source.
+            Err(error) if is_not_open(error) => match self.was_committed_at_source(lock.id, &here).await? {
+                true => self.commit_here(end, None).await,
+                false => self.abort_here(lock).await,
+            },
+            Err(error) => Err(error),
         }
     }
 
-    /// Asks the source to commit, and ends the transaction here as the source responds.
-    async fn finish_commit(&self, mut end: End) -> Result<Option<Producer>, NotPassed> {
-        let id: Arc<str> = end.id.as_str().into();
+    /// Returns the producer's next epoch, if the source gave it one.
+    async fn commit_at_source(&self, end: &End) -> Result<Option<Producer>, NotPassed> {
         // The source recognizes a repeated request only in a version with the same effect on the epoch.
         let version = if end.generation == Generation::First { PLAIN_END } else { END_WITH_NEW_EPOCH };
-        let mut call = self.call(Kind::Transaction, &id).await?;
-        let response = call.ask(&probe(&id, end.producer).with_committed(true), version).await?;
-        if let Err(error) = call.check(response.error_code) {
-            if is_not_committed(error) {
-                let transactions = &self.relay.coordinators.transactions;
-                transactions.with(&id, |here, now_ms, effects| here.abort(&id, now_ms, effects)).await?;
-            }
-            return Err(error);
-        }
+        let mut call = self.call(Kind::Transaction, &end.id).await?;
+        let response = call.ask(&probe(&end.id, end.producer).with_committed(true), version).await?;
+        call.check(response.error_code)?;
         let next = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
-        let next = Some(next).filter(|next| next.id >= 0 && *next != end.producer);
+        Ok(Some(next).filter(|next| next.id >= 0 && *next != end.producer))
+    }
+
+    async fn commit_here(&self, mut end: End, next: Option<Producer>) -> Result<(), NotPassed> {
         end.generation = if next.is_some() { Generation::EpochPerTransaction } else { Generation::First };
         end.new_id = next.map_or(end.new_id, |next| next.id);
-        self.change(&id, Box::new(|here, token, now_ms, effects| here.end(&end, token, now_ms, effects)))
+        self.change(&end.id, Box::new(|here, token, now_ms, effects| here.end(&end, token, now_ms, effects)))
             .await?;
-        Ok(next)
+        Ok(())
+    }
+
+    async fn abort_here(&self, lock: &EndingLock<'_>) -> Result<(), NotPassed> {
+        let (id, transactions) = (Arc::from(lock.id), &self.relay.coordinators.transactions);
+        Ok(transactions.with(lock.id, |here, now_ms, effects| here.abort(&id, now_ms, effects)).await?)
+    }
+
+    /// Aborts a transaction at the source, unless it has ended there. Call this only when the producer has asked to end the
+    /// transaction: the abort may keep the epoch, so it would not fence records that are still in flight.
+    pub async fn abort_at_source(
+        &self,
+        lock: &EndingLock<'_>,
+        producer: Producer,
+        version: i16,
+    ) -> Result<(), NotPassed> {
+        let mut call = self.call(Kind::Transaction, lock.id).await?;
+        let response = call.ask(&probe(lock.id, producer), version).await?;
+        call.check(response.error_code).or_else(|error| if is_not_open(error) { Ok(()) } else { Err(error) })
     }
 
     /// Completes a commit that is in doubt and whose producer may be gone. After a cutover without the source, the commit

@@ -1,13 +1,21 @@
 //! The task of one mirror: what this broker's coordinators do in each phase, and when they are ready for the next.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
+use milena_coordinators::transactions::State;
 use milena_crds::mirror::{Blocker, MirrorPlan, PartReport, Phase, ReadyPartition, Trouble};
-use milena_mirror::coordinators::{OffsetFollower, Stage};
+use milena_mirror::{
+    coordinators::{OffsetFollower, Stage},
+    topics::{first_few, stopping},
+};
 use milena_node::{
     coordinators::{OFFSETS_TOPIC, Orphans, TRANSACTIONS_TOPIC},
     topics,
 };
+use milena_replicas::clock::now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
@@ -24,8 +32,11 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const LATE_SURVEY_INTERVAL: Duration = Duration::from_secs(15);
 /// Between two attempts while requests wait.
 const CUT_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a transaction may take to end by itself on the way back.
-const RETURN_GRACE: Duration = Duration::from_secs(1);
+/// Age in milliseconds at which an open transaction keeps a failback round from starting, or ends the round.
+const LONG_TRANSACTION_MS: i64 = 1_000;
+/// Time for which a long transaction keeps a round from starting after it was last seen. Its producer usually begins the next
+/// transaction right away.
+const LONG_TRANSACTION_MEMORY: Duration = Duration::from_secs(3);
 /// So many groups are named in a message.
 const NAMED_GROUPS: usize = 10;
 
@@ -64,7 +75,8 @@ struct Follower {
     surveyed: Option<Instant>,
     /// In this phase and round.
     ready: Option<Vec<ReadyPartition>>,
-    began: Instant,
+    /// The message that names long transactions, and when they were last seen.
+    long_transactions: Option<(String, Instant)>,
 }
 
 /// Runs until it is dropped.
@@ -81,12 +93,12 @@ pub fn follow(relay: Arc<Relay>, mirror: Arc<Mirror>) -> impl Future<Output = ()
         refusal: None,
         surveyed: None,
         ready: None,
-        began: Instant::now(),
+        long_transactions: None,
     };
     async move {
         loop {
             let plan = plans.borrow_and_update().clone();
-            (follower.ready, follower.began) = (None, Instant::now());
+            follower.ready = None;
             tokio::select! {
                 () = follower.act_on(&plan) => {}
                 _ = plans.changed() => {}
@@ -129,8 +141,34 @@ impl Follower {
         }
     }
 
-    fn report(&self, plan: &MirrorPlan, waits_for: Option<String>) {
+    /// Returns the message for transactions that would make a failback round fail. A failback never aborts a transaction,
+    /// because its producer may be unable to repeat it, as Flink is after a checkpoint.
+    fn check_long_transactions(&mut self, plan: &MirrorPlan) -> Option<String> {
+        let is_here = plan.phase == Phase::Here && plan.keep_source_in_step;
+        self.long_transactions.take_if(|(_, seen)| !is_here || seen.elapsed() >= LONG_TRANSACTION_MEMORY);
+        if is_here || plan.phase == Phase::Returning {
+            let started_by = now_ms().saturating_sub(LONG_TRANSACTION_MS);
+            let ids = self
+                .link
+                .ids_delaying_failback(|one| one.state == State::Ongoing && one.started_ms <= started_by);
+            if !ids.is_empty() {
+                let message = format!(
+                    "failback waits for the open transactions of these transactional ids: {}. Stop their producers, and stop \
+                     Flink jobs with a savepoint",
+                    first_few(&ids)
+                );
+                self.long_transactions = Some((message, Instant::now()));
+            }
+        }
+        self.long_transactions.as_ref().map(|(message, _)| message.clone())
+    }
+
+    fn report(&mut self, plan: &MirrorPlan, waits_for: Option<String>) {
         let mut troubles = self.link.troubles();
+        let long_transactions = self.check_long_transactions(plan);
+        if plan.phase == Phase::Returning {
+            troubles.extend(long_transactions.clone().map(|message| stopping("TransactionsOpen", message)));
+        }
         troubles.extend(self.refusal.iter().map(|refusal| Trouble {
             reason: "GroupsNotFollowing".to_owned(),
             message: format!("cannot mirror groups or transactions: {refusal}"),
@@ -156,7 +194,8 @@ impl Follower {
             troubles.extend(self.shares.trouble());
             self.shares.blockers()
         };
-        let (ready, waits_for) = (self.ready.clone().unwrap_or_default(), waits_for.into_iter().collect());
+        let ready = self.ready.clone().unwrap_or_default();
+        let waits_for = long_transactions.into_iter().chain(waits_for).collect();
         self.link.mirror.note(
             PART,
             plan,
@@ -213,7 +252,8 @@ impl Follower {
         match stage {
             _ if plan.without_source && stage != Stage::Returning => {}
             Stage::Returning => {
-                link.end_own_transactions(self.began.elapsed() >= RETURN_GRACE)?;
+                self.check_transactions_ended().await?;
+                link.offsets_frozen_in.store(plan.round, Ordering::SeqCst);
                 self.failback_blockers = link.return_offsets().await?;
             }
             Stage::Holding => {
@@ -234,6 +274,22 @@ impl Follower {
         }
         self.ready = Some(loaded);
         Ok(())
+    }
+
+    /// Succeeds when no transaction delays the failback. Other brokers' transactions count too, because they may still commit
+    /// offsets here. A broker that does not respond reports its own transactions.
+    async fn check_transactions_ended(&self) -> Result<(), Unfinished> {
+        let (link, image) = (&self.link, self.link.image());
+        let mut ids = link.ids_delaying_failback(|_| true);
+        if ids.is_empty() {
+            let open = link.open_here().await.unwrap_or_default();
+            let open = open.iter().filter(|one| link.delays_failback(&image, &one.id, &one.partitions));
+            ids.extend(open.map(|one| Arc::from(one.id.as_str())));
+        }
+        match ids.is_empty() {
+            true => Ok(()),
+            false => Err(Unfinished::because(format!("these transactions are open: {}", first_few(&ids)))),
+        }
     }
 
     /// After the cut.

@@ -11,7 +11,8 @@ use kafka_protocol::{
     ResponseError,
     messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId},
 };
-use milena_coordinators::transactions::{Adopt, Error, Producer, State, Transaction};
+use milena_control::cluster::ClusterImage;
+use milena_coordinators::transactions::{Adopt, Error, Producer, State, Topics, Transaction};
 use milena_mirror::coordinators::{Stage, Succession};
 use milena_node::coordinators::{TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
 
@@ -23,6 +24,7 @@ use super::{
     link::{Link, check},
     transactions::{adoption, probe},
 };
+use crate::coordinators::OFFSETS_TOPIC;
 
 /// The way back writes to the source under transactional ids that begin so.
 const OWN_IDS: &str = "milena-mirror.";
@@ -182,21 +184,22 @@ impl Link {
         self.adopt(Adopt { replaces: Some(known), ..adopt }).await.map(drop).map_err(|_| busy)
     }
 
-    /// For the way back: succeeds when no transaction is open in mirrored topics or groups. The source could not end one.
-    pub fn end_own_transactions(&self, aborts: bool) -> Result<(), Unfinished> {
-        let (image, mut outcome) = (self.image(), Ok(()));
-        self.relay.coordinators.transactions.act_on_each(&mut |here, now_ms, effects| {
-            let open = here.list().filter(|(id, transaction)| {
-                self.owns(&image, Kind::Transaction, id)
-                    && self.concerns_source(&image, &transaction.partitions)
-            });
-            for (id, is_in_doubt) in open.map(|(id, one)| (id.clone(), one.is_in_doubt)).collect::<Vec<_>>() {
-                outcome = Err(Unfinished::because(format!("the transaction of {id} is open")));
-                if aborts && !is_in_doubt {
-                    here.abort(&id, now_ms, effects);
-                }
-            }
+    /// Returns whether a failback has to wait for a transaction, because the source could not end it.
+    pub fn delays_failback(&self, image: &ClusterImage, id: &str, partitions: &Topics) -> bool {
+        partitions.keys().any(|name| self.topic(image, name).is_some())
+            || (partitions.contains_key(OFFSETS_TOPIC) && self.owns(image, Kind::Transaction, id))
+    }
+
+    /// Returns the sorted ids of this broker's transactions that delay a failback and match `filter`.
+    pub fn ids_delaying_failback(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
+        let (image, mut ids) = (self.image(), Vec::new());
+        self.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
+            let open = here
+                .list()
+                .filter(|(id, one)| filter(one) && self.delays_failback(&image, id, &one.partitions));
+            ids.extend(open.map(|(id, _)| id.clone()));
         });
-        outcome
+        ids.sort();
+        ids
     }
 }

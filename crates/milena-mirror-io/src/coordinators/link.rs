@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::{Arc, atomic::AtomicUsize},
+    sync::{
+        Arc,
+        atomic::{AtomicI64, AtomicUsize},
+    },
     time::Duration,
 };
 
@@ -54,6 +57,8 @@ pub struct Link {
     pub transactions_under_way: AtomicUsize,
     /// Transactional ids whose transaction a task is ending.
     pub ending: Mutex<HashSet<String>>,
+    /// The last failback round in which this broker began to write offsets to the source.
+    pub offsets_frozen_in: AtomicI64,
     coordinators: Mutex<HashMap<(Kind, String), i32>>,
     idle: Mutex<HashMap<i32, Vec<Connection>>>,
     troubles: Mutex<BTreeMap<&'static str, (Instant, String)>>,
@@ -98,6 +103,7 @@ impl Link {
             unlisted: Mutex::default(),
             transactions_under_way,
             ending,
+            offsets_frozen_in: AtomicI64::new(-1),
             coordinators,
             idle,
             troubles,

@@ -1,7 +1,10 @@
 //! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. The source has the offsets of mirrored topics; those of this
 //! cluster's own topics stay here. No leader epoch goes either way: each cluster counts its own.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
 
 use futures::future::try_join_all;
 use kafka_protocol::{
@@ -24,7 +27,11 @@ use milena_coordinators::{
     },
     transactions::Producer,
 };
-use milena_mirror::{coordinators::Theirs, topics::is_taken_by};
+use milena_crds::mirror::Phase;
+use milena_mirror::{
+    coordinators::{Stage, Theirs},
+    topics::is_taken_by,
+};
 use milena_node::coordinators::Codes;
 
 use super::{Kind, NotPassed, Relay, UNAVAILABLE, link::Call, text};
@@ -76,6 +83,11 @@ impl Relay {
         transaction: Option<InTransaction<'_>>,
     ) -> Result<Codes, NotPassed> {
         let group_id = asked.group_id.as_str();
+        if let Some(transaction) = transaction
+            && let Some(codes) = self.commit_during_failback(asked, transaction).await?
+        {
+            return Ok(codes);
+        }
         let link = self.route(Kind::Group, group_id).await?;
         let (image, groups) = (link.image(), &self.coordinators.groups);
         let mut mirrored = asked.clone();
@@ -143,13 +155,40 @@ impl Relay {
                 here.copy_commit(taken, transaction, token, now_ms, effects)
             }),
         );
-        let Response::Commit(copied) = copied.await? else { return Err(UNAVAILABLE) };
-        for topic in copied? {
-            let refused =
-                topic.partitions.into_iter().filter_map(|(index, error)| Some((index, error?.code())));
-            codes.extend(refused.map(|(index, code)| ((topic.name.as_str().into(), index), code)));
-        }
+        codes.extend(rejected_partitions(copied.await?)?);
         Ok(codes)
+    }
+
+    /// Commits the offsets of an open transaction that a failback round is waiting for. Returns None outside a round, and once
+    /// the round has begun to write offsets to the source.
+    async fn commit_during_failback(
+        &self,
+        asked: &CommitRequest,
+        InTransaction { id, producer, guard, .. }: InTransaction<'_>,
+    ) -> Result<Option<Codes>, NotPassed> {
+        let (group_id, groups) = (asked.group_id.as_str(), &self.coordinators.groups);
+        let Some((Stage::Returning, Some(link))) = self.stage_of(Kind::Group, group_id) else {
+            return Ok(None);
+        };
+        if groups
+            .replica_of(group_id)
+            .is_none_or(|partition| partition.check_producer(producer, None).is_err())
+        {
+            return Ok(None);
+        }
+        let mut is_admitted = false;
+        // The round reads offsets under the same lock, so it either sees this commit or has excluded it.
+        let committed = groups.ask(group_id, |here, token, now_ms, effects| {
+            let (image, frozen_in) = (link.image(), link.offsets_frozen_in.load(Ordering::SeqCst));
+            let plan = image.mirrors.get(&*link.mirror.name);
+            is_admitted = link.owns(&image, Kind::Transaction, id)
+                && plan.is_some_and(|plan| plan.phase == Phase::Returning && frozen_in < plan.round);
+            if is_admitted {
+                here.commit_in_transaction(asked.clone(), producer, guard, token, now_ms, effects);
+            }
+        });
+        let committed = committed.await;
+        if is_admitted { rejected_partitions(committed?).map(Some) } else { Ok(None) }
     }
 
     /// OffsetFetch, one group. While the source is away, what has followed is told to clients that ask for no stable offsets.
@@ -273,6 +312,17 @@ pub async fn commit(connection: &Connection, asked: &CommitRequest) -> milena_ad
         let name: Arc<str> = topic.name.as_str().into();
         codes
             .extend(topic.partitions.iter().map(|one| ((name.clone(), one.partition_index), one.error_code)));
+    }
+    Ok(codes)
+}
+
+/// Returns the error codes of the partitions that this cluster's coordinator rejected in a commit.
+fn rejected_partitions(response: Response) -> Result<Codes, NotPassed> {
+    let Response::Commit(topics) = response else { return Err(UNAVAILABLE) };
+    let mut codes = Codes::new();
+    for topic in topics? {
+        let rejected = topic.partitions.into_iter().filter_map(|(index, error)| Some((index, error?.code())));
+        codes.extend(rejected.map(|(index, code)| ((topic.name.as_str().into(), index), code)));
     }
     Ok(codes)
 }

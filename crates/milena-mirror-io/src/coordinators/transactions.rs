@@ -121,10 +121,19 @@ impl Relay {
     pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotPassed> {
         self.check_partitions(asked)?;
         let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
+        // A failback waits for this transaction, so the transaction must not wait for the failback.
+        if let Some((Stage::Returning, Some(link))) = self.stage_of(Kind::Transaction, id)
+            && link.look_up(id).await?.is_some_and(|here| link.is_open_at_source(&here, asked.producer))
+        {
+            return Err(NotPassed::Here);
+        }
         let (link, here, _counted) = loop {
             let link = self.route(Kind::Transaction, id).await?;
             if !link.concerns_source(&link.image(), &asked.partitions) {
                 return Err(NotPassed::Here);
+            }
+            if link.is_aborting(id, asked.producer).await? {
+                return Err(Error::ProducerFenced.into());
             }
             let here = link.look_at_rest(id).await?;
             let counted = UnderWay::new(&link);
@@ -187,6 +196,9 @@ impl Relay {
 
     /// For a producer that sends no AddOffsetsToTxn itself (KIP-890), by the group's coordinator.
     pub async fn add_offsets(&self, id: &str, producer: Producer, group_id: &str) -> Result<(), NotPassed> {
+        if matches!(self.stage_of(Kind::Transaction, id), Some((Stage::Returning, _))) {
+            return Err(NotPassed::Here);
+        }
         self.find_link(Kind::Transaction, id).await?.add_offsets(i16::MAX, id, producer, group_id).await
     }
 
@@ -289,6 +301,9 @@ impl Link {
         let id = asked.id.clone();
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
+        if self.is_aborting(&id, asked.producer).await? {
+            self.abort_at_source(&ending, asked.producer, version).await?;
+        }
         let here = self.look_at_rest(&id).await?.filter(|here| here.producer.id == asked.producer.id);
         let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, asked.producer));
         // A transaction of this cluster's own topics, a repeated request, or a fenced producer.
@@ -341,6 +356,23 @@ impl Link {
             && self.concerns_source(&self.image(), &here.partitions)
     }
 
+    /// Returns whether this cluster has fenced the producer, usually by a timeout, and waits for the source's abort markers.
+    /// The producer's requests must not wait for those markers: the source writes them only when it is asked to, or when it
+    /// notices the timeout itself.
+    async fn is_aborting(&self, id: &str, producer: Producer) -> Result<bool, Error> {
+        Ok(self.look_up(id).await?.is_some_and(|here| {
+            here.state == State::PrepareAbort
+                && here.producer.id == producer.id
+                && producer.epoch.checked_add(1) == Some(here.producer.epoch)
+                && self.concerns_source(&self.image(), &here.partitions)
+        }))
+    }
+
+    /// Returns the committed state of a transactional id here.
+    pub async fn look_up(&self, id: &str) -> Result<Option<Transaction>, Error> {
+        self.relay.coordinators.transactions.with(id, |here, _, _| here.describe(id).cloned()).await
+    }
+
     /// A transactional id here, once its last change is through.
     pub async fn look_at_rest(&self, id: &str) -> Result<Option<Transaction>, Error> {
         let rest = self.change(
@@ -351,7 +383,7 @@ impl Link {
             Err(Error::TransactionalIdNotFound) => return Ok(None),
             rested => rested?,
         };
-        self.relay.coordinators.transactions.with(id, |here, _, _| here.describe(id).cloned()).await
+        self.look_up(id).await
     }
 
     /// Gives a transactional id here the source's producer. The transaction of the last one may take a while to end.

@@ -1,0 +1,94 @@
+//! Finds out how the source ended a transaction after its coordinator has moved on to a later producer epoch.
+
+use kafka_protocol::messages::DescribeTransactionsRequest;
+use milena_admin::{Error, Topics};
+use milena_coordinators::transactions::{self, Generation, Producer, State, Transaction};
+use milena_mirror::{topics::Listing, way_back::is_commit_marker};
+use milena_records::Batches;
+use tracing::debug;
+
+use super::{Kind, NotPassed, UNAVAILABLE, link::Link, text};
+use crate::topics::logs::Log;
+
+/// Number of offsets that one step of the backward search reads.
+const SEARCH_OFFSETS: i64 = 4096;
+
+impl Link {
+    /// Returns whether the source committed a transaction that is no longer open there.
+    pub async fn was_committed_at_source(&self, id: &str, here: &Transaction) -> Result<bool, NotPassed> {
+        match self.outcome_in_logs(here).await {
+            Ok(Some(is_committed)) => Ok(is_committed),
+            Ok(None) => self.epoch_proves_commit(id, here).await,
+            Err(error) => {
+                debug!(id, %error, "cannot read the outcome of a transaction from the source yet");
+                Err(UNAVAILABLE)
+            }
+        }
+    }
+
+    /// Returns None if the producer has left nothing in the transaction's mirrored partitions.
+    async fn outcome_in_logs(&self, here: &Transaction) -> Result<Option<bool>, Error> {
+        let (image, source, mut outcome) = (self.image(), self.mirror.source().await?, None);
+        for (name, indexes) in &here.partitions {
+            let Some(topic) = self.topic(&image, name) else { continue };
+            let listing = Listing::of(&source.metadata(&Topics::Named(&[&**name])).await?);
+            let listed = listing.origin_of(topic).ok_or_else(|| Error::Missing(format!("topic {name}")))?;
+            for index in indexes {
+                match last_outcome(Log::there(&source, name, listed, *index)?, here.producer).await? {
+                    Some(false) => return Ok(Some(false)),
+                    // If the transaction has no records in this partition, the marker may belong to the previous one.
+                    Some(true) => outcome = Some(true),
+                    None => {}
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Decides for a transaction that has only offsets at the source. An abort by a timeout or by a successor uses up the next
+    /// epoch, so a successor that holds that epoch found the transaction committed.
+    async fn epoch_proves_commit(&self, id: &str, here: &Transaction) -> Result<bool, NotPassed> {
+        let mut call = self.call(Kind::Transaction, id).await?;
+        if call.version::<DescribeTransactionsRequest>(i16::MAX) < 0 {
+            return Ok(false);
+        }
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+        let there = call.ask(&request, i16::MAX).await?.transaction_states.pop().ok_or(UNAVAILABLE)?;
+        if there.error_code == transactions::Error::TransactionalIdNotFound.code() {
+            return Ok(false);
+        }
+        call.check(there.error_code)?;
+        let aborted = [State::PrepareAbort, State::CompleteAbort];
+        Ok(here.generation == Generation::First
+            && there.producer_id.0 == here.producer.id
+            && here.producer.epoch.checked_add(1) == Some(there.producer_epoch)
+            && aborted.into_iter().all(|state| *there.transaction_state != *state.name()))
+    }
+}
+
+/// Returns whether the last transaction of a producer epoch in a log was committed, or None if the log has no batch of that
+/// epoch. Fails while the marker is missing.
+async fn last_outcome(log: Log<'_>, producer: Producer) -> Result<Option<bool>, Error> {
+    let (start, mut end, mut next_marker) = (log.start().await?, log.end().await?, None);
+    while end > start {
+        let (from, mut batches) = (end.saturating_sub(SEARCH_OFFSETS).max(start), Vec::new());
+        let mut note = |bytes: &[u8]| {
+            let own = Batches::new(bytes).flatten().filter(|batch| batch.header.producer_id == producer.id);
+            batches.extend(own.map(|batch| (batch.header.producer_epoch, is_commit_marker(&batch))));
+        };
+        log.read(from..end, &mut note).await?;
+        for (epoch, marker) in batches.into_iter().rev() {
+            if epoch < producer.epoch {
+                return Ok(None);
+            }
+            // A marker that fences the producer has the next epoch.
+            next_marker = marker.or(next_marker);
+            if epoch == producer.epoch {
+                let missing = || Error::Missing(format!("marker of producer {}", producer.id));
+                return next_marker.map(Some).ok_or_else(missing);
+            }
+        }
+        end = from;
+    }
+    Ok(None)
+}

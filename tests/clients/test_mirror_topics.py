@@ -289,7 +289,9 @@ def test_source_that_lost_its_logs_moves_no_offset_and_empties_no_log(start_brok
     with Mirroring(source, config=SMALL) as here:
         here.has(source, "orders")
         copies = here.data_dir / "__consumer_offsets-0"
-        wait.until(lambda: any(b"readers" in path.read_bytes() for path in copies.glob("*.log")), "the offset")
+        # Offset and leader epoch. The first copy may be lower, because it is capped at the log end here.
+        copied = re.compile(b"readers.*" + re.escape(struct.pack(">qi", 2, -1)), re.DOTALL)
+        wait.until(lambda: any(copied.search(path.read_bytes()) for path in copies.glob("*.log")), "the offset")
         source.stop()
         for name in ("orders-0", "__consumer_offsets-0"):
             shutil.rmtree(source.data_dir / name)

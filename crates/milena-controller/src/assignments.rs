@@ -1,4 +1,5 @@
-//! Where partitions go that a topic lacks: to the brokers that are named for them, the others by load and rack.
+//! Assigns replicas to a topic's new partitions: manually through an annotation, or otherwise by load and
+//! rack.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,8 +20,8 @@ use crate::status::Standing;
 use crate::writes::Writes;
 
 impl Controller {
-    /// The replicas of each of the new partitions; the load grows by them. Or why they cannot be made, and then it
-    /// stays as it was.
+    /// Returns the replicas of each new partition and adds them to the load. If the partitions cannot be
+    /// placed, returns the reason and leaves the load unchanged.
     pub(crate) fn place_new(
         &self,
         cluster: &Cluster,
@@ -40,26 +41,26 @@ impl Controller {
         let mut placed = placed
             .map_err(|error| {
                 assigned.values().for_each(|replicas| writes.load().remove(replicas));
-                let message = format!("partitions {} and above wait for brokers: {error}", new.start);
+                let message = format!("partitions {} and above are waiting for brokers: {error}", new.start);
                 Standing::not_ready("WaitingForBrokers", message)
             })?
             .into_iter();
         Ok(new.map_while(|partition| assigned.remove(&partition).or_else(|| placed.next())).collect())
     }
 
-    /// What the topic's annotation says of new partitions.
+    /// Parses and validates the manual assignments for the new partitions from the topic's annotation.
     fn assigned(&self, object: &KafkaTopic, new: &Range<i32>) -> Result<BTreeMap<i32, Vec<i32>>, Standing> {
         let annotations = object.metadata.annotations.as_ref();
         let Some(text) = annotations.and_then(|all| all.get(names::ASSIGN)) else {
             return Ok(BTreeMap::new());
         };
         let wrong = |why: String| {
-            let message = format!("the annotation {} {why}: correct it, or take it out", names::ASSIGN);
+            let message = format!("the annotation {} {why}; correct or remove it", names::ASSIGN);
             Standing::not_ready("InvalidAssignment", message)
         };
-        let moves: Moves = text.parse().map_err(|error| wrong(format!("says {error}")))?;
+        let moves: Moves = text.parse().map_err(|error| wrong(format!("is invalid: {error}")))?;
         if let Some(other) = moves.0.keys().find(|partition| **partition >= new.end) {
-            return Err(wrong(format!("names partition {other}, and the topic is to have {}", new.end)));
+            return Err(wrong(format!("lists partition {other}, but the topic's partition count is {}", new.end)));
         }
         let asked = object.spec.replicas;
         let own = asked.map(|asked| OwnReplicas::of(annotations, asked).partitions).unwrap_or_default();
@@ -70,24 +71,24 @@ impl Controller {
             let other = asked.filter(|asked| i32::try_from(named) != Ok(*asked));
             if let Some(asked) = other.filter(|_| !own.contains(partition)) {
                 let why =
-                    format!("names {named} broker(s) for partition {partition}, and replicas is {asked}");
+                    format!("lists {named} broker(s) for partition {partition}, but spec.replicas is {asked}");
                 return Err(wrong(why));
             }
             if let Some(other) = replicas.iter().find(|id| !self.brokers.contains_key(id)) {
                 return Err(wrong(format!(
-                    "names broker {other} for partition {partition}, which is not there"
+                    "assigns partition {partition} to broker {other}, which does not exist"
                 )));
             }
             let alive = |id: &i32| self.brokers.get(id).is_some_and(|one| one.liveness == Liveness::Alive);
             if !replicas.iter().any(alive) {
-                let message = format!("partition {partition} waits for one of its brokers {replicas:?}");
+                let message = format!("partition {partition} is waiting for one of its assigned brokers {replicas:?} to start");
                 return Err(Standing::not_ready("WaitingForBrokers", message));
             }
         }
         Ok(assigned)
     }
 
-    /// Once no partition is to be made any more, what was said of new ones may go.
+    /// Schedules the removal of the assignment annotation once all partitions exist.
     pub(crate) fn finish_assignment(
         &self,
         name: &str,
@@ -101,9 +102,9 @@ impl Controller {
         let moves = text.parse::<Moves>();
         let wrong = match &moves {
             Ok(moves) => moves.0.keys().find(|partition| !is_there(partition)).map(|partition| {
-                format!("names partition {partition}, which is not to be made: set it together with spec.partitions")
+                format!("lists partition {partition}, which does not exist; set the annotation together with spec.partitions")
             }),
-            Err(error) => Some(format!("says {error}")),
+            Err(error) => Some(format!("is invalid: {error}")),
         };
         if let Some(why) = wrong {
             plan.notes.push(Note {

@@ -1,5 +1,5 @@
-//! Partitions that move because brokers come or go: off brokers that are to leave, and to brokers that join. A bit at a
-//! time. What moves for disks and traffic is decided in [`crate::by_load`].
+//! Reassigns partitions, a few at a time, off brokers that are being drained and onto brokers that join.
+//! [`crate::by_load`] balances disk usage and traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,52 +14,52 @@ use crate::paused::is_paused;
 use crate::placement::Load;
 use crate::writes::Writes;
 
-/// Most partitions that move at a time for the sake of balance.
+/// Maximum number of concurrent reassignments for draining and joining brokers.
 const MAX_BALANCING_MOVES: usize = 8;
 
-/// Brokers that partitions may go to, with their sites.
+/// The brokers that may receive replicas, with their locations.
 pub(crate) type Hosts<'a> = BTreeMap<i32, Site<'a>>;
 
-/// What keeps partitions on brokers that are to have none, by topic.
+/// The reasons why brokers cannot be drained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Obstacles {
-    /// They have more replicas than there are brokers that stay.
+    /// KafkaTopics that have more replicas than there are remaining brokers.
     pub(crate) stuck: BTreeSet<String>,
-    /// They are paused.
+    /// KafkaTopics that are paused.
     pub(crate) left_alone: BTreeSet<String>,
-    /// Brokers that stay and are away: what they are to take waits for them.
+    /// Remaining brokers that are down. Replicas that must move to them wait.
     pub(crate) away: BTreeSet<i32>,
 }
 
-/// What came of moving partitions off brokers.
+/// The result of moving replicas off the brokers that are being drained.
 #[derive(Default)]
 struct Evacuation {
     obstacles: Obstacles,
-    /// Brokers that lose partitions.
+    /// Brokers that lose replicas.
     losers: BTreeSet<i32>,
 }
 
 impl Cluster {
-    /// Whether a broker is to have no partitions.
+    /// Returns whether a broker is being drained or removed.
     pub(crate) fn is_leaving(&self, broker: i32) -> bool {
         !self.wants(broker) || self.leaving.contains(&broker)
     }
 
-    /// Brokers that are to have partitions.
+    /// Returns the brokers that should host partitions.
     pub(crate) fn staying(&self) -> impl Iterator<Item = i32> {
         self.ids().filter(|id| !self.leaving.contains(id))
     }
 }
 
 impl Controller {
-    /// Begins moves that are due, up to as many as may be under way.
+    /// Starts the reassignments that are needed, up to the concurrency limit.
     pub(crate) fn balance(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
         self.obstacles = Obstacles::default();
         let Some(cluster) = &self.cluster else { return };
         let mut settled = cluster.settled.clone().unwrap_or_else(|| cluster.staying().collect());
-        // A broker that was emptied takes its share when it comes back.
+        // A drained broker counts as a new broker if it returns, so that it gets its share again.
         settled.retain(|id| !cluster.is_leaving(*id) || chunks.load().share(*id).replicas > 0);
-        // Where replicas are is known once the newest state of everything is put back.
+        // During a restore, the real assignments are unknown until all partition states are recovered.
         if cluster.paused || is_being_restored(cluster, chunks) {
             self.settled = settled;
             return;
@@ -78,7 +78,8 @@ impl Controller {
         self.settled = settled;
     }
 
-    /// Brokers that are to have partitions; those that are up now, or all of them.
+    /// Returns the brokers that should host partitions. With `only_up`, skips brokers that are down or
+    /// shutting down.
     pub(crate) fn hosts(&self, cluster: &Cluster, only_up: bool) -> Hosts<'_> {
         let is_up = |id: &i32| {
             let broker = self.brokers.get(id);
@@ -88,7 +89,7 @@ impl Controller {
         cluster.staying().filter(|id| !only_up || is_up(id)).map(site).collect()
     }
 
-    /// Moves partitions off brokers that are to leave.
+    /// Moves replicas off the brokers that are being drained.
     fn evacuate(
         &self,
         cluster: &Cluster,
@@ -110,13 +111,14 @@ impl Controller {
                 evacuation.obstacles.left_alone.extend(owners());
                 continue;
             }
-            // A broker that is away for a moment comes back: all that stay count for what is possible at all.
+            // Count brokers that are down too: a topic is blocked only if it cannot fit even after they
+            // return.
             if replace(&target, leaving, &all_hosts, writes.load()).is_none() {
                 evacuation.obstacles.stuck.extend(owners());
                 continue;
             }
             evacuation.losers.extend(target.iter().filter(|id| leaving(**id)));
-            // One that moves already, to a broker that is to leave, takes no more than it has.
+            // Redirecting a running reassignment away from a leaving broker needs no additional slot.
             if *free == 0 && !state.is_reassigning() {
                 continue;
             }
@@ -128,27 +130,27 @@ impl Controller {
         evacuation
     }
 
-    /// Whether the topic is to be left alone.
+    /// Returns whether the partition's topic is paused.
     pub(crate) fn is_left_alone(&self, key: PartitionKey) -> bool {
         let owners = self.ids.get(&key.topic_id).into_iter().flatten();
         let paused = |name: &String| self.topics.get(name).is_some_and(|entry| is_paused(&entry.object));
         owners.into_iter().any(paused)
     }
 
-    /// By broker that is to be emptied, although it is to run: how many replicas it has.
+    /// Returns the replica count of each broker that is being drained but keeps running.
     pub(crate) fn emptying(&self) -> BTreeMap<i32, usize> {
         let leaving = self.cluster.iter().flat_map(|cluster| &cluster.leaving);
         leaving.map(|id| (*id, self.chunks.in_use(*id))).collect()
     }
 
-    /// Counts what has moved, for as long as something moves.
+    /// Counts completed reassignments, and resets the count when none are running or pending.
     pub(crate) fn count_moves(&mut self) {
         let arrived = self.chunks.take_arrived();
         let over = self.chunks.totals().moving == 0 && self.to_move() == 0;
         self.moved = if over { 0 } else { self.moved.saturating_add(arrived) };
     }
 
-    /// How many replicas are still to leave brokers, or to go to others, beyond those that move.
+    /// Returns the number of replicas that still have to move, excluding running reassignments.
     pub(crate) fn to_move(&self) -> usize {
         let Some(cluster) = &self.cluster else { return 0 };
         let load = self.chunks.load();
@@ -158,12 +160,12 @@ impl Controller {
     }
 }
 
-/// Whether a restore of etcd is declared, or partitions wait for their newest state.
+/// Returns whether an etcd restore is declared or partitions are on hold.
 pub(crate) fn is_being_restored(cluster: &Cluster, chunks: &Chunks) -> bool {
     cluster.restored.is_some() || chunks.objects().values().any(|object| !object.held.is_empty())
 }
 
-/// Every partition whose state can be read.
+/// Returns every partition whose state can be parsed.
 pub(crate) fn all(chunks: &Chunks) -> impl Iterator<Item = (PartitionKey, Found, PartitionState)> {
     chunks.objects().iter().flat_map(|(chunk, spec)| {
         spec.partitions.iter().filter_map(|(key, text)| {
@@ -174,7 +176,7 @@ pub(crate) fn all(chunks: &Chunks) -> impl Iterator<Item = (PartitionKey, Found,
     })
 }
 
-/// The target with others in the place of brokers that leave; none where there are too few.
+/// Returns `target` with each leaving broker replaced, or `None` if there are too few brokers.
 fn replace(
     target: &[i32],
     leaving: impl Fn(i32) -> bool,

@@ -1,53 +1,53 @@
-//! What is known of brokers.
+//! The controller's view of brokers.
 
 use std::collections::BTreeMap;
 
 use milena_crds::deleted::ForGood;
 use milena_crds::partition::{Generation, Offline};
 
-/// Whether a broker works, as far as anyone can tell. A hint for elections, never a fence.
+/// Whether a broker appears to be running. This guides elections, but safety never depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Liveness {
-    /// Its Lease changes.
+    /// The broker renews its Lease.
     Alive,
-    /// It cannot be told yet: no elections for it or against it.
+    /// There is no evidence yet. The broker is neither elected nor replaced.
     Unknown,
-    /// Its process, its pod or its Lease is gone.
+    /// The broker's process or pod is gone, or its Lease has expired or been deleted.
     Dead,
 }
 
-/// A broker.
+/// The state and capabilities of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Whether it works.
+    /// Whether the broker is running.
     pub liveness: Liveness,
-    /// Broker epoch: rises at every start.
+    /// The broker epoch, which increases with every start.
     pub epoch: i64,
-    /// Generation of its data directory.
+    /// The log generation of the broker's data directory.
     pub generation: Generation,
-    /// Its rack; brokers without one share the rack without a name.
+    /// The broker's rack. All brokers without a rack count as one rack.
     pub rack: Option<String>,
-    /// The node of its pod, where that is known.
+    /// The Kubernetes node of the broker's pod, if known.
     pub node: Option<String>,
-    /// It wants to be rid of its leadership.
+    /// Whether the broker has asked to hand over its leadership, for example to shut down.
     pub draining: bool,
-    /// Partitions whose log it cannot use.
+    /// Partitions whose logs are offline on this broker.
     pub offline: Offline,
-    /// Partitions of which it remembers a newer state than it is shown.
+    /// Partitions whose stored state is older than the broker's last known state.
     pub older: Offline,
-    /// It can say which topics its log directories hold.
+    /// Whether the broker can list the topics in its log directories.
     pub lists_topics: bool,
-    /// It keeps the logs of deleted topics out of the way until they are brought back.
+    /// Whether the broker keeps the logs of soft-deleted topics.
     pub keeps_deleted: bool,
-    /// It can say how full its disks are and how much traffic it has.
+    /// Whether the broker can report its disk usage and traffic.
     pub tells_usage: bool,
-    /// It reads `mirror=` in the state of a partition, and reports on mirrors.
+    /// Whether the broker understands `mirror=` in partition states and reports on mirrors.
     pub follows_mirrors: bool,
-    /// Deleted topics that are not to be kept, as it says.
+    /// Deleted topics that the broker asks to delete permanently.
     pub deleted_for_good: ForGood,
 }
 
-/// Where a broker runs: replicas in one rack, and more so on one node, are lost together.
+/// A broker's rack and node. Replicas in the same rack, and especially on the same node, can fail together.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Site<'a> {
     rack: Option<&'a str>,
@@ -55,13 +55,13 @@ pub(crate) struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    /// The site of a broker; of one that is not known, the rack without a name.
+    /// Returns a broker's location. An unknown broker has no rack and no node.
     pub(crate) fn of(brokers: &'a Brokers, id: i32) -> Self {
         let site = |broker: &'a Broker| Site { rack: broker.rack.as_deref(), node: broker.node.as_deref() };
         brokers.get(&id).map(site).unwrap_or_default()
     }
 
-    /// The most that it has in common with one of the others.
+    /// Returns the smallest failure domain that this location shares with any of `others`.
     pub(crate) fn shared_with<'b>(self, others: impl IntoIterator<Item = Site<'b>>) -> SharedSite {
         let shared =
             |other: Site<'_>| match (self.node.is_some() && self.node == other.node, self.rack == other.rack)
@@ -74,7 +74,7 @@ impl<'a> Site<'a> {
     }
 }
 
-/// What two replicas have in common, the safest first.
+/// The failure domain that two replicas share, ordered from safest to riskiest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SharedSite {
     Nothing,
@@ -82,5 +82,5 @@ pub(crate) enum SharedSite {
     Node,
 }
 
-/// Brokers by id. One that is missing is dead.
+/// Brokers by id. A broker without an entry counts as dead.
 pub type Brokers = BTreeMap<i32, Broker>;

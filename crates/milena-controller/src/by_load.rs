@@ -1,8 +1,12 @@
-//! The balance by load: leaders and replicas move, a few at a time, where disks or traffic of brokers differ for long.
+//! Load-based balancing: moves leaders and replicas, a few at a time, if the brokers' disk usage or traffic
+//! stays uneven.
 //!
-//! Every broker is asked from time to time: that is one *look*. [`readings`] keeps what came of the looks, [`scales`] says
-//! what differs and which move helps, [`origins`] where producers are, and [`words`] tells people.
-//! None of it is written down: an operator that takes over begins to measure anew, and so does this one after a broker was away.
+//! The controller periodically polls all brokers; each poll yields one sample. [`readings`] keeps the
+//! samples, [`scales`] finds imbalances and selects moves, [`origins`] tracks the producers' zones, and
+//! [`words`] builds the condition and the Events.
+//!
+//! None of this state is persisted. Measuring starts over after an operator failover, and after a broker was
+//! down.
 
 mod origins;
 mod readings;
@@ -34,65 +38,68 @@ use words::Hindrance;
 
 pub use words::{BalanceStanding, MOVE_REASONS};
 
-/// A difference has to be seen in so many looks at least.
+/// Minimum number of samples in which an imbalance must appear.
 const LOOKS: i64 = 10;
-/// Longest time between two looks, in seconds.
+/// Maximum interval between polls, in seconds.
 const LONGEST_INTERVAL: i64 = 60;
-/// A look is given up where a broker has not answered after so long.
+/// Time after which a poll is abandoned if a broker has not responded.
 const LOOK_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
-/// For so long a partition does not go back to a broker that it has left: load has its days and weeks.
+/// Time during which a partition does not return to a broker that it left. Load follows daily and weekly
+/// cycles.
 const NO_RETURN: SignedDuration = SignedDuration::from_hours(7 * 24);
-/// Most departures that are remembered for that; the oldest go first.
+/// Maximum number of departures tracked for [`NO_RETURN`]. The oldest are dropped first.
 const MAX_DEPARTURES: usize = 4096;
-/// In so many plans the election of a new leader is asked for: another write may come before one.
+/// Number of plans in which the new leader's election is requested, because a write can lose against another
+/// write.
 const ELECTION_ATTEMPTS: u8 = 3;
-/// A log is copied to its producers' zone where that saves as many bytes between zones within so many seconds.
+/// A log is copied to its producers' zone only if that saves its size in cross-zone traffic within this many
+/// seconds.
 const PAYBACK_SECONDS: u64 = 24 * 3600;
-/// Figures in the status are renewed after so long, where nothing else changes.
+/// Interval at which the numbers in the condition are refreshed if nothing else changes.
 const FIGURES_KEPT: SignedDuration = SignedDuration::from_mins(15);
 
-/// What the balance by load knows.
+/// The state of load-based balancing.
 #[derive(Debug, Default)]
 pub(crate) struct ByLoad {
-    /// The brokers that are compared, with their broker epochs.
+    /// The broker epoch of each broker that is being compared.
     epochs: BTreeMap<i32, i64>,
     look: Look,
     readings: Readings,
     under_way: Vec<Move>,
-    /// Brokers that partitions have left, as replicas or as leaders, the oldest first.
+    /// The brokers that partitions have left, as a replica or as the leader. Oldest first.
     departures: VecDeque<(Timestamp, PartitionKey, i32)>,
-    /// How it stands, and since when it says so.
+    /// The current status and the time at which it was set.
     standing: Option<(BalanceStanding, Timestamp)>,
 }
 
-/// When brokers are asked.
+/// The state of the next or current poll.
 #[derive(Debug, Default)]
 enum Look {
-    /// As soon as nothing stands in the way.
+    /// Starts as soon as nothing blocks balancing.
     #[default]
     Due,
-    /// At that time.
+    /// Starts at this time.
     At(Timestamp),
-    /// At that time, or once every replica is in sync and every broker willing to lead.
+    /// Starts at this time, or earlier if all replicas are in sync and no broker is handing over leadership.
     OnceCalm(Timestamp),
-    /// Now, until that time; with the answers so far.
+    /// In progress, with its deadline and the responses so far.
     Open(Timestamp, BTreeMap<i32, Answer>),
 }
 
-/// A move that was put into a plan.
+/// A move that a plan has started.
 #[derive(Debug)]
 struct Move {
     choice: Choice,
-    /// What people are told once it is written.
+    /// The Event to publish once the move is stored.
     note: Option<Note>,
     elections_left: u8,
 }
 
 impl ByLoad {
-    /// When a plan is needed although nothing changed.
+    /// Returns when the next plan is needed even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         if self.under_way.iter().any(|one| one.note.is_some()) {
-            // Where only the leader is to change nothing was written that would lead to the next plan.
+            // A leader-only move may write nothing, so no watch event would trigger the next plan.
             return Some(Timestamp::UNIX_EPOCH);
         }
         match self.look {
@@ -105,7 +112,8 @@ impl ByLoad {
         self.standing.as_ref().map(|(standing, _)| standing.clone())
     }
 
-    /// Figures change with each look, and a status is not written for that.
+    /// Updates the status. Changes that affect only the numbers are rate limited, because the numbers change
+    /// with every sample.
     fn stand(&mut self, standing: BalanceStanding, now: Timestamp) {
         let is_known = |(known, since): &(BalanceStanding, Timestamp)| {
             known.says_the_same(&standing) && now.duration_since(*since).abs() < FIGURES_KEPT
@@ -125,7 +133,8 @@ impl ByLoad {
         self.epochs.keys().filter(|id| !answers.contains_key(id)).copied().collect()
     }
 
-    /// The answers of a look once all are there. Opens a look that is due, and gives one up that takes too long.
+    /// Returns the responses of the current poll once all have arrived. Starts a poll that is due, and
+    /// abandons a poll that has timed out.
     fn take_answers(
         &mut self,
         next: Timestamp,
@@ -133,7 +142,7 @@ impl ByLoad {
         now: Timestamp,
     ) -> Option<BTreeMap<i32, Answer>> {
         let (unanswered, timeout) = (self.unanswered(), after(now, LOOK_TIMEOUT));
-        // A clock that was put back makes no look wait longer.
+        // The `min` calls keep a clock that jumped backward from delaying a poll.
         self.look = match std::mem::replace(&mut self.look, Look::At(next)) {
             Look::Open(_, answers) if unanswered.is_empty() => return Some(answers),
             Look::Open(until, answers) if now < until => Look::Open(until.min(timeout), answers),
@@ -158,13 +167,13 @@ impl ByLoad {
 }
 
 impl Controller {
-    /// Brokers that are to be asked how full their disks are and how much traffic they have.
+    /// Returns the brokers whose disk usage and traffic the caller should request.
     #[must_use]
     pub fn wanted_usage(&self) -> Vec<i32> {
         self.by_load.unanswered()
     }
 
-    /// What a broker has answered to that.
+    /// Applies a broker's response to a usage request.
     pub fn apply_usage(&mut self, answer: Answer) {
         let is_expected = self.by_load.epochs.get(&answer.broker) == Some(&answer.epoch);
         let has_disks = answer.disks.iter().any(|disk| disk.size > 0);
@@ -173,7 +182,8 @@ impl Controller {
         }
     }
 
-    /// Looks what has become of the moves of earlier plans: tells of those that were written, and has their new leaders elected.
+    /// Tracks the moves of earlier plans: publishes an Event for each stored move, and requests the election
+    /// of its new leader.
     pub(crate) fn follow_moves_by_load(&mut self, notes: &mut Vec<Note>, now: Timestamp) {
         for mut one in std::mem::take(&mut self.by_load.under_way) {
             let Choice { key, ref target, leads, .. } = one.choice;
@@ -196,14 +206,14 @@ impl Controller {
         }
     }
 
-    /// Has brokers asked where that is due, and begins moves where a difference has lasted.
+    /// Polls the brokers when due, and starts moves if an imbalance has persisted.
     pub(crate) fn balance_by_load(&mut self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
         let mut by_load = std::mem::take(&mut self.by_load);
         match self.cluster.as_ref().filter(|cluster| cluster.staying().count() > 1) {
             Some(cluster) => self.look_at_load(&mut by_load, cluster, chunks, writes, now),
             None => by_load = ByLoad::default(),
         }
-        // Brokers may be asked all the same: for the zones of producers.
+        // Even with balancing disabled, brokers may be polled for their producers' zones.
         if by_load.standing.is_some() && self.cluster.as_ref().is_some_and(|cluster| !cluster.balance.enabled)
         {
             by_load.stand(Hindrance::Off.into(), now);
@@ -240,7 +250,8 @@ impl Controller {
         let (next, troubled) = (after(now, interval), self.troubled(cluster, chunks));
         let is_calm = troubled.is_empty() && chunks.totals().offline == 0;
         let Some(mut answers) = by_load.take_answers(next, is_calm, now) else { return };
-        // A broker with a full disk leads nothing and falls behind: it is the one that has to be relieved.
+        // A broker with a full disk leads nothing and falls behind. That must not block balancing, because
+        // this broker needs it most.
         let is_full = |id: &i32| answers.get(id).is_some_and(|answer| answer.full);
         let troubled: Vec<i32> = troubled.into_iter().filter(|id| !is_full(id)).collect();
         if !troubled.is_empty() || chunks.totals().offline > 0 {
@@ -263,7 +274,7 @@ impl Controller {
         }
     }
 
-    /// Why brokers cannot be compared at all. How long a difference has lasted counts anew after that.
+    /// Returns the reason why brokers cannot be compared, if any. Measuring starts over afterward.
     fn hindrance(&self, cluster: &Cluster, chunks: &Chunks) -> Option<Hindrance> {
         let those = |wanted: &dyn Fn(i32) -> bool| {
             Some(cluster.staying().filter(|id| wanted(*id)).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
@@ -285,7 +296,7 @@ impl Controller {
             .or_else(|| those(&|id| !self.settled.contains(&id)).map(Hindrance::Joining))
     }
 
-    /// Brokers that are out of sync with a partition, or want to be rid of their leadership.
+    /// Returns the brokers that are missing from an ISR or are handing over their leadership.
     fn troubled(&self, cluster: &Cluster, chunks: &Chunks) -> BTreeSet<i32> {
         let behind = chunks
             .lacking()
@@ -296,7 +307,7 @@ impl Controller {
         behind.chain(draining).collect()
     }
 
-    /// Begins the moves that the last look calls for. Answers how it stands then.
+    /// Starts the moves that the latest sample calls for, and returns the resulting status.
     fn move_for_load(
         &self,
         by_load: &mut ByLoad,
@@ -339,7 +350,7 @@ impl Controller {
         words::moving()
     }
 
-    /// Has partitions led in the zone that most of their records have come from for long.
+    /// Moves each partition's leader to the zone that has persistently produced most of its records.
     fn move_to_producers(
         &self,
         by_load: &mut ByLoad,
@@ -371,7 +382,8 @@ impl Controller {
         }
     }
 
-    /// Puts a move into the plan: one to the zone of that `origin`, or else one for load.
+    /// Adds a move to the plan. `origin` is set if the move follows the producers' zone instead of balancing
+    /// load.
     fn plan_choice(
         &self,
         choice: Choice,
@@ -381,7 +393,7 @@ impl Controller {
     ) -> Option<Move> {
         let (chunk, state) = chunks.find(choice.key)?;
         let there = Found { chunk, partition: choice.key.partition, state: None };
-        // With the replicas in the right order already, an election is all that it takes.
+        // If the replica order is already right, an election is enough.
         if state.target() != choice.target {
             reassign(&there, choice.key, &state, &choice.target, writes).ok()?;
         }
@@ -390,8 +402,8 @@ impl Controller {
         Some(Move { choice, note, elections_left: ELECTION_ATTEMPTS })
     }
 
-    /// The state of a partition that may move off that broker. Those of groups and transactions do not: their clients would
-    /// wait for a coordinator that loads.
+    /// Returns the state of a partition if it may move off `holder`. Partitions of internal topics never
+    /// move, because their clients would have to wait while the new coordinator loads.
     fn movable(
         &self,
         key: PartitionKey,
@@ -401,7 +413,7 @@ impl Controller {
     ) -> Option<PartitionState> {
         let object = self.object_of(key)?;
         let annotations = object.metadata.annotations.as_ref();
-        // What these name is about to be pinned.
+        // The partitions in these annotations are about to be pinned.
         let is_being_placed = annotations
             .is_some_and(|all| all.contains_key(names::REASSIGN) || all.contains_key(names::ASSIGN));
         let stays = is_being_placed
@@ -409,7 +421,7 @@ impl Controller {
             || names::is_internal(object.topic_name())
             || Pinned::of(annotations).contains(key.partition);
         let (chunk, state) = chunks.find(key).filter(|_| !stays)?;
-        // Only naming its brokers gives a partition another number of replicas than its topic asks for.
+        // A replica count that differs from the topic's can only come from a manual assignment.
         let is_usual =
             object.spec.replicas.is_none_or(|asked| usize::try_from(asked) == Ok(state.replicas.len()));
         let others_in_sync = state.replicas.iter().all(|id| *id == holder || state.in_isr(*id).is_some());
@@ -418,7 +430,7 @@ impl Controller {
     }
 }
 
-/// The time between two looks, and how many of them a difference has to last.
+/// Returns the poll interval and the number of samples for which an imbalance must persist.
 fn pace(balance: &Balance) -> (SignedDuration, i64) {
     let after = i64::from(balance.after_seconds).max(LOOKS);
     let interval = (after / LOOKS).min(LONGEST_INTERVAL);
@@ -429,7 +441,8 @@ fn after(now: Timestamp, wait: SignedDuration) -> Timestamp {
     now.checked_add(wait).unwrap_or(Timestamp::MAX)
 }
 
-/// Leadership that is about to go back to a first replica takes its traffic along: nothing else has to move for that.
+/// Attributes each partition's traffic to its preferred leader. The automatic leader rebalance will move that
+/// traffic anyway, so no other move is needed.
 fn count_for_preferred_leaders(answers: &mut BTreeMap<i32, Answer>, chunks: &Chunks) {
     let willing: BTreeSet<i32> = answers.values().filter(|one| !one.full).map(|one| one.broker).collect();
     let mut returning = Vec::new();

@@ -1,4 +1,5 @@
-//! Which KafkaPartitions object a partition lies in, and what stands there.
+//! Indexes the KafkaPartitions objects ("chunks") that store partition states, and assigns new partitions to
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -11,28 +12,28 @@ use uuid::Uuid;
 use crate::deleted::Deleted;
 use crate::placement::Load;
 
-/// The KafkaPartitions objects of one cluster, by number.
+/// The KafkaPartitions objects of one cluster, by index.
 ///
-/// The texts are the only copy: a state is read from its text when it is looked at, which takes a microsecond and
-/// saves the memory of everything else.
+/// States are kept only as text and parsed on each access. Parsing takes about a microsecond, and no memory
+/// is spent on parsed copies.
 #[derive(Clone, Debug, Default)]
 pub struct Chunks {
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
-    /// The objects that each topic has partitions in.
+    /// The objects that hold each topic's partitions.
     of_topic: HashMap<Uuid, BTreeSet<u32>>,
-    /// Deleted topics that can be brought back.
+    /// Soft-deleted topics.
     deleted: Deleted,
     load: Load,
-    /// By broker: how many replicas are there, those that are about to leave included.
+    /// Replica count of each broker, including replicas that are being removed.
     in_use: Counts,
     totals: Totals,
-    /// Partitions of which some replica is not in sync.
+    /// Under-replicated partitions.
     lacking: BTreeMap<PartitionKey, PartitionState>,
-    /// Partitions whose move has ended since that was last asked.
+    /// Number of reassignments completed since the last call to [`Chunks::take_arrived`].
     arrived: usize,
 }
 
-/// How many, by broker.
+/// A count for each broker.
 #[derive(Clone, Debug, Default)]
 struct Counts(BTreeMap<i32, usize>);
 
@@ -48,59 +49,60 @@ impl Counts {
     }
 }
 
-/// Counts of partitions.
+/// Partition counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// All of them.
+    /// All partitions.
     pub partitions: usize,
-    /// Those without a leader.
+    /// Partitions without a leader.
     pub offline: usize,
-    /// Those of which some replica is not in sync.
+    /// Partitions with a replica that is not in sync.
     pub under_replicated: usize,
-    /// Those that move.
+    /// Partitions that are being reassigned.
     pub moving: usize,
 }
 
-/// A partition as it stands in an object.
+/// A partition as stored in a KafkaPartitions object.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// Number of the object.
+    /// Index of the object.
     pub chunk: u32,
-    /// Number of the partition.
+    /// The partition number.
     pub partition: i32,
-    /// Its state; `None` where the text is none.
+    /// The partition's state, or `None` if it cannot be parsed.
     pub state: Option<PartitionState>,
 }
 
 impl Chunks {
-    /// Every object.
+    /// Returns all objects.
     #[must_use]
     pub fn objects(&self) -> &BTreeMap<u32, KafkaPartitionsSpec> {
         &self.objects
     }
 
-    /// How the brokers are loaded by what stands here, where it moves by what it is to become.
+    /// Returns the replica and leader counts of the brokers. A partition that is being reassigned counts with
+    /// its target replicas.
     #[must_use]
     pub fn load(&self) -> &Load {
         &self.load
     }
 
-    /// Deleted topics that can be brought back.
+    /// Returns the soft-deleted topics.
     pub(crate) fn deleted(&self) -> &Deleted {
         &self.deleted
     }
 
-    /// Names of deleted topics that have gone or come back since this was last asked.
+    /// Returns the names of the topics whose soft deletion changed since the last call.
     pub(crate) fn take_touched_names(&mut self) -> BTreeSet<String> {
         self.deleted.take_touched()
     }
 
-    /// Ids of all topics that have partitions.
+    /// Returns the ids of all topics that have partitions.
     pub fn topics(&self) -> impl Iterator<Item = Uuid> {
         self.of_topic.keys().copied()
     }
 
-    /// Takes the content of an object in the place of what was known of it. The answer is the topics that changed.
+    /// Replaces or removes an object, and returns the ids of the topics that changed.
     pub fn replace(&mut self, chunk: u32, spec: Option<KafkaPartitionsSpec>) -> BTreeSet<Uuid> {
         let old = self.objects.remove(&chunk).unwrap_or_default();
         let exists = spec.is_some();
@@ -177,35 +179,35 @@ impl Chunks {
         }
     }
 
-    /// How many partitions there are, and how many of them are not as they should be.
+    /// Returns the partition counts.
     #[must_use]
     pub fn totals(&self) -> Totals {
         self.totals
     }
 
-    /// Partitions of which some replica is not in sync.
+    /// Returns the under-replicated partitions.
     pub(crate) fn lacking(&self) -> &BTreeMap<PartitionKey, PartitionState> {
         &self.lacking
     }
 
-    /// Brokers that have a replica, be it one that is about to leave.
+    /// Returns the brokers that host a replica, including replicas that are being removed.
     #[must_use]
     pub fn brokers_in_use(&self) -> BTreeSet<i32> {
         self.in_use.0.keys().copied().collect()
     }
 
-    /// How many replicas a broker has, those that are about to leave included.
+    /// Returns a broker's replica count, including replicas that are being removed.
     #[must_use]
     pub fn in_use(&self, broker: i32) -> usize {
         self.in_use.0.get(&broker).copied().unwrap_or_default()
     }
 
-    /// How many moves have ended since this was last asked.
+    /// Returns the number of reassignments completed since the last call.
     pub(crate) fn take_arrived(&mut self) -> usize {
         std::mem::take(&mut self.arrived)
     }
 
-    /// The partitions of a topic, in order.
+    /// Returns a topic's partitions, in order.
     #[must_use]
     pub fn partitions(&self, topic: Uuid) -> Vec<Found> {
         let mut found = Vec::new();
@@ -221,27 +223,27 @@ impl Chunks {
         found
     }
 
-    /// The object that a partition lies in, and its state.
+    /// Returns the index of the object that holds a partition, and the partition's state.
     pub(crate) fn find(&self, key: PartitionKey) -> Option<(u32, PartitionState)> {
         let name = key.to_string();
         let state = |chunk: u32| self.objects.get(&chunk)?.partitions.get(&name)?.parse().ok();
         self.chunks_of(key.topic_id).find_map(|chunk| Some((chunk, state(chunk)?)))
     }
 
-    /// The objects that a topic has partitions in.
+    /// Returns the indexes of the objects that hold a topic's partitions.
     pub fn chunks_of(&self, topic: Uuid) -> impl Iterator<Item = u32> {
         self.of_topic.get(&topic).into_iter().flatten().copied()
     }
 }
 
-/// How full objects are, with what is about to be written: room for new partitions.
+/// Assigns new partitions to KafkaPartitions objects, taking pending writes into account.
 #[derive(Clone, Debug, Default)]
 pub struct Room {
     used: BTreeMap<u32, usize>,
 }
 
 impl Room {
-    /// As it is.
+    /// Creates an allocator from the current contents of the objects.
     #[must_use]
     pub fn new(chunks: &Chunks) -> Self {
         let mut used: BTreeMap<u32, usize> =
@@ -252,9 +254,12 @@ impl Room {
         Self { used }
     }
 
-    /// Runs for the new partitions of a topic whose last partitions, `last`, lie in one object: the last run goes on
-    /// while it has fewer than [`RUN`] and its object has room, then new runs begin, each in the first object that
-    /// has room for all of it.
+    /// Splits a topic's new partitions into runs of consecutive partitions, and assigns each run to an
+    /// object.
+    ///
+    /// `last` is the object that holds the topic's last partitions, and their count. That run is extended
+    /// while it has fewer than [`RUN`] partitions and its object has space. Each further run goes to the
+    /// first object with space for all of it.
     pub fn assign(&mut self, new: Range<i32>, last: Option<(u32, usize)>) -> Vec<(u32, Range<i32>)> {
         let mut runs = Vec::new();
         let mut next = new.start;
@@ -271,7 +276,8 @@ impl Room {
         runs
     }
 
-    /// One run for all partitions of a new topic, so that no broker sees only some of them; none if no object holds so many.
+    /// Assigns all partitions of a new topic to one object, so that no broker sees only some of them. Returns
+    /// `None` if they do not fit in one object.
     pub fn assign_together(&mut self, new: Range<i32>) -> Option<Vec<(u32, Range<i32>)>> {
         (new.len() <= MAX_PARTITIONS_PER_OBJECT).then(|| {
             let (mut runs, mut next) = (Vec::new(), new.start);
@@ -318,12 +324,12 @@ fn topic_of(key: &str) -> Option<Uuid> {
     key.parse::<PartitionKey>().ok().map(|key| key.topic_id)
 }
 
-/// Whether the text of a partition's state says that it moves.
+/// Returns whether the text of a partition state indicates a reassignment.
 fn moves(text: &str) -> bool {
     text.contains(" adding=") || text.contains(" removing=")
 }
 
-/// The partitions of one topic in an object: keys with one prefix.
+/// Returns the partitions of one topic in an object. Their keys share the topic id as a prefix.
 pub(crate) fn states_of(spec: &KafkaPartitionsSpec, topic: Uuid) -> impl Iterator<Item = (i32, &str)> {
     let prefix = format!("{}/", topic.as_hyphenated());
     let from = prefix.clone();

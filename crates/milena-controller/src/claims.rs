@@ -1,40 +1,42 @@
-//! Whose a topic's name or id is, for the operator to ask before it makes a KafkaTopic on behalf of another namespace.
+//! Looks up who owns a topic name or id. The operator checks this before it creates a KafkaTopic on behalf of
+//! another namespace.
 
 use milena_crds::namespaces::NAMESPACE;
 use uuid::Uuid;
 
 use crate::controller::Controller;
 
-/// What has become of a topic id.
+/// The current use of a topic id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicIdUse {
-    /// A KafkaTopic has it.
+    /// A KafkaTopic has this id.
     Taken,
-    /// Its topic was deleted, which is not recorded yet.
+    /// The topic was deleted, but the deletion is not recorded yet.
     Going,
-    /// Its topic was deleted, and can be brought back.
+    /// The topic is soft-deleted and can be restored.
     Restorable {
-        /// Name of the KafkaTopic that had it.
+        /// Name of the KafkaTopic that had the id.
         object: String,
-        /// Kafka's name of the topic.
+        /// The Kafka topic name.
         topic: String,
     },
-    /// Its topic was deleted for good.
+    /// The topic was permanently deleted.
     Deleted,
-    /// It has partitions, and its KafkaTopic was found missing.
+    /// The topic has partitions, but its KafkaTopic is missing.
     Missing,
-    /// No object knows it.
+    /// No resource refers to this id.
     Unknown,
 }
 
 impl Controller {
-    /// Names of the KafkaTopics that claim a topic's name.
+    /// Returns the names of the KafkaTopics that claim a topic name.
     #[must_use]
     pub fn claims_of(&self, topic: &str) -> Vec<String> {
         self.claims.get(topic).into_iter().flatten().cloned().collect()
     }
 
-    /// Whether a topic is there, and every KafkaTopic that claims it stands for one in that other namespace.
+    /// Returns whether a topic exists and every KafkaTopic that claims it is a delegate for a KafkaTopic in
+    /// `namespace`.
     #[must_use]
     pub fn is_topic_of(&self, topic: &str, namespace: &str) -> bool {
         let of =
@@ -43,7 +45,7 @@ impl Controller {
         !claims.is_empty() && claims.iter().all(|name| of(name).as_deref() == Some(namespace))
     }
 
-    /// What has become of a topic id.
+    /// Returns the current use of a topic id.
     #[must_use]
     pub fn use_of(&self, id: Uuid) -> TopicIdUse {
         if self.ids.contains_key(&id) {

@@ -1,4 +1,4 @@
-//! What a KafkaCluster says of its brokers, settings and topics.
+//! The parts of a KafkaCluster that the controller needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,60 +14,62 @@ use uuid::Uuid;
 use crate::chunks::Found;
 use crate::paused;
 
-/// A KafkaCluster, as far as its topics and partitions depend on it.
+/// The parts of a KafkaCluster that affect its topics and partitions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Cluster {
-    /// How many brokers it wants beside those of pools.
+    /// Desired number of brokers outside pools.
     pub brokers: i32,
-    /// The ids of the brokers that it wants in pools.
+    /// Ids of the desired brokers in pools.
     pub pooled: BTreeSet<i32>,
-    /// The id that brokers are numbered from: 0, but for a data directory that Apache Kafka numbered.
+    /// The first broker id. It is 0 unless the data directory was created by Apache Kafka with another id.
     pub first_broker: i32,
-    /// Its settings.
+    /// The cluster's configuration.
     pub config: Config,
-    /// What it goes by where its settings do not say.
+    /// Defaults for the keys that `config` does not set.
     pub usual: Config,
-    /// Whether the ids of topics are written into their objects, which may be restored without anything else.
+    /// Whether topic ids are written to the KafkaTopics' annotations, so that the ids survive a restore of
+    /// only those resources.
     pub names_ids: bool,
-    /// Missing topics that its status tells of, with the time when they were found missing.
+    /// The missing topics listed in the status, with the time at which each was found missing.
     pub missing: BTreeMap<Uuid, Time>,
-    /// How long deleted topics can be brought back.
+    /// How long soft-deleted topics can be restored.
     pub deleted_kept: SignedDuration,
-    /// Deleted and missing topics that a person gives up.
+    /// Soft-deleted and missing topics that an administrator has asked to delete permanently.
     pub drop: BTreeSet<Uuid>,
-    /// Brokers that are to have no partitions, although they run.
+    /// Brokers that should be drained of partitions but keep running.
     pub leaving: BTreeSet<i32>,
-    /// A restored backup of etcd that a person declares.
+    /// The etcd restore that an administrator has declared, if any.
     pub restored: Option<Declared>,
-    /// Brokers that have had their share of partitions, as its status remembers; `None` before that is first written.
+    /// Brokers that have received their share of partitions, according to the status. `None` before the
+    /// status is first written.
     pub settled: Option<BTreeSet<i32>>,
-    /// It is to be left alone: no move begins, and no data goes because its time is up.
+    /// Whether the cluster is paused. No reassignment starts, and no soft-deleted or missing topic expires.
     pub paused: bool,
-    /// When partitions move for load.
+    /// The configuration of load-based balancing.
     pub balance: Balance,
-    /// Whether partitions are led in the zone that most of their records come from.
+    /// Whether leaders move to the zone that produces most of their records.
     pub leads_near_producers: bool,
-    /// Whether it has object storage.
+    /// Whether the cluster has object storage.
     pub has_bucket: bool,
 }
 
 impl Cluster {
-    /// The ids of the brokers that it wants.
+    /// Returns the ids of the desired brokers.
     pub(crate) fn ids(&self) -> impl Iterator<Item = i32> + Clone {
         self.unpooled().chain(self.pooled.iter().copied())
     }
 
-    /// Whether it wants the broker with that id.
+    /// Returns whether `broker` is a desired broker.
     pub(crate) fn wants(&self, broker: i32) -> bool {
         self.unpooled().contains(&broker) || self.pooled.contains(&broker)
     }
 
-    /// How many brokers it wants.
+    /// Returns the desired number of brokers.
     pub(crate) fn size(&self) -> i32 {
         self.brokers.saturating_add(i32::try_from(self.pooled.len()).unwrap_or(i32::MAX))
     }
 
-    /// The range in which all of those ids lie.
+    /// Returns a range that contains all desired broker ids.
     pub(crate) fn span(&self) -> Range<i32> {
         self.first_broker..self.pooled.last().map_or(self.unpooled().end, |last| last.saturating_add(1))
     }
@@ -76,7 +78,7 @@ impl Cluster {
         self.first_broker..self.first_broker.saturating_add(self.brokers)
     }
 
-    /// How many replicas a topic gets that does not say.
+    /// Returns the default replication factor.
     fn default_replicas(&self) -> i32 {
         let name = "default.replication.factor";
         let set = self.config.get(name).or_else(|| self.usual.get(name)).map(ConfigValue::as_str);
@@ -84,7 +86,8 @@ impl Cluster {
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(1)
     }
 
-    /// How many replicas the partitions get that a topic lacks: as many as it asks for, else as many as its first one has.
+    /// Returns the replication factor for a topic's new partitions: `spec.replicas`, else that of its first
+    /// partition, else the default.
     pub(crate) fn replicas_for(&self, object: &KafkaTopic, found: &[Found]) -> i32 {
         let first = || found.iter().find_map(|found| found.state.as_ref()).map(|state| state.target().len());
         let first = || first().and_then(|count| i32::try_from(count).ok());

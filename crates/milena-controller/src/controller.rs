@@ -1,4 +1,4 @@
-//! What is known of one KafkaCluster, and what has changed since the last plan.
+//! The controller's cached state of one KafkaCluster, and the changes since the last plan.
 
 use std::borrow::{Borrow, Cow};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -29,94 +29,97 @@ use crate::restore::Restores;
 use crate::spare::Evictable;
 use crate::wishes::wishes_of;
 
-/// Most ids of topics that were seen to go that are remembered, in case their partitions show up later.
+/// Maximum number of deleted topic ids to remember in case their partitions appear later.
 const MAX_GONE: usize = 16_384;
 
-/// One KafkaCluster, as far as topics and partitions are concerned.
+/// The controller for the topics and partitions of one KafkaCluster.
 ///
-/// What watches bring goes in by the `apply_` and `remove_` methods, in any order and as often as one likes; only what
-/// differs from what is known costs anything. [`Controller::plan`] says what to write. Plans are carried out one after
-/// the other, and each answer of the API server goes back in before the next plan. Do not plan before the first lists
-/// of KafkaTopics, KafkaPartitions and Leases are complete: what is not there yet counts as missing.
+/// Pass watch events to the `apply_` and `remove_` methods. They may come in any order and may repeat;
+/// unchanged input causes no work. [`Controller::plan`] returns what to write. Execute one plan at a time,
+/// and apply every API server response before the next plan.
+///
+/// Do not plan before the initial lists of KafkaTopics, KafkaPartitions and Leases are complete, because
+/// anything that has not been applied counts as missing.
 #[derive(Debug)]
 pub struct Controller {
     pub(crate) name: String,
     pub(crate) cluster: Option<Cluster>,
     pub(crate) topics: BTreeMap<String, Entry>,
-    /// Objects by the topic name that they claim.
+    /// KafkaTopic names by the topic name that they claim.
     pub(crate) claims: HashMap<String, BTreeSet<String>>,
-    /// Objects by topic id.
+    /// KafkaTopic names by topic id.
     pub(crate) ids: HashMap<Uuid, BTreeSet<String>>,
     pub(crate) min_in_sync: MinInSync,
     pub(crate) chunks: Chunks,
     pub(crate) brokers: Brokers,
-    /// Brokers that have just said that they run, with the generation of their logs.
+    /// Brokers that have just confirmed that they are running, with their log generations.
     pub(crate) confirmed: BTreeMap<i32, Generation>,
     pub(crate) dirty: BTreeSet<String>,
     pub(crate) dirty_chunks: BTreeSet<u32>,
-    /// Objects that were deleted, until they are seen again; their content is still known.
+    /// KafkaPartitions objects that were deleted and have not reappeared yet. Their contents are still
+    /// cached.
     pub(crate) absent: BTreeSet<u32>,
-    /// Topics that wait for brokers.
+    /// KafkaTopics that are waiting for brokers.
     pub(crate) waiting: BTreeSet<String>,
-    /// KafkaTopics whose annotation asks for elections.
+    /// KafkaTopics whose annotation requests elections.
     pub(crate) wishing: BTreeSet<String>,
-    /// Elections that were asked for directly.
+    /// Elections requested through [`Controller::ask_elections`].
     pub(crate) asked: BTreeMap<PartitionKey, Wish>,
-    /// Whether the first topics wait for brokers that are on their way.
+    /// The wait of a new cluster's first topics for brokers that are still starting.
     pub(crate) gathering: Gathering,
-    /// Partitions of which every member lost its generation, and what was heard of their logs.
+    /// Pending recovery elections, for partitions in which every member's log generation has changed.
     pub(crate) recoveries: Recoveries,
-    /// Partitions that are held since etcd was restored, and what was heard of them.
+    /// Partitions on hold after an etcd restore, with the brokers' responses.
     pub(crate) restores: Restores,
-    /// Partitions of which a broker reports that it remembers a newer state.
+    /// Partitions for which a broker reports a newer state than the stored state.
     pub(crate) reported: Reported,
-    /// What lies on brokers' disks beside what is served.
+    /// Topics that are on the brokers' disks but not served.
     pub(crate) disks: Disks,
-    /// Which mirrors there are, and which partitions are to change sides.
+    /// The known mirrors, and the partitions to switch for a cutover or failback.
     pub(crate) mirrored: Mirrored,
-    /// When leadership goes back to the first replicas.
+    /// The schedule of preferred leader elections.
     pub(crate) rebalance: Rebalance,
-    /// What keeps partitions on brokers that are to have none.
+    /// The reasons why brokers cannot be drained.
     pub(crate) obstacles: Obstacles,
-    /// What is known of the load of brokers, and what moves for it.
+    /// The state of load-based balancing.
     pub(crate) by_load: ByLoad,
-    /// Brokers that have had their share of partitions, by the last plan.
+    /// Brokers that have received their share of partitions, as of the last plan.
     pub(crate) settled: BTreeSet<i32>,
-    /// Partitions that have moved since moves began.
+    /// Number of reassignments completed in the current series.
     pub(crate) moved: usize,
-    /// Which brokers may be evicted, by the last plan.
+    /// The brokers that may be evicted, as of the last plan.
     pub(crate) evictable: Evictable,
-    /// Ids to record as deleted.
+    /// Topic ids whose deletion has yet to be recorded.
     pub(crate) doomed: BTreeSet<Uuid>,
-    /// Ids with partitions and without a KafkaTopic, and since when.
+    /// Topic ids that have partitions but no KafkaTopic, with the time at which this was noticed.
     pub(crate) orphans: BTreeMap<Uuid, Option<Time>>,
-    /// Ids of topics that were seen to go, the oldest first.
+    /// Ids of the topics whose deletion was observed, oldest first.
     gone: VecDeque<Uuid>,
-    /// Their KafkaTopics, until the deletion is recorded.
+    /// The deleted KafkaTopics, kept until their deletion is recorded.
     pub(crate) parting: HashMap<Uuid, Arc<KafkaTopic>>,
 }
 
-/// A KafkaTopic.
+/// A cached KafkaTopic and its writes in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) object: Arc<KafkaTopic>,
-    /// A status that is on its way to the API server.
+    /// The status that is being written.
     pub(crate) sent: Option<KafkaTopicStatus>,
-    /// The annotation that is being taken away, because what it asks for was done.
+    /// The value of the election annotation that is being removed because it was handled.
     pub(crate) wishes_sent: Option<String>,
 }
 
-/// How an object went.
+/// How the removal of a KafkaTopic was noticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// Its deletion was seen.
+    /// The deletion was observed.
     Seen,
-    /// It was missing from a list: it may have been deleted, or a backup was restored.
+    /// The resource was missing from a list. It may have been deleted, or a backup may have been restored.
     FoundMissing,
 }
 
 impl Controller {
-    /// Knows nothing yet but the name of the KafkaCluster.
+    /// Creates an empty controller for the KafkaCluster `name`.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self {
@@ -154,13 +157,13 @@ impl Controller {
         }
     }
 
-    /// The KafkaCluster as it is; `None` if there is none.
+    /// Applies the current KafkaCluster, or `None` if it does not exist.
     pub fn apply_cluster(&mut self, cluster: Option<Cluster>) {
         if self.cluster == cluster {
             return;
         }
         let paused = |cluster: &Option<Cluster>| cluster.as_ref().map(|cluster| cluster.paused);
-        // It has come or gone, or its pause has.
+        // The cluster was created, deleted, paused or resumed.
         if paused(&self.cluster) != paused(&cluster) {
             self.dirty.extend(self.topics.keys().cloned());
             self.dirty_chunks.extend(self.chunks.objects().keys());
@@ -172,7 +175,7 @@ impl Controller {
                     .map(|cluster| (cluster.config.clone(), cluster.usual.clone(), cluster.restored.clone()))
             };
             if counts(&self.cluster) != counts(&cluster) {
-                // Elections depend on them.
+                // Elections depend on the config and on a declared restore.
                 self.dirty_chunks.extend(self.chunks.objects().keys());
             }
         }
@@ -180,37 +183,39 @@ impl Controller {
         self.learn_usual_min_in_sync();
         if self.cluster.is_none() {
             self.disks = Disks::default();
-            // They went with it.
+            // These objects were deleted together with the cluster.
             for chunk in std::mem::take(&mut self.absent) {
                 self.forget_chunk(chunk);
             }
         }
     }
 
-    /// Brokers that have had their share of partitions. The operator keeps them in the KafkaCluster's status; the embedded
-    /// mode has no status, and says so here.
+    /// Sets the brokers that have received their share of partitions. Only standalone mode needs this; the
+    /// operator keeps them in the KafkaCluster's status.
     pub fn settle(&mut self, settled: BTreeSet<i32>) {
         if let Some(cluster) = &mut self.cluster {
             cluster.settled = Some(settled);
         }
     }
 
-    /// From now on this one decides; the operator before it has counted so many partitions that moved.
+    /// Prepares this controller to become active. `moved` is the previous operator's count of completed
+    /// reassignments.
     pub fn take_over(&mut self, moved: usize) {
         self.moved = moved;
         self.chunks.take_arrived();
         self.by_load = ByLoad::default();
-        // Another one may have given topics what lies on disks, and deleted them since.
+        // The previous operator may have adopted topics from disk and deleted them since.
         self.disks = Disks::default();
     }
 
-    /// A broker as it is; `None` if there is no sign of it. Renewals of its Lease are no news and cost nothing.
+    /// Applies a broker's current state, or `None` if the broker does not exist. A plain Lease renewal causes
+    /// no work.
     pub fn apply_broker(&mut self, id: i32, broker: Option<Broker>) {
         let known = self.brokers.get(&id);
         if known == broker.as_ref() {
             return;
         }
-        // That topics are deleted for good concerns no election.
+        // A change in the list of permanently deleted topics affects no election.
         let is_minor = known.zip(broker.as_ref()).is_some_and(|(known, broker)| {
             *known == Broker { deleted_for_good: known.deleted_for_good.clone(), ..broker.clone() }
         });
@@ -221,12 +226,12 @@ impl Controller {
         if is_minor {
             return;
         }
-        // To find out which of them it concerns costs as much as to hold the elections.
+        // Finding the affected objects would cost as much as checking all of them for elections.
         self.dirty_chunks.extend(self.chunks.objects().keys());
         self.dirty.extend(self.waiting.iter().cloned());
     }
 
-    /// A KafkaTopic as a write has left it. One that was deleted meanwhile, or made anew, stays so.
+    /// Applies a KafkaTopic from the response to a write, unless it has since been deleted or re-created.
     pub fn take_topic_answer(&mut self, object: Arc<KafkaTopic>) {
         let known = object.metadata.name.as_ref().and_then(|name| self.topics.get(name));
         if known.is_some_and(|known| known.object.metadata.uid == object.metadata.uid) {
@@ -234,7 +239,7 @@ impl Controller {
         }
     }
 
-    /// A KafkaTopic as a watch shows it. One that is older than what is known is passed over.
+    /// Applies a KafkaTopic from a watch. A version older than the cached version is ignored.
     pub fn apply_topic(&mut self, object: Arc<KafkaTopic>) {
         let Some(name) = object.metadata.name.clone() else { return };
         let (mut sent, mut wishes_sent) = (None, None);
@@ -249,11 +254,11 @@ impl Controller {
                 if known.object.spec.config != object.spec.config
                     && let Some(id) = object.topic_id()
                 {
-                    // Elections depend on them.
+                    // Elections depend on the topic config.
                     self.dirty_chunks.extend(self.chunks.chunks_of(id));
                 }
             } else {
-                // Deleted and made anew between two looks.
+                // The KafkaTopic was deleted and re-created between two events.
                 self.remove_topic(&name, Removal::Seen);
             }
         }
@@ -278,12 +283,12 @@ impl Controller {
         id.into_iter().for_each(|id| self.learn_min_in_sync(id));
     }
 
-    /// A KafkaTopic that is gone.
+    /// Handles the removal of a KafkaTopic.
     pub fn remove_topic(&mut self, name: &str, how: Removal) {
         let Some(entry) = self.forget(name) else { return };
         self.dirty.remove(name);
         self.waiting.remove(name);
-        // A topic that waited for its name, or for its data, may have them now.
+        // Another KafkaTopic that was waiting for this name or id may get it now.
         let heirs = self.claims.get(entry.object.topic_name()).cloned().unwrap_or_default();
         self.dirty.extend(heirs);
         let Some(id) = entry.object.topic_id() else { return };
@@ -308,7 +313,7 @@ impl Controller {
         }
     }
 
-    /// A KafkaPartitions object as a watch or an answer shows it.
+    /// Applies a KafkaPartitions object from a watch or from the response to a write.
     pub fn apply_chunk(&mut self, chunk: u32, spec: KafkaPartitionsSpec) {
         self.absent.remove(&chunk);
         if self.chunks.objects().get(&chunk) == Some(&spec) {
@@ -323,13 +328,14 @@ impl Controller {
             self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
             self.find_owner(id);
         }
-        // The status of a topic tells of an earlier one of its name.
+        // A topic's status mentions a soft-deleted topic with the same name.
         for name in self.chunks.take_touched_names() {
             self.dirty.extend(self.claims.get(&name).into_iter().flatten().cloned());
         }
     }
 
-    /// A KafkaTopic names another id than before: the topic that it was is deleted by that, where it can be brought back.
+    /// Handles a KafkaTopic that changed its topic id. The previous topic is soft-deleted if possible, and
+    /// otherwise counts as missing.
     fn leave(&mut self, former: &Arc<KafkaTopic>) {
         let Some(id) = former.topic_id() else { return };
         let has_data = self.chunks.chunks_of(id).next().is_some();
@@ -341,7 +347,7 @@ impl Controller {
         }
     }
 
-    /// A KafkaPartitions object is gone. While its KafkaCluster is there it is put back.
+    /// Handles the deletion of a KafkaPartitions object. It is re-created as long as the KafkaCluster exists.
     pub fn remove_chunk(&mut self, chunk: u32) {
         if self.cluster.is_none() {
             self.forget_chunk(chunk);
@@ -357,8 +363,8 @@ impl Controller {
         self.replace_chunk(chunk, None);
     }
 
-    /// The writing of a topic's status has ended, well or not. If it ended well, hand in the answer by
-    /// [`Controller::apply_topic`] before.
+    /// Reports that the write of a topic's status has finished, successfully or not. After a success, first
+    /// pass the response to [`Controller::apply_topic`].
     pub fn status_done(&mut self, name: &str) {
         if let Some(entry) = self.topics.get_mut(name) {
             entry.sent = None;
@@ -366,12 +372,12 @@ impl Controller {
         }
     }
 
-    /// An annotation could not be taken out: it is looked at again.
+    /// Reports that an annotation could not be removed, so that the topic is reconciled again.
     pub fn answer_failed(&mut self, name: &str) {
         self.dirty.insert(name.to_owned());
     }
 
-    /// Brokers that may be given replicas, as far as a person has a say in it.
+    /// Returns the brokers that may receive replicas because they are not being drained or removed.
     pub(crate) fn willing(&self) -> Cow<'_, Brokers> {
         match self.cluster.as_ref().filter(|cluster| self.brokers.keys().any(|id| cluster.is_leaving(*id))) {
             None => Cow::Borrowed(&self.brokers),
@@ -383,7 +389,7 @@ impl Controller {
         }
     }
 
-    /// Whether [`Controller::plan`] may have something to say before the next change.
+    /// Returns whether [`Controller::plan`] may have work to do without further input.
     #[must_use]
     pub fn is_dirty(&self) -> bool {
         !self.dirty.is_empty()
@@ -393,14 +399,14 @@ impl Controller {
             || self.mirrored.has_switches()
     }
 
-    /// The state of every partition of a topic that is known, in order: for the embedded mode.
+    /// Returns the states of a topic's partitions, in order. Used in standalone mode.
     #[must_use]
     pub fn partitions(&self, topic: Uuid) -> Vec<(i32, PartitionState)> {
         let found = self.chunks.partitions(topic).into_iter();
         found.filter_map(|found| Some((found.partition, found.state?))).collect()
     }
 
-    /// Takes an object out of the indexes.
+    /// Removes a KafkaTopic from the indexes.
     fn forget(&mut self, name: &str) -> Option<Entry> {
         let entry = self.topics.remove(name)?;
         self.wishing.remove(name);
@@ -412,7 +418,7 @@ impl Controller {
         Some(entry)
     }
 
-    /// Whether a topic's partitions may be led by any replica that is left, at the price of acknowledged records.
+    /// Returns whether the topic allows unclean leader elections, which can lose acknowledged records.
     pub(crate) fn allows_unclean(&self, topic: Uuid) -> bool {
         let name = self.ids.get(&topic).and_then(BTreeSet::first);
         let (Some(entry), Some(cluster)) = (name.and_then(|name| self.topics.get(name)), &self.cluster)
@@ -423,30 +429,31 @@ impl Controller {
             .is_some_and(|row| effective(row, &entry.object.spec.config, &cluster.config) == "true")
     }
 
-    /// The KafkaTopic that a partition belongs to.
+    /// Returns the KafkaTopic that a partition belongs to.
     pub(crate) fn object_of(&self, key: PartitionKey) -> Option<&KafkaTopic> {
         let name = self.ids.get(&key.topic_id)?.first()?;
         Some(&self.topics.get(name)?.object)
     }
 
-    /// Whether the deletion of a KafkaTopic of that id was seen.
+    /// Returns whether the deletion of a KafkaTopic with this id was observed.
     pub(crate) fn was_seen_to_go(&self, id: Uuid) -> bool {
         self.gone.contains(&id)
     }
 
-    /// Every KafkaTopic that claims this id is looked at again.
+    /// Marks every KafkaTopic that claims this id for reconciliation.
     fn touch_claims_of(&mut self, id: Uuid) {
         self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
     }
 
-    /// A topic that was seen to go has a KafkaTopic again.
+    /// Forgets the observed deletion of a topic that has a KafkaTopic again.
     pub(crate) fn is_back(&mut self, id: Uuid) {
         if self.parting.remove(&id).is_some() || self.gone.contains(&id) {
             self.gone.retain(|gone| *gone != id);
         }
     }
 
-    /// Partitions without a KafkaTopic: deleted, if that was seen, else missing.
+    /// Checks whether a topic's partitions have a KafkaTopic. If not, the topic is deleted if its deletion
+    /// was observed, and is otherwise missing.
     fn find_owner(&mut self, id: Uuid) {
         let has_data = self.chunks.chunks_of(id).next().is_some();
         if !has_data {
@@ -454,7 +461,8 @@ impl Controller {
             self.doomed.remove(&id);
             self.parting.remove(&id);
         } else if self.ids.contains_key(&id) {
-            // A topic whose deletion was seen goes, whichever object names its id since; one that is back is no longer gone.
+            // A pending deletion proceeds even if another KafkaTopic has claimed the id since. A restored
+            // topic no longer counts as deleted.
             self.orphans.remove(&id);
             if !self.doomed.contains(&id) {
                 self.is_back(id);
@@ -480,7 +488,8 @@ where
     }
 }
 
-/// Versions of one object are in the order of their numbers; objects that no API server keeps have none.
+/// Returns the `resourceVersion` as a number, for ordering. Resources that do not come from an API server
+/// have none.
 fn version(object: &KafkaTopic) -> Option<u64> {
     object.metadata.resource_version.as_deref().and_then(|version| version.parse().ok())
 }

@@ -1,7 +1,9 @@
-//! Deleted topics that can be brought back (rule 12). When a KafkaTopic is seen to go, the states of its partitions are put
-//! away into one text, where no election, move or count finds them, and brokers serve them no more. A KafkaTopic that names the
-//! topic's id puts them back, in epochs above theirs. They go for good once their time is up, or earlier where a broker or a
-//! person says so.
+//! Soft deletion of topics (rule 12).
+//!
+//! When a KafkaTopic's deletion is observed, its partition states move into a single record that elections,
+//! reassignments and counts ignore, and brokers stop serving them. A KafkaTopic with the topic's id restores
+//! the states, with higher epochs. The topic is permanently deleted when its retention period ends, or
+//! earlier if a broker or an administrator requests it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,10 +25,10 @@ use crate::restore::ADOPTED;
 use crate::status::Standing;
 use crate::writes::Writes;
 
-/// Most topics that an Event names.
+/// Maximum number of topics listed in an Event.
 const MAX_NAMED: usize = 10;
 
-/// The deleted topics that KafkaPartitions objects hold.
+/// An index of the soft-deleted topics in the KafkaPartitions objects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deleted {
     topics: BTreeMap<Uuid, Away>,
@@ -34,17 +36,18 @@ pub(crate) struct Deleted {
     touched: BTreeSet<String>,
 }
 
-/// One of them.
+/// A soft-deleted topic.
 #[derive(Clone, Debug)]
 pub(crate) struct Away {
-    /// What is told of it in one of the objects, without the states.
+    /// The topic's record from one of the objects, without the partition states.
     pub(crate) topic: Arc<DeletedTopic>,
-    /// How many of its partitions are in each.
+    /// Number of the topic's partitions in each object.
     pub(crate) chunks: BTreeMap<u32, usize>,
 }
 
 impl Deleted {
-    /// An object has that text of a deleted topic now, or none any more. A text that cannot be read is left alone.
+    /// Updates or removes one object's record of a soft-deleted topic. A record that cannot be parsed is not
+    /// indexed.
     pub(crate) fn replace(&mut self, chunk: u32, id: Uuid, text: Option<&String>) {
         if let Some(mut topic) = text.and_then(|text| DeletedTopic::read(text)) {
             let count = std::mem::take(&mut topic.partitions).len();
@@ -53,7 +56,7 @@ impl Deleted {
             let topic = Arc::new(topic);
             let away =
                 self.topics.entry(id).or_insert(Away { topic: topic.clone(), chunks: BTreeMap::new() });
-            // A restore begins its time anew, in one object after the other.
+            // An etcd restore resets the deletion time, one object at a time.
             if topic.deleted.0 > away.topic.deleted.0 {
                 away.topic = topic;
             }
@@ -75,7 +78,7 @@ impl Deleted {
         }
     }
 
-    /// Names of topics that have gone or come back since this was last asked.
+    /// Returns the names of the topics whose soft deletion changed since the last call.
     pub(crate) fn take_touched(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.touched)
     }
@@ -92,12 +95,12 @@ impl Deleted {
         self.topics.len()
     }
 
-    /// Room that their partitions need in each object once they are back.
+    /// Returns the space that the partitions will need in each object if they are restored.
     pub(crate) fn room(&self) -> impl Iterator<Item = (u32, usize)> {
         self.topics.values().flat_map(|away| &away.chunks).map(|(chunk, count)| (*chunk, *count))
     }
 
-    /// The topic of that name that was deleted last.
+    /// Returns the most recently deleted topic with this name.
     fn last_named(&self, name: &str) -> Option<&Away> {
         let ids = self.names.get(name)?;
         ids.iter().filter_map(|id| self.topics.get(id)).max_by_key(|away| away.topic.deleted.0)
@@ -105,19 +108,21 @@ impl Deleted {
 }
 
 impl Cluster {
-    /// Whether topics go whose time is up. A backup of etcd may name one as deleted or missing that has come back since.
+    /// Returns whether soft-deleted and missing topics may expire. They do not during a pause or a restore:
+    /// an etcd backup may list a topic as deleted or missing that has since been restored.
     pub(crate) fn lets_topics_expire(&self) -> bool {
         !self.paused && self.restored.is_none()
     }
 
-    /// When a topic goes for good that was deleted then.
+    /// Returns when a topic that was soft-deleted at `deleted` is permanently deleted.
     fn kept_until(&self, deleted: &Time) -> Timestamp {
         deleted.0.checked_add(self.deleted_kept).unwrap_or(Timestamp::MAX)
     }
 }
 
 impl Controller {
-    /// Records a deletion that was seen: the topic is put away for as long as it can be brought back, or goes for good.
+    /// Records an observed deletion. The topic is soft-deleted if possible, and otherwise permanently
+    /// deleted.
     pub(crate) fn record_deletion(
         &mut self,
         id: Uuid,
@@ -128,7 +133,7 @@ impl Controller {
         let parting = self.parting.get(&id).filter(|topic| self.can_come_back(id, topic));
         if let Some(topic) = parting {
             if self.ids.contains_key(&id) {
-                // Another KafkaTopic names its id already: it goes on.
+                // Another KafkaTopic already claims the id, so the topic continues to exist.
                 self.is_back(id);
                 return;
             }
@@ -141,8 +146,8 @@ impl Controller {
         self.disks.forget(id);
     }
 
-    /// Whether a deletion is one that can be taken back. Brokers of earlier releases would take the log of a deleted topic for
-    /// that of another one of its name.
+    /// Returns whether a topic can be soft-deleted. Every broker must support it, because older releases
+    /// would mistake the log for that of a new topic with the same name.
     pub(crate) fn can_come_back(&self, id: Uuid, topic: &KafkaTopic) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.deleted_kept.is_positive())
             && !self.brokers.is_empty()
@@ -150,17 +155,20 @@ impl Controller {
             && !self.is_for_good(id, topic.own_id().unwrap_or_default())
     }
 
-    /// Whether a broker says that the deletion of a topic, by that of a KafkaTopic, is for good.
+    /// Returns whether a broker requests the permanent deletion of a topic for the KafkaTopic with this
+    /// `uid`.
     fn is_for_good(&self, id: Uuid, uid: Uuid) -> bool {
         self.brokers.values().any(|broker| broker.deleted_for_good.contains(id, uid))
     }
 
-    /// Whether a broker says that of a topic whose KafkaTopic went while no operator saw it.
+    /// Returns whether a broker requests the permanent deletion of a topic whose KafkaTopic was deleted while
+    /// no operator was watching.
     pub(crate) fn was_for_good(&self, id: Uuid) -> bool {
         self.brokers.values().any(|broker| broker.deleted_for_good.0.contains_key(&id))
     }
 
-    /// Lets deleted topics go whose time is up, or that are not to be kept.
+    /// Permanently deletes the soft-deleted topics that have expired or whose permanent deletion was
+    /// requested.
     pub(crate) fn let_deleted_go(&self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         for (id, away) in chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id)) {
@@ -171,14 +179,14 @@ impl Controller {
         }
     }
 
-    /// When the next deleted topic goes for good.
+    /// Returns when the next soft-deleted topic expires.
     pub(crate) fn next_to_go(&self) -> Option<Timestamp> {
         let cluster = self.cluster.as_ref().filter(|cluster| cluster.lets_topics_expire())?;
         let away = self.chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id));
         away.map(|(_, away)| cluster.kept_until(&away.topic.deleted)).min()
     }
 
-    /// Puts the partitions back of a deleted topic whose id a KafkaTopic names.
+    /// Restores the partitions of the soft-deleted topic whose id a KafkaTopic claims.
     pub(crate) fn bring_back(
         &self,
         id: Uuid,
@@ -190,44 +198,44 @@ impl Controller {
             return Some(BroughtBack::Paused);
         }
         if self.cluster.as_ref().is_some_and(|cluster| cluster.restored.is_some()) {
-            let message = "the topic is brought back once the newest state of all partitions is put back";
+            let message = "the topic will be restored once all partition states have been recovered after the etcd restore";
             return Some(BroughtBack::Waits(Standing::not_ready("Restoring", message.to_owned())));
         }
         writes.take_back(id, object.mirror().is_some());
         Some(BroughtBack::Now)
     }
 
-    /// What to tell of a topic whose name an earlier one had that can be brought back.
+    /// Returns a hint for a topic that has the same name as a soft-deleted topic.
     pub(crate) fn earlier_topic(&self, object: &KafkaTopic, chunks: &Chunks) -> Option<String> {
         let name = object.topic_name();
         let away = chunks.deleted().last_named(name)?;
         let until = self.cluster.as_ref()?.kept_until(&away.topic.deleted);
         Some(format!(
-            "a topic {name} that was deleted at {} can be brought back until {until}: `milena topics restore {name}` puts it \
-             in the place of this one while this one is empty, `--as OTHER` beside it",
+            "an earlier topic {name} was deleted at {} and can be restored until {until}. `milena topics restore {name}` \
+             replaces this topic while it is empty; add `--as OTHER` to restore under another name",
             away.topic.deleted.0
         ))
     }
 }
 
-/// What came of bringing a topic back.
+/// The result of restoring a soft-deleted topic.
 pub(crate) enum BroughtBack {
-    /// Its partitions are about to be written.
+    /// The partitions are in this plan's writes.
     Now,
-    /// It is to be left alone.
+    /// The KafkaTopic is paused.
     Paused,
-    /// Not yet.
+    /// The topic has to wait, for this reason.
     Waits(Standing),
 }
 
-/// An Event for topics that were deleted and can be brought back.
+/// Adds an Event that lists the topics that were soft-deleted.
 pub(crate) fn note_deleted(mut topics: Vec<String>, cluster: &Cluster, now: Timestamp, plan: &mut Plan) {
     let Some(first) = topics.first().cloned() else { return };
     let more = topics.len().saturating_sub(MAX_NAMED);
     topics.truncate(MAX_NAMED);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let message = format!(
-        "deleted: {}{more}. They can be brought back until {}: milena topics restore {first}",
+        "deleted topics: {}{more}. They can be restored until {} with: milena topics restore {first}",
         topics.join(", "),
         cluster.kept_until(&Time(now))
     );
@@ -235,14 +243,15 @@ pub(crate) fn note_deleted(mut topics: Vec<String>, cluster: &Cluster, now: Time
 }
 
 impl Writes<'_> {
-    /// Puts the states of a topic's partitions away, with what its KafkaTopic says. Not done where there are none.
+    /// Soft-deletes a topic by saving its partition states and spec in a record. Returns false if it has no
+    /// partitions.
     fn put_away(&mut self, id: Uuid, topic: &KafkaTopic, now: Timestamp) -> bool {
         let annotations = topic.metadata.annotations.as_ref();
         let record = DeletedTopic {
             object: topic.metadata.name.clone().unwrap_or_default(),
             uid: topic.own_id().unwrap_or_default(),
             deleted: Time(now),
-            // The name that clients knew, whatever the object asked for in the end.
+            // Save the resolved topic name, which is the name that clients knew.
             spec: KafkaTopicSpec { topic_name: Some(topic.topic_name().to_owned()), ..topic.spec.clone() },
             own_replicas: annotations.and_then(|all| all.get(names::OWN_REPLICAS)).cloned(),
             pinned: annotations.and_then(|all| all.get(names::PINNED)).cloned(),
@@ -256,8 +265,8 @@ impl Writes<'_> {
         !chunks.is_empty() && chunks.into_iter().all(|chunk| put_away(self.object(chunk), id, record.clone()))
     }
 
-    /// Puts the states of a deleted topic's partitions back, without leaders. Unless `is_mirrored`, they become local: the
-    /// source of a topic that a mirror deleted no longer has it.
+    /// Restores a soft-deleted topic's partition states, without leaders. Unless `is_mirrored`, they become
+    /// local, because a mirror only deletes a topic that its source no longer has.
     fn take_back(&mut self, id: Uuid, is_mirrored: bool) {
         let chunks: Vec<u32> = self.deleted(id).iter().flat_map(|away| away.chunks.keys().copied()).collect();
         for chunk in chunks {
@@ -294,7 +303,7 @@ fn take_back(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool) {
         let key = PartitionKey { topic_id: id, partition }.to_string();
         if record.held.contains(&partition) {
             object.held.insert(key.clone(), if record.copied { COPIED } else { ADOPTED }.to_owned());
-            // In higher epochs it would outrank a newer state that brokers remember.
+            // Keep the epochs. With higher epochs, this state would outrank a newer state that brokers know.
             object.partitions.insert(key, text);
             continue;
         }

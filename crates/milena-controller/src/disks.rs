@@ -1,5 +1,7 @@
-//! Topics that lie on brokers' disks and that no object knows: after a cluster was moved, its manifests come without the
-//! ids of their topics. A KafkaTopic that is made under the name of one gets its id, and with it its records (rule 12).
+//! Adoption of topics that are on the brokers' disks but that no resource refers to (rule 12).
+//!
+//! When volumes move to another cluster, the manifests usually lack the topic ids. A new KafkaTopic with the
+//! name of such a topic gets its id, and therefore its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,19 +19,20 @@ use crate::gathering::FIRST_BROKERS_TIMEOUT;
 use crate::status::Standing;
 use crate::writes::Writes;
 
-/// What brokers' log directories hold beside what is served.
+/// The topics that are in the brokers' log directories but not served.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disks {
     listings: BTreeMap<i32, Listing>,
-    /// The ids of all those topics, by name.
+    /// The ids of those topics, by topic name.
     ids: BTreeMap<String, BTreeSet<Uuid>>,
-    /// Brokers that run and have not said yet what they have, and until when topics wait for that.
+    /// Running brokers that have not listed their topics yet, each with the deadline until which new topics
+    /// wait for it.
     unheard: BTreeMap<i32, Timestamp>,
-    /// Whether topics wait now.
+    /// Whether new topics are currently waiting.
     waits: bool,
 }
 
-/// What one broker has said.
+/// One broker's list of topics.
 #[derive(Clone, Debug)]
 struct Listing {
     epoch: i64,
@@ -38,12 +41,12 @@ struct Listing {
 }
 
 impl Disks {
-    /// When topics wait no longer for brokers that do not answer.
+    /// Returns when new topics stop waiting for a broker that does not respond.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.unheard.values().min().copied().filter(|_| self.waits)
     }
 
-    /// The deletion of a topic is recorded: what lies on disks of it is no topic's any more.
+    /// Forgets a topic whose deletion is recorded, so that its logs are not adopted.
     pub(crate) fn forget(&mut self, id: Uuid) {
         self.listings.values_mut().for_each(|listing| drop(listing.topics.remove(&id)));
     }
@@ -55,17 +58,18 @@ impl Disks {
         self.listings.insert(broker, listing);
     }
 
-    /// Whether a broker has a topic of that id in its log directories, or remembers it.
+    /// Returns whether any broker has logs or a last known state of this topic.
     pub(crate) fn know(&self, id: Uuid) -> bool {
         self.of(id).next().is_some()
     }
 
-    /// How many partitions a topic has at least.
+    /// Returns a lower bound of a topic's partition count.
     pub(crate) fn partitions(&self, id: Uuid) -> i32 {
         self.of(id).map(|(_, topic)| topic.partitions).max().unwrap_or(0)
     }
 
-    /// The brokers that have a log of a partition, and the highest leader epoch in the topic's logs.
+    /// Returns the brokers that have a log of the partition, and the highest leader epoch in the topic's
+    /// logs.
     pub(crate) fn holders(&self, key: PartitionKey) -> (Vec<i32>, i32) {
         let with_log = self.of(key.topic_id).filter(|(_, topic)| topic.logs.contains(&key.partition));
         let epoch = self.of(key.topic_id).map(|(_, topic)| topic.leader_epoch).max();
@@ -76,8 +80,8 @@ impl Disks {
         self.listings.iter().filter_map(move |(broker, listing)| Some((*broker, listing.topics.get(&id)?)))
     }
 
-    /// Whether a replica that was in sync and still has its disk has nothing of a topic any more: it was deleted there,
-    /// and the others have missed that.
+    /// Returns whether a replica that was in sync and still has its disk no longer has the topic. That means
+    /// that the topic was deleted and the other brokers missed the deletion.
     fn was_deleted(&self, id: Uuid) -> bool {
         let lacks = |(broker, disk): (&i32, &u32)| {
             let listing = self.listings.get(broker);
@@ -89,8 +93,8 @@ impl Disks {
 }
 
 impl Controller {
-    /// Brokers that are to say which topics lie in their log directories that they do not serve. To be asked again until
-    /// none is wanted any more.
+    /// Returns the brokers that the caller should ask for their unserved topics. Keep asking until the result
+    /// is empty.
     #[must_use]
     pub fn wanted_disk_topics(&self) -> BTreeSet<i32> {
         let said =
@@ -101,7 +105,7 @@ impl Controller {
         wanted.map(|(id, _)| *id).collect()
     }
 
-    /// What a broker, in that epoch and with logs of that generation, has in its log directories and does not serve.
+    /// Applies a broker's list of unserved topics, for the given broker epoch and log generation.
     pub fn apply_disk_topics(
         &mut self,
         broker: i32,
@@ -114,15 +118,16 @@ impl Controller {
         self.dirty_chunks.extend(self.restores.keys());
     }
 
-    /// Topics that are made wait for brokers that have not said what their disks hold, but not for ever: one may run and
-    /// not be reached from here. One that restarts has most likely what it had before: it is asked, and not waited for.
+    /// Makes new topics wait for brokers that have not listed their topics. The wait is limited, because a
+    /// running broker may be unreachable from here. A restarted broker is asked again but not waited for,
+    /// because its disks have most likely not changed.
     pub(crate) fn wait_for_disk_topics(&mut self, now: Timestamp) {
         let mut unheard = self.wanted_disk_topics();
         unheard.retain(|id| !self.disks.listings.contains_key(id));
         let last = now.saturating_add(FIRST_BROKERS_TIMEOUT).unwrap_or(Timestamp::MAX);
         self.disks.unheard.retain(|broker, _| unheard.contains(broker));
         for broker in unheard {
-            // A clock that was put back makes no topic wait longer.
+            // A clock that jumped backward must not extend the wait.
             let until = self.disks.unheard.entry(broker).or_insert(last);
             *until = last.min(*until);
         }
@@ -133,7 +138,7 @@ impl Controller {
         }
     }
 
-    /// Why a topic that has no partition is not made as a new one: its records are on disks, or may be.
+    /// Returns the reason not to create an empty topic: its records are on the brokers' disks, or may be.
     pub(crate) fn find_records(
         &self,
         cluster: &Cluster,
@@ -142,7 +147,7 @@ impl Controller {
     ) -> Option<Standing> {
         if self.disks.waits {
             let message = format!(
-                "{} not said yet which topics their disks hold",
+                "{} not reported the topics on disk yet",
                 brokers(self.disks.unheard.keys().copied().collect())
             );
             return Some(Standing::not_ready("WaitingForBrokers", message));
@@ -158,15 +163,15 @@ impl Controller {
         let found = self.on_disks(object.topic_name(), !unheard.is_empty(), writes);
         let own = object.own_id().unwrap_or_default();
         let choose = format!(
-            "choose by the annotation {}, which takes {own} for a topic that begins empty",
+            "set the annotation {} to the topic id to use, or to {own} to start with an empty topic",
             names::TOPIC_ID
         );
         match found.as_slice() {
             [] => None,
             _ if !unheard.is_empty() => {
                 let message = format!(
-                    "records of an earlier topic of this name are on disks, {}; {} not said yet what their disks hold: \
-                     start them, or {choose}",
+                    "found records of an earlier topic with this name on disk: {}. However, {} not reported the topics on \
+                     disk yet. Start all brokers, or {choose}",
                     self.list(&found),
                     brokers(unheard)
                 );
@@ -174,12 +179,12 @@ impl Controller {
             }
             [id] => {
                 let message =
-                    format!("it gets the records of an earlier topic of this name, {}", self.list(&found));
+                    format!("adopting the records of an earlier topic with this name: {}", self.list(&found));
                 Some(Standing::not_ready("RecordsFound", message).with_id(*id))
             }
             _ => {
                 let message = format!(
-                    "records of several earlier topics of this name are on disks, {}: {choose}",
+                    "found records of several earlier topics with this name on disk: {}; {choose}",
                     self.list(&found)
                 );
                 Some(Standing::not_ready("SeveralRecordsFound", message))
@@ -187,8 +192,10 @@ impl Controller {
         }
     }
 
-    /// Ids under which a topic of that name lies on disks, and which no object knows. `some_unheard`: what is only
-    /// remembered may be on the disk of a broker that has not said what it has.
+    /// Returns the ids of the topics on disk that have this name and that no resource refers to.
+    ///
+    /// If `some_unheard` is set, topics without any known log count too, because their logs may be on a
+    /// broker that has not responded.
     fn on_disks(&self, name: &str, some_unheard: bool, writes: &Writes<'_>) -> Vec<Uuid> {
         let may_be_there = |topic: &DiskTopic| some_unheard || !topic.logs.is_empty();
         let is_nobodys = |id: &Uuid| {
@@ -209,14 +216,14 @@ impl Controller {
             let text: Vec<String> = holders.iter().map(ToString::to_string).collect();
             format!(
                 "topic id {id} (brokers {})",
-                if text.is_empty() { "away".to_owned() } else { text.join(", ") }
+                if text.is_empty() { "unavailable".to_owned() } else { text.join(", ") }
             )
         };
         ids.iter().map(one).collect::<Vec<_>>().join(" and ")
     }
 }
 
-/// `broker 1 has`, `brokers 1, 2 have`.
+/// Formats `broker 1 has` or `brokers 1, 2 have`.
 fn brokers(ids: BTreeSet<i32>) -> String {
     let text: Vec<String> = ids.iter().map(ToString::to_string).collect();
     match text.len() {

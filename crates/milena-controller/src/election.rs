@@ -1,46 +1,47 @@
-//! Which broker leads a partition (rules 2, 7 and 8), from what is known of brokers.
+//! Leader election for one partition (rules 2, 7 and 8).
 
 use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState};
 
 use crate::broker::{Broker, Brokers, Liveness};
 
-/// Why a partition's state changes.
+/// The reason for a change of a partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// A member of ISR or ELR leads instead of one that cannot, or that wants to be rid of it.
+    /// An ISR or ELR member replaces a leader that is unavailable or is handing over leadership.
     Elected,
-    /// The first replica leads again, as was asked for.
+    /// A preferred leader election made the first replica the leader.
     Preferred,
-    /// The leader restarted, and leads again in a new leader epoch.
+    /// The leader restarted and continues in a new leader epoch.
     Restarted,
-    /// The only member lost what it had not synced, and leads with what its disk kept: records may be lost.
+    /// Every ISR and ELR member lost its unsynced data, and one of them leads with what is left. Records may
+    /// be lost.
     Recovered,
-    /// A replica leads that may lack acknowledged records, as was asked for.
+    /// An unclean election chose a replica that may lack acknowledged records.
     Unclean,
-    /// The newest state that a replica remembers is put back, after etcd was restored.
+    /// After an etcd restore, the latest state that a replica knows was recovered.
     Restored,
-    /// The same, without what a broker knows that stays away: records may be lost.
+    /// Like `Restored`, but without the state of a broker that is down. Records may be lost.
     RestoredWithout,
     /// No replica can lead.
     Offline,
 }
 
-/// What an election decides on.
+/// The inputs of an election.
 #[derive(Clone, Copy, Debug)]
 pub struct Ballot<'a> {
-    /// Which partition.
+    /// The partition.
     pub key: PartitionKey,
-    /// Its state.
+    /// The partition's current state.
     pub state: &'a PartitionState,
-    /// Every broker.
+    /// All brokers.
     pub brokers: &'a Brokers,
-    /// The broker epoch in which the leader was elected; `None` if that is not known.
+    /// The broker epoch in which the leader was elected, if known.
     pub elected_in: Option<i64>,
 }
 
 impl Ballot<'_> {
-    /// The next state, and why; `None` if all is as it should be, or nothing can be done.
+    /// Returns the next state and the reason for it, or `None` if no change is needed or possible.
     #[must_use]
     pub fn decide(&self) -> Option<(PartitionState, Why)> {
         let Some(leader) = self.state.leader else { return self.successor() };
@@ -52,14 +53,16 @@ impl Ballot<'_> {
         }
     }
 
-    /// The leader works: it stays, unless it restarted or wants to go and another can take over.
+    /// Decides on a healthy leader. Nothing changes unless it has restarted, or is handing over leadership
+    /// and another replica can take over.
     fn keep(&self, leader: i32, broker: &Broker) -> Option<(PartitionState, Why)> {
         if broker.draining
             && let Some(other) = self.find(&self.state.isr, |other| !other.draining)
         {
             return self.elect(other, Why::Elected);
         }
-        // A leader that leaves hands over once all that stay are in sync: one of them ends the move.
+        // A leader that is being removed hands over once all target replicas are in sync. The new leader
+        // completes the reassignment.
         if self.state.removing.contains(&leader) && self.state.has_arrived() {
             let stays = |member: &&Member| !self.state.removing.contains(&member.broker);
             let staying: Vec<Member> = self.state.isr.iter().filter(stays).copied().collect();
@@ -70,7 +73,8 @@ impl Ballot<'_> {
         if self.elected_in == Some(broker.epoch) { None } else { self.elect(leader, Why::Restarted) }
     }
 
-    /// Live ISR members in replica order, then the live ELR; one that is not draining comes first in each.
+    /// Elects the first live ISR member in replica order, or else a live ELR member. Within each set, brokers
+    /// that are not handing over leadership come first.
     fn successor(&self) -> Option<(PartitionState, Why)> {
         let state = self.state;
         let found = self
@@ -93,8 +97,8 @@ impl Ballot<'_> {
         Some((state.offline().ok()?, Why::Offline))
     }
 
-    /// An election that is asked for (KIP-460), where there is nothing to decide without it; `None` if it is not
-    /// needed, or not possible.
+    /// Runs a requested election (KIP-460), for use when [`Self::decide`] changes nothing. Returns `None` if
+    /// the election is not needed or not possible.
     #[must_use]
     pub fn hold(&self, kind: ElectionType) -> Option<(PartitionState, Why)> {
         match kind {
@@ -104,7 +108,7 @@ impl Ballot<'_> {
         }
     }
 
-    /// The first replica in the place of another leader, if it is in sync.
+    /// Elects the first replica if it is in sync and another replica is the leader.
     fn preferred(&self) -> Option<(PartitionState, Why)> {
         let first = self.state.replicas.first()?;
         let member = self.state.isr.iter().find(|member| member.broker == *first)?;
@@ -114,8 +118,8 @@ impl Ballot<'_> {
         self.elect(*first, Why::Preferred)
     }
 
-    /// Any replica that lives, where none can lead otherwise and the settings allow it
-    /// (`unclean.leader.election.enable`); `None` while one may still turn up that is eligible.
+    /// Runs an unclean election for an offline partition with `unclean.leader.election.enable`. Returns
+    /// `None` while an eligible replica may still turn out to be alive.
     #[must_use]
     pub fn last_resort(&self) -> Option<(PartitionState, Why)> {
         let members = || self.state.isr.iter().chain(&self.state.elr);
@@ -126,8 +130,8 @@ impl Ballot<'_> {
         self.unclean()
     }
 
-    /// Any replica that lives: first one that was in the ISR or the ELR and still has its disk, for it lacks least,
-    /// then in replica order.
+    /// Elects any live replica. ISR and ELR members that still have their disk come first, because they lack
+    /// the fewest records. Ties are broken by replica order.
     fn unclean(&self) -> Option<(PartitionState, Why)> {
         let state = self.state;
         let serves = |id: &&i32| self.brokers.get(id).is_some_and(|broker| self.serves(broker));
@@ -164,7 +168,8 @@ impl Ballot<'_> {
         Some((self.state.elect(broker).ok()?, why))
     }
 
-    /// Rule 8 where there is no other to compare with: the only member is back, with its disk.
+    /// Runs a recovery election (rule 8) for a partition whose only member is back with its disk. There are
+    /// no logs to compare.
     fn recover_alone(&self) -> Option<PartitionState> {
         let mut members = self.state.isr.iter().chain(&self.state.elr);
         let (Some(only), None) = (members.next(), members.next()) else { return None };
@@ -174,34 +179,34 @@ impl Ballot<'_> {
     }
 }
 
-/// Why a partition without a leader has none, and what to do; for people.
+/// Returns a message that explains why a partition has no leader and what to do.
 #[must_use]
 pub fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> String {
     let mut reasons = Vec::new();
     if state.is_unproven() {
         let ids: Vec<String> = state.replicas.iter().map(ToString::to_string).collect();
         return format!(
-            "no broker remembers which replicas were in sync: brokers {} have to say how far their logs go",
+            "no broker knows which replicas were in sync; waiting for brokers {} to report their log end offsets",
             ids.join(", ")
         );
     }
     for member in state.isr.iter().chain(&state.elr) {
         let id = member.broker;
         reasons.push(match brokers.get(&id) {
-            None => format!("broker {id} is not there"),
+            None => format!("broker {id} is not registered"),
             Some(broker) if broker.liveness == Liveness::Dead => format!("broker {id} is down"),
-            Some(broker) if broker.liveness == Liveness::Unknown => format!("broker {id} has not been heard of yet"),
+            Some(broker) if broker.liveness == Liveness::Unknown => format!("broker {id} has not been seen alive yet"),
             Some(broker) if broker.generation.disk != member.generation.disk => format!(
-                "broker {id} came back with another disk, without these records: put the old volume back, or delete \
+                "broker {id} restarted with a different disk that lacks these records; reattach the old volume, or delete \
                  the topic"
             ),
             Some(broker) if broker.offline.contains(&key) => {
-                format!("the log directory of broker {id} is out of service: look at its disk, then restart it")
+                format!("the log directory of broker {id} is offline; check its disk, then restart the broker")
             }
             Some(broker) if broker.generation != member.generation => {
-                format!("broker {id} lost what was not on its disk when its machine stopped")
+                format!("broker {id} lost its unsynced data when its machine stopped")
             }
-            Some(_) => format!("broker {id} is about to lead"),
+            Some(_) => format!("broker {id} is about to be elected"),
         });
     }
     reasons.join("; ")

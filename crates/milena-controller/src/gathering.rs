@@ -1,14 +1,14 @@
-//! The brokers of a new cluster come up one after the other. Its first topics wait for all of them, for a while:
+//! Makes the first topics of a new cluster wait briefly for all brokers. Brokers start one after another, and
 //! partitions that were placed on the first broker alone would stay there.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::broker::{Brokers, Liveness};
 
-/// How long the first topics wait from the moment when a broker could hold them.
+/// Maximum wait, measured from when the first broker is available.
 pub(crate) const FIRST_BROKERS_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
 
-/// Whether a cluster without any partition waits for brokers that have never been there.
+/// The wait of a cluster without partitions for brokers that have never started.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Gathering {
     until: Option<Timestamp>,
@@ -16,7 +16,8 @@ pub(crate) struct Gathering {
 }
 
 impl Gathering {
-    /// Looks at the brokers of a cluster that wants `wanted` of them; `empty`: it has no partitions.
+    /// Returns the updated wait. `wanted` lists the desired broker ids, and `empty` is whether the cluster
+    /// has no partitions.
     pub(crate) fn update(
         &self,
         brokers: &Brokers,
@@ -24,24 +25,24 @@ impl Gathering {
         empty: bool,
         now: Timestamp,
     ) -> Self {
-        // A broker that was here and has gone, by a command perhaps, is waited for no more.
+        // Do not wait for a broker that has already run and stopped, possibly on purpose.
         let to_come = |id| brokers.get(&id).is_none_or(|broker| broker.liveness == Liveness::Unknown);
         if !empty || alive(brokers, wanted.clone()) == 0 || !wanted.any(to_come) {
             return Self::default();
         }
         let last = now.saturating_add(FIRST_BROKERS_TIMEOUT).unwrap_or(Timestamp::MAX);
-        // A clock that was put back makes no topic wait longer.
+        // A clock that jumped backward must not extend the wait.
         let until = self.until.map_or(last, |until| until.min(last));
         Self { until: Some(until), waits: now < until }
     }
 
-    /// When the wait is over, if there is one.
+    /// Returns the end of the wait, if topics are waiting.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.until.filter(|_| self.waits)
     }
 }
 
-/// How many of the brokers with these ids are alive.
+/// Returns how many of the `wanted` brokers are alive.
 pub(crate) fn alive(brokers: &Brokers, wanted: impl Iterator<Item = i32>) -> i32 {
     let alive = wanted.filter_map(|id| brokers.get(&id)).filter(|broker| broker.liveness == Liveness::Alive);
     i32::try_from(alive.count()).unwrap_or(i32::MAX)

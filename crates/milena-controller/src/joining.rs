@@ -1,5 +1,7 @@
-//! Brokers that join take their share of the partitions, in preferred leaders and in replicas. Those that
-//! have had it stand in the KafkaCluster's status: one that is wanted and not among them joins, whichever operator decides.
+//! Gives new brokers their share of replicas and preferred leaders.
+//!
+//! The KafkaCluster's status lists the brokers that have received their share. Any other desired broker is
+//! joining, so the process continues after an operator failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,17 +16,17 @@ use crate::moves::reassign;
 use crate::placement::{Load, Share};
 use crate::writes::Writes;
 
-/// What a move is judged by.
+/// The inputs for evaluating a move.
 struct View<'a> {
-    /// The brokers that may give.
+    /// The brokers that may give up replicas.
     hosts: &'a Hosts<'a>,
-    /// The most that a broker that joins is to have.
+    /// The maximum that a joining broker should receive.
     share: Share,
     load: &'a Load,
 }
 
 impl Controller {
-    /// Moves replicas to brokers that join. Answers those for which nothing is left to do.
+    /// Moves replicas to joining brokers. Returns the brokers that have received their full share.
     pub(crate) fn take_in(
         &self,
         cluster: &Cluster,
@@ -35,7 +37,7 @@ impl Controller {
     ) -> BTreeSet<i32> {
         let hosts = self.hosts(cluster, true);
         let joining: BTreeSet<i32> = hosts.keys().filter(|id| !settled.contains(id)).copied().collect();
-        // While one is away the others have enough to do.
+        // While a broker is down, the others already carry extra load.
         let waits = cluster.staying().any(|id| settled.contains(&id) && !hosts.contains_key(&id));
         if joining.is_empty() || free == 0 || waits {
             return BTreeSet::new();
@@ -47,27 +49,28 @@ impl Controller {
         for _ in 0..free {
             let view = View { hosts: &hosts, share, load: writes.load() };
             let movable = || found.iter().filter(|(_, (_, state))| !state.is_reassigning());
-            // The broker that has least comes first: to look at everything for each of many would take long.
+            // Try the least loaded broker first. Scanning all partitions for every joining broker would be
+            // slow.
             let mut order: Vec<i32> = joining.iter().copied().collect();
             order.sort_by_key(|id| view.load.share(*id).replicas);
             let best = order
                 .into_iter()
                 .find_map(|to| view.best(to, movable().map(|(key, (_, state))| (*key, state))));
             let Some((key, next)) = best else { break };
-            // A partition once: the state that it has after its move is not known to the next look.
+            // Move each partition only once per plan, because the next iteration would not see its new state.
             let Some((there, state)) = found.remove(&key) else { break };
             moved |= reassign(&there, key, &state, &next, writes) == Ok(true);
         }
         if moved {
             return BTreeSet::new();
         }
-        // What moves may have to move once more.
+        // A partition that is being reassigned may need another move afterward.
         let view = View { hosts: &hosts, share, load: writes.load() };
         let waits = |to: &i32| found.values().any(|(_, state)| view.improve(state, *to).is_some());
         joining.into_iter().filter(|to| !waits(to)).collect()
     }
 
-    /// How many replicas brokers that join are still to take.
+    /// Returns the number of replicas that joining brokers have yet to receive.
     pub(crate) fn to_take_in(&self, cluster: &Cluster) -> usize {
         let load = self.chunks.load();
         let share = share(cluster, load, |sum, brokers| sum / brokers);
@@ -76,7 +79,7 @@ impl Controller {
     }
 }
 
-/// What each broker that stays has once all have the same.
+/// Returns each remaining broker's share in an even distribution.
 fn share(cluster: &Cluster, load: &Load, divide: fn(usize, usize) -> usize) -> Share {
     let shares = || cluster.staying().map(|id| load.share(id));
     let brokers = shares().count().max(1);
@@ -87,7 +90,7 @@ fn share(cluster: &Cluster, load: &Load, divide: fn(usize, usize) -> usize) -> S
 }
 
 impl View<'_> {
-    /// The partition with the best change for the sake of one broker, and that change.
+    /// Returns the partition and the new replica list of the best move to broker `to`.
     fn best<'a>(
         &self,
         to: i32,
@@ -107,7 +110,7 @@ impl View<'_> {
         best.map(|(_, key, next)| (key, next))
     }
 
-    /// No change gains more for a broker.
+    /// Returns an upper bound of the gain of any move to broker `to`.
     fn most(&self, to: i32) -> i64 {
         let to = self.load.share(to);
         let shares = || self.hosts.keys().map(|id| self.load.share(*id));
@@ -116,8 +119,10 @@ impl View<'_> {
         difference(replicas, to.replicas).max(0) + difference(leaders, to.leaders).max(0)
     }
 
-    /// The best change of a partition for the sake of one broker, with what is gained: by how much the squares of what
-    /// brokers have shrink, so that no two changes undo each other.
+    /// Returns the gain and the new replica list of a partition's best move to broker `to`.
+    ///
+    /// The gain is the reduction in the sum of the brokers' squared counts, so two moves never undo each
+    /// other.
     fn improve(&self, state: &PartitionState, to: i32) -> Option<(i64, Vec<i32>)> {
         let target = state.target();
         let first = *target.first()?;
@@ -130,7 +135,7 @@ impl View<'_> {
             return None;
         }
         let mut best: Option<(i64, Vec<i32>)> = None;
-        // Followers before leaders, which would have to hand over.
+        // Prefer moving a follower, because a leader would have to hand over first.
         for (at, from) in target.iter().enumerate().rev() {
             let gain = difference(self.load.share(*from).replicas, share.replicas);
             if gain <= 0 || !self.hosts.contains_key(from) {
@@ -153,14 +158,15 @@ impl View<'_> {
         best
     }
 
-    /// What is gained where `to` is preferred to `first`; none if it is to lead no more than it does.
+    /// Returns the gain of making `to` the preferred leader instead of `first`, or `None` if `to` already has
+    /// its share of leaders.
     fn leads(&self, first: i32, to: i32) -> Option<i64> {
         let (first, to) = (self.load.share(first), self.load.share(to));
         (to.leaders < self.share.leaders).then(|| difference(first.leaders, to.leaders))
     }
 
-    /// What is gained where one of the `next` replicas is the preferred leader: the one before, `to`, or any if the one
-    /// before goes.
+    /// Returns the gain of making `id` the preferred leader among the replicas `next`. It may be the previous
+    /// preferred leader `first`, the joining broker `to`, or any replica if `first` is removed.
     fn leads_after(&self, first: i32, id: i32, next: &[i32], to: i32) -> Option<i64> {
         match id {
             id if id == first => Some(0),
@@ -170,7 +176,7 @@ impl View<'_> {
         }
     }
 
-    /// What one of the replicas has in common with the others.
+    /// Returns the failure domain that one replica shares with the others.
     fn shared_site(&self, id: i32, replicas: &[i32]) -> Option<SharedSite> {
         let others =
             replicas.iter().filter(|other| **other != id).filter_map(|id| self.hosts.get(id).copied());
@@ -178,13 +184,14 @@ impl View<'_> {
     }
 }
 
-/// By how much the sum of squares shrinks, halved, where one of `from` goes to a broker that has `to`.
+/// Returns half the reduction in the sum of squares if one item moves from a broker with `from` items to a
+/// broker with `to` items.
 fn difference(from: usize, to: usize) -> i64 {
     let number = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     number(from).saturating_sub(number(to)).saturating_sub(1)
 }
 
-/// The same replicas, with `leader` before the others.
+/// Returns `replicas` with `leader` moved to the front.
 fn begin_with(replicas: &[i32], leader: i32) -> Vec<i32> {
     std::iter::once(leader).chain(replicas.iter().copied().filter(|id| *id != leader)).collect()
 }

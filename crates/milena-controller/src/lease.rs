@@ -1,15 +1,15 @@
-//! Judgement of brokers' Leases (rule 9), on the caller's own monotonic clock: what a Lease says of the time is not
-//! looked at, only whether it changes.
+//! Determines broker liveness from Leases (rule 9), using the caller's monotonic clock. The timestamps in a
+//! Lease are not interpreted; only changes to the Lease count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::broker::Liveness;
 
-/// When, on the caller's monotonic clock.
+/// A point in time on the caller's monotonic clock.
 pub type Instant = Duration;
 
-/// Leases of one cluster's brokers.
+/// Tracks the Leases of one cluster's brokers.
 #[derive(Clone, Debug, Default)]
 pub struct Leases {
     seen: BTreeMap<i32, Seen>,
@@ -17,60 +17,66 @@ pub struct Leases {
 
 #[derive(Clone, Debug)]
 struct Seen {
-    /// Broker epoch, and whatever changes at each renewal.
+    /// The broker epoch. `stamp` is a value that changes with each renewal.
     epoch: i64,
     stamp: String,
     duration: Duration,
-    /// The last sign of life: a renewal, or an answer.
+    /// Time of the last sign of life: a renewal or a probe response.
     since: Instant,
-    /// The last renewal, and the last one that came late.
+    /// Time of the last renewal. `renewed_late` is the time of the last late renewal.
     renewed: Instant,
     renewed_late: Option<Instant>,
-    /// When the broker was first asked since its last sign of life.
+    /// Time of the first probe since the last sign of life.
     asked: Option<Instant>,
-    /// It was seen to change since the watch was last broken: it is renewed.
+    /// Whether the Lease has changed since the watch last failed, which proves that it is being renewed.
     changed: bool,
-    /// A signal other than the Lease says that this epoch's process is gone; how often the Lease changed since.
+    /// Set if another signal shows that this epoch's process is gone. Counts the Lease changes since that
+    /// signal.
     gone: Option<u32>,
 }
 
-/// Changes of a Lease that overrule the signal that its process is gone: the first may have been on its way.
+/// Number of Lease changes that overrule a signal that the process is gone. The first change may already have
+/// been in flight.
 const OVERRULED: u32 = 2;
-/// A broker is asked whether it runs so long after its last sign of life: it has until its Lease ends to answer.
+/// Time after the last sign of life at which a broker is probed. It can respond until its Lease expires.
 const OVERDUE: Duration = Duration::from_millis(1500);
-/// A broker that was asked so long ago has had its chance.
+/// Minimum time that a broker gets to respond to a probe.
 const TIME_TO_ANSWER: Duration = Duration::from_secs(1);
-/// A renewal so long after the one before is late.
+/// Interval between renewals at which a renewal counts as late.
 const LATE: Duration = Duration::from_secs(2);
-/// A late renewal counts for so long: a write that an admission webhook holds up, and the pause after it, may be under way until then.
+/// Time for which a late renewal is remembered. It covers a write that an admission webhook delays, plus the
+/// backoff after it.
 const LATE_COUNTS: Duration = Duration::from_secs(75);
-/// A broker that runs and does not renew for so long, while most others renew on time, is cut off from the API server.
+/// Time without a renewal after which a running broker counts as cut off from the API server, if most other
+/// brokers renew on time.
 const CUT_OFF: Duration = Duration::from_secs(10);
 
-/// What a Lease says.
+/// The relevant fields of a Lease.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight<'a> {
-    /// leaseTransitions: the broker epoch.
+    /// `leaseTransitions`, which is the broker epoch.
     pub epoch: i64,
-    /// Whatever changes at each renewal.
+    /// Any value that changes with each renewal.
     pub stamp: &'a str,
-    /// leaseDurationSeconds.
+    /// `leaseDurationSeconds`.
     pub duration: Duration,
 }
 
-/// What the Leases say together.
+/// The result of evaluating all Leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Which are alive, dead or not known yet.
+    /// The liveness of each broker.
     Brokers(BTreeMap<i32, Liveness>),
-    /// So many Leases expired together that the API server is the likelier culprit: probe these brokers, and say
-    /// what came out with [`Leases::gone`] or [`Leases::answered`], before an election is held.
+    /// So many Leases expired at once that an API server problem is more likely than broker failures. Before
+    /// any election, probe these brokers and report the results with [`Leases::gone`] or
+    /// [`Leases::answered`].
     Suspicious(Vec<i32>),
 }
 
 impl Leases {
-    /// A Lease as a watch (`live`) or a list shows it; `stamp` is its renewTime or resourceVersion. A live change means
-    /// that it is renewed; what a list shows may be years old.
+    /// Records a Lease from a watch event (`live`) or a list. The stamp is its `renewTime` or
+    /// `resourceVersion`. A watch event proves that the Lease is being renewed, whereas a listed Lease may be
+    /// arbitrarily old.
     pub fn observe(&mut self, broker: i32, sight: &Sight<'_>, live: bool, now: Instant) {
         let Sight { epoch, stamp, duration } = *sight;
         let new = |changed, gone, renewed_late| Seen {
@@ -98,12 +104,12 @@ impl Leases {
         }
     }
 
-    /// A Lease was deleted: its broker is dead.
+    /// Records that a Lease was deleted, which means that its broker is dead.
     pub fn removed(&mut self, broker: i32) {
         self.seen.remove(&broker);
     }
 
-    /// The watch broke: what is known is old, and every wait begins anew.
+    /// Records that the watch failed. The cached Leases may be stale, so all timers restart.
     pub fn watch_broken(&mut self, now: Instant) {
         for seen in self.seen.values_mut() {
             (seen.since, seen.renewed, seen.asked) = (now, now, None);
@@ -111,16 +117,18 @@ impl Leases {
         }
     }
 
-    /// The process of that epoch is gone for certain: its container has terminated, its pod is gone, or its
-    /// connection was reset and a new one refused. It stays so until the Lease
-    /// changes, and more than once: one renewal may have been on its way.
+    /// Records that the process of this broker epoch is certainly gone: its container terminated, its pod was
+    /// deleted, or its connection was reset and reconnecting was refused.
+    ///
+    /// The broker stays dead until its Lease changes twice, because one renewal may already have been in
+    /// flight.
     pub fn gone(&mut self, broker: i32, epoch: i64) {
         if let Some(seen) = self.seen.get_mut(&broker).filter(|seen| seen.epoch == epoch) {
             seen.gone = Some(0);
         }
     }
 
-    /// The broker answered a probe: it works, although it cannot renew.
+    /// Records that a broker responded to a probe, so it is running even though it cannot renew its Lease.
     pub fn answered(&mut self, broker: i32, now: Instant) {
         if let Some(seen) = self.seen.get_mut(&broker) {
             (seen.since, seen.asked) = (now, None);
@@ -128,7 +136,8 @@ impl Leases {
         }
     }
 
-    /// Brokers whose renewals are overdue: they count as asked from now on whether they run. [`Leases::runs`] takes the answers.
+    /// Returns the brokers whose renewal is overdue, and marks them as probed. Pass their responses to
+    /// [`Leases::runs`].
     pub fn begin_asking(&mut self, now: Instant) -> Vec<i32> {
         let ask = |(id, seen): (&i32, &mut Seen)| {
             let is_overdue = seen.counts(now) && now.saturating_sub(seen.since) >= OVERDUE;
@@ -140,14 +149,14 @@ impl Leases {
         self.seen.iter_mut().filter_map(ask).collect()
     }
 
-    /// When the next renewal is overdue.
+    /// Returns when the next renewal becomes overdue.
     #[must_use]
     pub fn next_overdue(&self, now: Instant) -> Option<Instant> {
         let running = self.seen.values().filter(|seen| seen.counts(now));
         running.map(|seen| seen.since.saturating_add(OVERDUE)).filter(|at| *at > now).min()
     }
 
-    /// Whether a Lease has expired before its broker had the time to say that it runs.
+    /// Returns whether a Lease expired before its broker had time to respond to a probe.
     #[must_use]
     pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
         self.seen.get(&broker).is_some_and(|seen| {
@@ -156,8 +165,10 @@ impl Leases {
         })
     }
 
-    /// The process of that epoch has said that it runs. That stands for a renewal which the API server holds up; not for those of
-    /// a broker that alone is cut off from it, and would not hear of elections.
+    /// Records that the process of this broker epoch has confirmed that it is running.
+    ///
+    /// This substitutes for a renewal that the API server is delaying. It does not help a broker that is the
+    /// only one cut off from the API server, because that broker would miss elections.
     pub fn runs(&mut self, broker: i32, epoch: i64, now: Instant) {
         let others = || self.seen.iter().filter(|(id, seen)| **id != broker && seen.counts(now));
         let are_most = |are: &dyn Fn(&Seen) -> bool| {
@@ -170,11 +181,12 @@ impl Leases {
             return;
         }
         (seen.since, seen.asked) = (now, None);
-        // A broker holds its first renewal back until it has compared what it remembers (rule 13): while others renew, that is waited for.
+        // A broker delays its first renewal until it has checked its last known states (rule 13). While other
+        // brokers can renew, wait for that renewal.
         seen.changed |= others_are_stuck && seen.is_stuck(now);
     }
 
-    /// Whether a broker's renewal is overdue, or its last one was late.
+    /// Returns whether a broker's renewal is overdue or its last renewal was late.
     #[must_use]
     pub fn is_held_up(&self, broker: i32, now: Instant) -> bool {
         let is_held_up =
@@ -182,32 +194,33 @@ impl Leases {
         self.seen.get(&broker).is_some_and(is_held_up)
     }
 
-    /// Whether more than an expired Lease says that a broker is gone.
+    /// Returns whether a signal other than Lease expiry shows that a broker is gone.
     #[must_use]
     pub fn is_gone(&self, broker: i32) -> bool {
         self.seen.get(&broker).is_some_and(|seen| seen.gone.is_some())
     }
 
-    /// The broker epoch in the Lease.
+    /// Returns the broker epoch in the Lease.
     #[must_use]
     pub fn epoch(&self, broker: i32) -> Option<i64> {
         self.seen.get(&broker).map(|seen| seen.epoch)
     }
 
-    /// What to believe now.
+    /// Evaluates the liveness of all brokers.
     #[must_use]
     pub fn judge(&self, now: Instant) -> Verdict {
         let candidates = self.seen.values().filter(|seen| seen.gone.is_none()).count();
         let expired = |(id, seen): (&i32, &Seen)| (seen.gone.is_none() && seen.expired(now)).then_some(*id);
         let together: Vec<i32> = self.seen.iter().filter_map(expired).collect();
-        // One of one, or one of two, is what a single fault looks like.
+        // One expired Lease out of one or two is consistent with a single broker failure.
         if together.len() > 1 && together.len() * 2 > candidates {
             return Verdict::Suspicious(together);
         }
         Verdict::Brokers(self.seen.iter().map(|(id, seen)| (*id, seen.liveness(now))).collect())
     }
 
-    /// When the next Lease expires if it does not change: when to judge again.
+    /// Returns when the next Lease expires unless it is renewed, which is when to call [`Leases::judge`]
+    /// again.
     #[must_use]
     pub fn next_expiry(&self, now: Instant) -> Option<Instant> {
         let running = self.seen.values().filter(|seen| seen.counts(now));
@@ -216,7 +229,7 @@ impl Leases {
 }
 
 impl Seen {
-    /// Whether its broker is not believed dead.
+    /// Returns whether the broker is not considered dead.
     fn counts(&self, now: Instant) -> bool {
         self.gone.is_none() && !self.expired(now)
     }
@@ -229,7 +242,7 @@ impl Seen {
         self.unrenewed(now) < LATE && self.renewed_late.is_none_or(|at| now.saturating_sub(at) >= LATE_COUNTS)
     }
 
-    /// Whether it would have expired without answers.
+    /// Returns whether the Lease would have expired without probe responses.
     fn is_stuck(&self, now: Instant) -> bool {
         self.unrenewed(now) >= self.duration
     }

@@ -1,7 +1,21 @@
-//! The control plane as pure decisions: placement, election, lease judgement. No kube client, no clock, no async.
+//! Milena's control plane logic: replica placement, leader election, reassignment, mirror cutover and broker
+//! liveness. The crate has no Kubernetes client, clock or async code.
 //!
-//! [`Controller`] is fed with what watches show of one KafkaCluster and answers with what to write. The operator
-//! carries it out against the API server, the embedded mode in memory.
+//! A [`Controller`] receives the watched resources of one KafkaCluster and returns a [`Plan`] of writes. The
+//! operator executes plans against the API server, and standalone mode executes them in memory. Partition
+//! states are stored in KafkaPartitions objects, called [`chunks`] here. [`lease`] determines broker
+//! liveness, [`mirrors`] drives KafkaMirrors, and [`schemas`] registers KafkaSchemas.
+//!
+//! # Invariants
+//!
+//! - A partition state changes only by compare-and-swap on the state that the change was based on (rule 1).
+//! - Only ISR and ELR members are elected, unless an unclean election is requested or enabled (rule 7).
+//! - A wrong liveness estimate causes an election, but never loses a record (rule 9).
+//! - Data is not deleted merely because its KafkaTopic is missing (rule 12).
+//! - After an etcd restore, partitions are on hold until their latest states are recovered from the brokers
+//!   (rule 13).
+//!
+//! Rule numbers refer to `docs/rules.md`.
 
 mod assignments;
 mod balance;

@@ -1,5 +1,5 @@
-//! How many replicas each topic wants to have in sync. It is asked for every partition that a dead broker had: to read it
-//! from the topic's settings each time would be a quarter of what thousands of elections cost.
+//! Caches each topic's `min.insync.replicas`. It is needed for every partition of a dead broker, and reading
+//! it from the topic config each time would account for a quarter of the cost of a large failover.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,15 +12,15 @@ use crate::controller::Controller;
 /// `min.insync.replicas` of every topic.
 #[derive(Debug, Default)]
 pub(crate) struct MinInSync {
-    /// Where a topic does not set it, and the cluster does.
+    /// The value in the cluster config, for topics that do not set one.
     set: Option<usize>,
-    /// Where neither does.
+    /// The default, if neither the topic nor the cluster sets a value.
     usual: usize,
-    /// Where the topic does.
+    /// The values that topics set.
     own: HashMap<Uuid, usize>,
 }
 
-/// The setting's name.
+/// The config key.
 const NAME: &str = "min.insync.replicas";
 
 fn value(topic: &Config, cluster: &Config) -> usize {
@@ -29,13 +29,13 @@ fn value(topic: &Config, cluster: &Config) -> usize {
 }
 
 impl Controller {
-    /// `min.insync.replicas` of a partition in that state.
+    /// Returns the effective `min.insync.replicas` of a partition.
     pub(crate) fn min_in_sync(&self, key: PartitionKey, state: &PartitionState) -> usize {
         let MinInSync { set, usual, own } = &self.min_in_sync;
         own.get(&key.topic_id).copied().or(*set).unwrap_or_else(|| state.usual_min_in_sync(*usual))
     }
 
-    /// The KafkaCluster has changed.
+    /// Updates the cluster-wide values after the KafkaCluster has changed.
     pub(crate) fn learn_usual_min_in_sync(&mut self) {
         let Some(cluster) = &self.cluster else { return };
         let set = cluster.config.contains_key(NAME);
@@ -43,7 +43,7 @@ impl Controller {
         self.min_in_sync.usual = value(&Config::new(), &cluster.usual);
     }
 
-    /// A KafkaTopic with that id has come, gone or changed.
+    /// Updates a topic's value after its KafkaTopic was created, changed or deleted.
     pub(crate) fn learn_min_in_sync(&mut self, id: Uuid) {
         let name = self.ids.get(&id).and_then(BTreeSet::first);
         let config = name.and_then(|name| self.topics.get(name)).map(|entry| &entry.object.spec.config);

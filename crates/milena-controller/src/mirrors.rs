@@ -1,7 +1,9 @@
-//! KafkaMirrors: which plans brokers get, and the rounds of the cut and of the way back (rule 15).
+//! Drives KafkaMirrors: builds the brokers' mirror plans and runs the rounds (attempts) of a cutover or
+//! failback (rule 15).
 //!
-//! [`Mirrors::step`] is given the objects, the records as they were read and what brokers report. Its caller writes the records
-//! that it answers by compare-and-swap. Only where that succeeds does the rest of the answer count.
+//! [`Mirrors::step`] takes the KafkaMirrors, their stored records and the brokers' reports. The caller writes
+//! the returned records by compare-and-swap, and may act on the rest of the result only if that write
+//! succeeds.
 
 mod admission;
 mod blockers;
@@ -32,61 +34,63 @@ pub use partitions::Switch;
 pub use source::{SecretData, client_properties, refuse_files};
 pub use status::{is_status_due, new_troubles};
 
-/// Brokers are asked so often while nothing is under way.
+/// Interval between broker polls while no cutover or failback is in progress.
 const CALM_LOOK: Duration = Duration::from_secs(2);
 
-/// A KafkaMirror, with what its Secrets say.
+/// A KafkaMirror with its resolved client configuration.
 #[derive(Clone, Debug)]
 pub struct WantedMirror {
-    /// The object.
+    /// The KafkaMirror.
     pub object: Arc<KafkaMirror>,
-    /// How its source is reached, or why that cannot be said.
+    /// The client configuration for the source cluster, or the error from building it.
     pub client: Result<ClientProperties, String>,
 }
 
-/// What brokers have answered, by broker id.
+/// The brokers' mirror reports, by broker id.
 pub type Reports = BTreeMap<i32, Vec<MirrorReport>>;
 
-/// A moment by two clocks.
+/// The current time on two clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
-    /// Since any start, never going back: for waits.
+    /// Monotonic time since an arbitrary start, for timeouts.
     pub monotonic: Duration,
-    /// For people.
+    /// Wall clock time, for statuses.
     pub wall: Timestamp,
 }
 
-/// Something to tell people.
+/// An Event for a KafkaMirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorNote {
-    /// Name of the KafkaMirror, which may be gone.
+    /// Name of the KafkaMirror, which may have been deleted.
     pub mirror: String,
-    /// Whether it is something to worry about.
+    /// Whether the Event is a warning.
     pub warning: bool,
-    /// One word.
+    /// The Event's reason.
     pub reason: String,
-    /// What happened, and what to do.
+    /// What happened and what to do.
     pub message: String,
 }
 
-/// What to do next.
+/// The result of [`Mirrors::step`].
 #[derive(Clone, Debug, Default)]
 pub struct MirrorStep {
-    /// The records as they are to be.
+    /// The records to write.
     pub records: MirrorRecords,
-    /// For [`Controller::permit_switches`], once `records` are written or have been read again after this step.
+    /// The input for [`Controller::permit_switches`]. Pass it only after `records` has been written, or has
+    /// been read again after this step.
     pub switches: Vec<Switch>,
     /// The status of each KafkaMirror, by name.
     pub statuses: BTreeMap<String, KafkaMirrorStatus>,
-    /// What happened.
+    /// The Events to publish.
     pub notes: Vec<MirrorNote>,
-    /// When to ask brokers again.
+    /// Delay until the next broker poll.
     pub next_look: Duration,
-    /// Clients wait for a round that has just begun: writing statuses would make them wait longer.
+    /// Whether status writes should be deferred, because clients are waiting for a round that has just
+    /// started.
     pub is_hurried: bool,
 }
 
-/// Why a mirror does not do what its spec says.
+/// The reason why a mirror does not match its spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Obstacle {
     reason: String,
@@ -99,7 +103,8 @@ impl Obstacle {
     }
 }
 
-/// The waits of one cluster's mirrors. Nothing that keeps records safe rests on them: an operator may begin without.
+/// The timers of one cluster's mirrors. Safety does not depend on them, so a new operator can start without
+/// them.
 #[derive(Debug, Default)]
 pub struct Mirrors {
     progress: BTreeMap<String, Progress>,
@@ -107,7 +112,7 @@ pub struct Mirrors {
 }
 
 impl Mirrors {
-    /// Takes each mirror one step further.
+    /// Advances each mirror by one step.
     pub fn step(
         &mut self,
         controller: &Controller,
@@ -123,7 +128,7 @@ impl Mirrors {
         for (name, record) in records.iter().filter(|(name, _)| !is_wanted(name)) {
             end_deleted(record, &Scene::of(controller, name, records, reports), &mut step);
         }
-        // Of two that claim a topic, the older one gets it.
+        // If two mirrors claim the same topic, the older mirror gets it.
         let mut by_age: Vec<&WantedMirror> = wanted.iter().collect();
         by_age.sort_by_key(|mirror| {
             (mirror.object.metadata.creation_timestamp.as_ref().map(|time| time.0), name_of(&mirror.object))
@@ -135,7 +140,7 @@ impl Mirrors {
         step
     }
 
-    /// The statuses of mirrors that cannot take a step.
+    /// Returns the mirrors' statuses without advancing them, for use when no step is possible.
     #[must_use]
     pub fn statuses(
         controller: &Controller,
@@ -181,7 +186,8 @@ impl Mirrors {
     }
 }
 
-/// Lets go of a mirror whose KafkaMirror is gone. A cut that is decided is carried out; no other partition changes sides.
+/// Cleans up after a deleted KafkaMirror. A cutover that was already decided is completed; no other partition
+/// is switched.
 fn end_deleted(record: &MirrorRecord, scene: &Scene<'_>, step: &mut MirrorStep) {
     let name = &record.plan.name;
     let following = scene.following().count();
@@ -193,17 +199,17 @@ fn end_deleted(record: &MirrorRecord, scene: &Scene<'_>, step: &mut MirrorStep) 
     }
     step.records.remove(name);
     if following > 0 {
-        let message = format!("{following} partitions take no records: {}", advice_without_mirror(name));
+        let message = format!("{following} partitions reject writes because {}", advice_without_mirror(name));
         let reason = "MirrorMissing".to_owned();
         step.notes.push(MirrorNote { mirror: name.clone(), warning: true, reason, message });
     }
 }
 
-/// What to do about partitions that follow a mirror that is gone.
+/// Returns advice for partitions whose KafkaMirror was deleted.
 fn advice_without_mirror(name: &str) -> String {
     format!(
-        "the KafkaMirror {name} was deleted before the cut. Create it again to follow on; with serving: Here to take over, \
-         and with the annotation {}: \"true\" if the source is gone. Or delete its topics",
+        "the KafkaMirror {name} was deleted before the cutover. Create it again to resume mirroring. To cut over, also set \
+         serving: Here, and add the annotation {}: \"true\" if the source is gone. Alternatively, delete the mirrored topics",
         names::CUT_WITHOUT_SOURCE
     )
 }

@@ -1,7 +1,8 @@
-//! Partitions that move between brokers: what a topic asks for, by name of the brokers or by number of replicas.
+//! Partition reassignments that a topic requests, through an annotation or a change of its replication
+//! factor.
 //!
-//! Here a move begins or gets another target. The leader ends it, and hands over before that where it leaves itself
-//! (see [`crate::election`]).
+//! This module starts or redirects a reassignment. The partition's leader completes it, after handing over
+//! leadership if it is itself being removed (see [`crate::election`]).
 
 use std::collections::BTreeSet;
 
@@ -20,8 +21,8 @@ use crate::status::Standing;
 use crate::writes::Writes;
 
 impl Controller {
-    /// Moves what the topic's annotation names, then what has another number of replicas than the topic asks for. Answers
-    /// why the latter cannot be, if so.
+    /// Starts the reassignments in the topic's annotation, and then adjusts the other partitions to the
+    /// topic's replication factor. Returns a not-ready status if there are too few brokers for that.
     pub(crate) fn move_partitions(
         &self,
         name: &str,
@@ -47,17 +48,18 @@ impl Controller {
             plan.answers.push(answer(name, object, names::OWN_REPLICAS, text));
         }
         asked.extend(own);
-        // A topic that asks for no number keeps what it has.
+        // A topic without `spec.replicas` keeps its current replicas.
         let wanted = wanted?;
         self.change_replicas(id, wanted, found, &asked, writes).err().map(|error| {
             let message = format!(
-                "replicas: {wanted}, and {error}: use fewer replicas, or give the cluster more brokers"
+                "cannot apply spec.replicas: {wanted}, because {error}; use fewer replicas or add brokers"
             );
             Standing::not_ready("TooFewBrokers", message)
         })
     }
 
-    /// Begins the moves of an annotation, and says so once all of them have begun: then the annotation may go.
+    /// Starts the reassignments in an annotation, and schedules its removal once all have started. Returns
+    /// the partitions that it lists.
     #[allow(clippy::too_many_arguments)]
     fn move_as_asked(
         &self,
@@ -76,14 +78,14 @@ impl Controller {
             plan.notes.push(Note { topic, warning: true, reason: "ReassignmentRefused", message });
         };
         match text.parse::<Moves>() {
-            Err(error) => complain(format!("the annotation {} says {error}", names::REASSIGN)),
+            Err(error) => complain(format!("the annotation {} is invalid: {error}", names::REASSIGN)),
             Ok(moves) => {
                 for (partition, target) in &moves.0 {
                     match self.begin_move(id, *partition, target, found, writes) {
                         Ok(true) => done = false,
                         Ok(false) => placed.extend([*partition]),
                         Err(why) => {
-                            complain(format!("partition {partition} cannot move to {target:?}: {why}"))
+                            complain(format!("cannot reassign partition {partition} to brokers {target:?}: {why}"))
                         }
                     }
                     asked.insert(*partition);
@@ -96,7 +98,7 @@ impl Controller {
         asked
     }
 
-    /// Begins one move; `false` if it has begun already, or has come to its end.
+    /// Starts one reassignment. Returns false if it has already started or completed.
     fn begin_move(
         &self,
         topic_id: Uuid,
@@ -106,19 +108,20 @@ impl Controller {
         writes: &mut Writes<'_>,
     ) -> Result<bool, String> {
         let there = found.iter().find(|found| found.partition == partition);
-        let there = there.ok_or_else(|| "there is no such partition".to_owned())?;
-        let state = there.state.as_ref().ok_or_else(|| "its state cannot be read".to_owned())?;
+        let there = there.ok_or_else(|| "the partition does not exist".to_owned())?;
+        let state = there.state.as_ref().ok_or_else(|| "its state cannot be parsed".to_owned())?;
         if state.target() == target {
             return Ok(false);
         }
         let known = state.replicas.as_slice();
         if let Some(other) = target.iter().find(|id| !known.contains(id) && !self.brokers.contains_key(id)) {
-            return Err(format!("there is no broker {other}"));
+            return Err(format!("broker {other} does not exist"));
         }
         reassign(there, PartitionKey { topic_id, partition }, state, target, writes)
     }
 
-    /// Gives every partition as many replicas as the topic asks for, but for those whose number was `asked` by name.
+    /// Adjusts every partition to the topic's replication factor, except for the manually assigned partitions
+    /// in `asked`.
     fn change_replicas(
         &self,
         topic_id: Uuid,
@@ -142,21 +145,21 @@ impl Controller {
                 drop_replicas(state, wanted, &brokers, writes.load())
             };
             let key = PartitionKey { topic_id, partition: there.partition };
-            // What cannot be now is tried again when the partition's state has changed.
+            // A failed reassignment is retried when the partition's state changes.
             let _ = reassign(there, key, state, &next, writes);
         }
         Ok(())
     }
 }
 
-/// An annotation that may go.
+/// Returns the request to remove a handled annotation.
 pub(crate) fn answer(name: &str, object: &KafkaTopic, annotation: &'static str, text: &str) -> Answer {
     let (topic, uid) = (name.to_owned(), object.metadata.uid.clone());
     Answer { topic, uid, annotation, value: text.to_owned(), placed: BTreeSet::new() }
 }
 
-/// Puts the state of a partition that begins to move in the place of the one before. One that this plan has changed
-/// already has its turn in the next.
+/// Writes the state that starts a reassignment. A partition that is on hold, or that this plan has already
+/// changed, is left for a later plan.
 pub(crate) fn reassign(
     there: &Found,
     key: PartitionKey,

@@ -1,5 +1,7 @@
-//! Rule 13: brokers that remember newer states of partitions than are stored. What one reports is believed once it has said
-//! what it remembers, for what it was shown may only have been old.
+//! Detects stored partition states that are older than a broker's last known state (rule 13).
+//!
+//! A broker's report is accepted only after the broker has sent the state itself, because it may merely have
+//! seen a stale watch event.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +12,22 @@ use milena_internal::known_states::Asked as Question;
 use crate::broker::{Broker, Liveness};
 use crate::controller::Controller;
 
-/// Partitions of which a broker reports that it remembers a newer state.
+/// Partitions for which a broker reports a newer state than the stored state.
 pub(crate) type Reported = BTreeMap<PartitionKey, Report>;
 
-/// What brokers have said since of such a partition.
+/// The brokers' responses for one reported partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
     chunk: u32,
     stored: PartitionState,
-    /// Whether what the broker remembers is newer than that.
+    /// By broker: whether its last known state is newer than `stored`.
     newer: BTreeMap<i32, bool>,
 }
 
 impl Controller {
-    /// Partitions of one object of which a broker remembers a newer state for certain. None while one has still to say so:
-    /// nothing is decided in that object until then.
+    /// Returns the partitions of one object for which a broker has confirmed a newer state, each with that
+    /// broker. Returns `None` while a response is outstanding; no election may happen in the object until
+    /// then.
     pub(crate) fn find_older(
         &mut self,
         chunk: u32,
@@ -68,7 +71,7 @@ impl Controller {
         (!is_pending).then_some(older)
     }
 
-    /// Which of the brokers that report something are still to say what they remember.
+    /// Returns the requests for the reporting brokers that have not sent their last known states yet.
     pub(crate) fn wanted_for_older(&self) -> BTreeMap<i32, Vec<(PartitionKey, Question)>> {
         let mut wanted: BTreeMap<i32, Vec<(PartitionKey, Question)>> = BTreeMap::new();
         for (key, report) in &self.reported {
@@ -82,7 +85,7 @@ impl Controller {
         wanted
     }
 
-    /// Compares what a broker remembers of a partition with what is stored.
+    /// Compares a broker's last known state of a partition with the stored state.
     pub(crate) fn judge_older(&mut self, broker: i32, key: PartitionKey, known: &Recollection) {
         if let Some(report) = self.reported.get_mut(&key) {
             let is_newer = known.state.as_ref().is_some_and(|state| !report.stored.is_successor_of(state));

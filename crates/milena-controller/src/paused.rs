@@ -1,4 +1,5 @@
-//! What `milena.dev/paused` holds back of a topic. Elections, and all else that keeps partitions available, never look at it.
+//! The effect of the `milena.dev/paused` annotation on topics. Elections and everything else that keeps
+//! partitions available ignore it.
 
 use std::collections::BTreeMap;
 
@@ -8,23 +9,23 @@ use milena_crds::{KafkaTopic, names};
 use crate::chunks::Found;
 use crate::controller::Controller;
 
-/// Whether the topic is to be left alone.
+/// Returns whether the topic is paused.
 pub(crate) fn is_paused(object: &KafkaTopic) -> bool {
     is_set(object.metadata.annotations.as_ref())
 }
 
-/// Whether an object with these annotations is to be left alone.
+/// Returns whether these annotations pause their resource.
 pub(crate) fn is_set(annotations: Option<&BTreeMap<String, String>>) -> bool {
     annotations.and_then(|all| all.get(names::PAUSED)).is_some_and(|value| value == "true")
 }
 
 impl Controller {
-    /// Whether no move of the topic's partitions begins: it is paused, or its cluster is.
+    /// Returns whether the topic's reassignments are paused, because the topic or its cluster is paused.
     pub(crate) fn moves_rest(&self, object: &KafkaTopic) -> bool {
         is_paused(object) || self.cluster.as_ref().is_some_and(|cluster| cluster.paused)
     }
 
-    /// What the object asks for and does not get during a pause, for people.
+    /// Returns a message that lists the requested changes that the pause defers, if any.
     pub(crate) fn held_back_by_pause(&self, object: &KafkaTopic, found: &[Found]) -> Option<String> {
         if !self.moves_rest(object) {
             return None;
@@ -48,7 +49,7 @@ impl Controller {
         let kind = if is_paused(object) { "KafkaTopic" } else { "KafkaCluster" };
         (!waiting.is_empty()).then(|| {
             format!(
-                "not carried out until the annotation {} is taken off the {kind}: {}",
+                "these changes are deferred until the annotation {} is removed from the {kind}: {}",
                 names::PAUSED,
                 waiting.join(", ")
             )

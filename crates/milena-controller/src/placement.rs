@@ -1,5 +1,5 @@
-//! Where the replicas of new partitions go: even in leaders and in replicas, each partition over as many racks and nodes
-//! as it has replicas. The same input gives the same placement.
+//! Deterministic replica placement. Leaders and replicas are spread evenly over the brokers, and each
+//! partition over as many racks and nodes as possible.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,34 +9,34 @@ use milena_crds::partition::PartitionState;
 
 use crate::broker::{Broker, Brokers, Liveness, Site};
 
-/// How much each broker has, by id. Brokers without an entry have nothing.
+/// The replica and leader counts of each broker. A broker without an entry hosts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Load {
     of: BTreeMap<i32, Share>,
 }
 
-/// What one broker has.
+/// The replica and leader counts of one broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Share {
-    /// Partitions of which it is the first replica, the preferred leader.
+    /// Number of partitions for which the broker is the preferred leader (the first replica).
     pub leaders: usize,
-    /// Partitions of which it is a replica.
+    /// Number of partitions for which the broker is a replica.
     pub replicas: usize,
 }
 
 impl Load {
-    /// What a broker has.
+    /// Returns a broker's counts.
     #[must_use]
     pub fn share(&self, broker: i32) -> Share {
         self.of.get(&broker).copied().unwrap_or_default()
     }
 
-    /// The brokers that have anything.
+    /// Returns the brokers that host at least one replica.
     pub fn ids(&self) -> impl Iterator<Item = i32> {
         self.of.keys().copied()
     }
 
-    /// Counts a partition with these replicas in.
+    /// Adds a partition with these replicas to the counts.
     pub fn add(&mut self, replicas: &[i32]) {
         for (index, broker) in replicas.iter().enumerate() {
             let share = self.of.entry(*broker).or_default();
@@ -45,7 +45,7 @@ impl Load {
         }
     }
 
-    /// Counts a partition with these replicas out.
+    /// Removes a partition with these replicas from the counts.
     pub fn remove(&mut self, replicas: &[i32]) {
         for (index, broker) in replicas.iter().enumerate() {
             let Some(share) = self.of.get_mut(broker) else { continue };
@@ -58,22 +58,24 @@ impl Load {
     }
 }
 
-/// Too few brokers to place a partition on.
+/// The error for a partition with more replicas than there are available brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{wanted} brokers are needed and {there} are there")]
+#[error("{wanted} brokers are needed but only {there} are available")]
 pub struct TooFew {
-    /// Replicas of a partition.
+    /// The replication factor.
     pub wanted: usize,
-    /// Brokers that can take one.
+    /// Number of available brokers.
     pub there: usize,
 }
 
-/// Replicas for `partitions` new partitions, the preferred leader first, on live brokers with ids below `size`; on
-/// draining ones only if there are no others, and then, as in Kafka, on those that are down, while one is up: they follow
-/// when they are back. `load` grows by them.
+/// Returns the replicas of `partitions` new partitions, preferred leader first, and adds them to `load`.
+///
+/// Uses live brokers with ids below `size`. Brokers that are handing over leadership are used only if there
+/// are too few others. After that, as in Kafka, brokers that are down are used if at least one broker is up;
+/// they catch up when they return.
 ///
 /// # Errors
-/// [`TooFew`] if a partition has more replicas than there are brokers; `load` is then as it was.
+/// Returns [`TooFew`] and leaves `load` unchanged if there are fewer brokers than replicas.
 pub fn place(
     partitions: usize,
     replicas: usize,
@@ -98,10 +100,11 @@ pub fn place(
     Ok((0..partitions).map(place_one).collect())
 }
 
-/// The replicas of a partition with more of them, `wanted` in all, by the same rules: on live brokers with one of `ids`.
+/// Returns `replicas` extended to `wanted` replicas, using live brokers in `ids` and the same rules as
+/// [`place`].
 ///
 /// # Errors
-/// [`TooFew`] if there are not so many brokers.
+/// Returns [`TooFew`] if there are not enough brokers.
 pub fn add_replicas(
     replicas: &[i32],
     wanted: usize,
@@ -120,8 +123,10 @@ pub fn add_replicas(
     Ok(chosen)
 }
 
-/// The replicas of a partition without some of them, `wanted` in all. Those that cannot be used go first, then those on
-/// a node or rack that has another, then those of the fullest brokers; the preferred leader goes last.
+/// Returns a partition's replicas reduced to `wanted` replicas.
+///
+/// Replicas that are down or out of sync are removed first, then replicas that share a node or rack, and then
+/// those on the most loaded brokers. A usable preferred leader is removed last.
 pub fn drop_replicas(state: &PartitionState, wanted: usize, brokers: &Brokers, load: &Load) -> Vec<i32> {
     let mut stay = state.target();
     let alive = |id: i32| brokers.get(&id).is_some_and(|broker| broker.liveness == Liveness::Alive);
@@ -138,7 +143,7 @@ pub fn drop_replicas(state: &PartitionState, wanted: usize, brokers: &Brokers, l
     stay
 }
 
-/// Ids and sites of those that can take replicas.
+/// Returns the id and location of each broker that can receive replicas.
 fn candidates(brokers: &Brokers, size: i32, replicas: usize) -> Vec<(i32, Site<'_>)> {
     let alive = brokers.iter().filter(|(id, broker)| **id < size && broker.liveness == Liveness::Alive);
     let (draining, willing): (Vec<_>, Vec<_>) = alive
@@ -151,15 +156,16 @@ fn candidates(brokers: &Brokers, size: i32, replicas: usize) -> Vec<(i32, Site<'
     all
 }
 
-/// The leader is the broker that leads least, the followers are those that have least, first in racks and on nodes that the
-/// partition is not on yet.
+/// Chooses one partition's replicas. The leader is the broker with the fewest leaders. Followers are the
+/// brokers with the fewest replicas, preferring racks and nodes that the partition does not use yet.
 fn choose(replicas: usize, candidates: &[(i32, Site<'_>)], load: &Load) -> Vec<i32> {
     let mut chosen: Vec<i32> = Vec::with_capacity(replicas);
     choose_more(&mut chosen, Vec::new(), replicas, candidates, load);
     chosen
 }
 
-/// Chooses until there are `replicas`; `sites` are those of the brokers that were chosen before.
+/// Adds brokers to `chosen` until it has `replicas` entries. `sites` holds the locations of the brokers
+/// already chosen.
 fn choose_more<'a>(
     chosen: &mut Vec<i32>,
     mut sites: Vec<Site<'a>>,
@@ -171,7 +177,8 @@ fn choose_more<'a>(
         let rank = |(id, site): &&(i32, Site<'_>)| {
             let share = load.share(*id);
             let first = if chosen.is_empty() { share.leaders } else { 0 };
-            // Among equals, one that leads more of what it has makes room for leadership elsewhere.
+            // On a tie, make the broker with more leaders a follower, so that the other stays available as a
+            // leader.
             (site.shared_with(sites.iter().copied()), first, share.replicas, Reverse(share.leaders), *id)
         };
         let free = candidates.iter().filter(|(id, _)| !chosen.contains(id));

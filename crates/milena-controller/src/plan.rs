@@ -1,4 +1,4 @@
-//! What to write, from what is known and what has changed.
+//! Computes the next writes from the controller's state and the changes since the last plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,136 +24,144 @@ use crate::writes::Writes;
 /// How long the data of a missing topic is kept.
 pub(crate) const MISSING_KEPT: SignedDuration = SignedDuration::from_hours(24);
 
-/// Most topics that a status names.
+/// Maximum number of blocking topics listed in the status.
 const MAX_STUCK: usize = 10;
 
-/// What to write. Objects first; statuses may be written meanwhile, they do not depend on them.
+/// The writes to execute. KafkaPartitions objects have priority; statuses do not depend on them and may be
+/// written concurrently.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// KafkaPartitions objects, each whole: to be created, or put with the resourceVersion that was last seen.
+    /// Complete KafkaPartitions objects to create, or to update with the last seen `resourceVersion`.
     pub chunks: Vec<ChunkWrite>,
-    /// Statuses of KafkaTopics.
+    /// KafkaTopic statuses to write.
     pub topics: Vec<StatusWrite>,
-    /// Annotations that asked for elections, to be taken away.
+    /// Election request annotations to remove.
     pub wishes: Vec<WishesDone>,
-    /// The annotation of the KafkaCluster that declares a restore, to be taken out if it still says that: the newest
-    /// state of every partition is put back.
+    /// Set once all partition states are recovered after a restore: the value of the KafkaCluster's restore
+    /// annotation. Remove the annotation if it still has this value.
     pub restored: Option<String>,
-    /// Unclean elections among what is to be written.
+    /// Number of unclean elections in this plan.
     pub unclean_elections: u64,
-    /// Requests in annotations of KafkaTopics that are carried out.
+    /// KafkaTopic annotations to remove because their requests have been handled.
     pub answers: Vec<Answer>,
-    /// What happened, for Events.
+    /// Events to publish.
     pub notes: Vec<Note>,
-    /// Partitions whose leader the objects change, by reason: `LeadersElected`, `LeadersRestarted`, `PartitionsOffline`…
+    /// Number of leader changes by reason, such as `LeadersElected`, `LeadersRestarted` or
+    /// `PartitionsOffline`.
     pub elections: BTreeMap<&'static str, usize>,
 }
 
-/// A KafkaPartitions object to write. Its answer, or after a conflict what is there instead, goes into
+/// A KafkaPartitions object to write. Pass the response, or the current object after a conflict, to
 /// [`Controller::apply_chunk`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkWrite {
-    /// Number of the object.
+    /// Index of the object.
     pub chunk: u32,
-    /// It is not there yet.
+    /// Whether the object must be created.
     pub create: bool,
-    /// All of it.
+    /// The complete spec.
     pub spec: KafkaPartitionsSpec,
 }
 
-/// The status of a KafkaTopic to write; [`Controller::status_done`] says that it was tried.
+/// A KafkaTopic status to write. Call [`Controller::status_done`] after the attempt.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StatusWrite {
-    /// Name of the object.
+    /// Name of the KafkaTopic.
     pub name: String,
-    /// Its uid, so that no object of the same name gets the status of another.
+    /// The KafkaTopic's uid, so that a re-created resource with the same name does not get this status.
     pub uid: Option<String>,
-    /// The whole status.
+    /// The complete status.
     pub status: KafkaTopicStatus,
-    /// The topic's id where the object does not name it: to be written into its annotation, before the status.
+    /// The topic id to write to the KafkaTopic's annotation before the status, if the annotation does not
+    /// have it.
     pub id: Option<Uuid>,
-    /// The version of the object that this was decided on.
+    /// The `resourceVersion` that this write is based on.
     pub version: Option<String>,
-    /// Nothing but the count of partitions with a replica out of sync differs: that may wait, it passes by itself.
+    /// Whether only the count of under-replicated partitions changed. Such a write can be delayed, because
+    /// the change is usually transient.
     pub minor: bool,
 }
 
-/// A request in an annotation of a KafkaTopic that is carried out: the annotation may go, if it still says that.
+/// A KafkaTopic annotation whose request has been handled. Remove it if it still has the same value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Name of the object.
+    /// Name of the KafkaTopic.
     pub topic: String,
-    /// Its uid, so that no object of the same name loses another's request.
+    /// The KafkaTopic's uid, so that a re-created resource with the same name does not lose its own request.
     pub uid: Option<String>,
     /// Name of the annotation.
     pub annotation: &'static str,
-    /// What it said.
+    /// The handled value.
     pub value: String,
-    /// Partitions that are where it says: they are to be pinned before it goes, so that they never move for load.
+    /// Partitions that are assigned as requested. Pin them before removing the annotation, so that load-based
+    /// balancing never moves them.
     pub placed: BTreeSet<i32>,
 }
 
-/// Something to tell people.
+/// An Event to publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// Name of the KafkaTopic; without one it is about the KafkaCluster.
+    /// Name of the KafkaTopic, or `None` for an Event on the KafkaCluster.
     pub topic: Option<String>,
-    /// Whether it is something to worry about.
+    /// Whether the Event is a warning.
     pub warning: bool,
-    /// One word.
+    /// The Event's reason.
     pub reason: &'static str,
-    /// What happened, and what to do.
+    /// What happened and what to do.
     pub message: String,
 }
 
-/// Numbers of the whole cluster, for its status.
+/// Cluster-wide statistics for the KafkaCluster's status.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Summary {
-    /// KafkaTopics.
+    /// Number of KafkaTopics.
     pub topics: usize,
-    /// Partitions.
+    /// Number of partitions.
     pub partitions: usize,
-    /// Partitions without a leader.
+    /// Number of partitions without a leader.
     pub offline: usize,
-    /// Partitions of which some replica is not in sync.
+    /// Number of partitions with a replica that is not in sync.
     pub under_replicated: usize,
-    /// Deleted topics that can be brought back.
+    /// Number of soft-deleted topics.
     pub deleted: usize,
-    /// Topics that have data and no KafkaTopic.
+    /// Topics that have data but no KafkaTopic.
     pub missing: Vec<MissingTopic>,
-    /// Brokers that hold a replica: none of them can be taken away.
+    /// Brokers that host a replica and therefore cannot be removed.
     pub brokers_in_use: BTreeSet<i32>,
-    /// Partitions that move.
+    /// Number of partitions that are being reassigned.
     pub moving: usize,
-    /// Replicas that are still to leave a broker, or to go to one that joins, beyond those that move.
+    /// Number of replicas that still have to move off drained brokers or onto new brokers, excluding running
+    /// reassignments.
     pub to_move: usize,
-    /// Partitions that have moved since moves began; none once nothing is left to move.
+    /// Number of reassignments completed in the current series. Reset to 0 when nothing is left to move.
     pub moved: usize,
-    /// By broker that is to be emptied, although it is to run: how many replicas it has.
+    /// Replica count of each broker that is being drained but keeps running.
     pub emptying: BTreeMap<i32, usize>,
-    /// How many brokers are to have partitions.
+    /// Number of brokers that should host partitions.
     pub staying: usize,
-    /// Where partitions are to leave brokers: those that are to take them and are away.
+    /// While brokers are being drained: the brokers that should receive their replicas but are down.
     pub away: BTreeSet<i32>,
-    /// Topics that keep brokers from leaving: they have more replicas than there are brokers left.
+    /// Topics that block draining because they have more replicas than there are remaining brokers.
     pub stuck: Vec<String>,
-    /// Topics that keep brokers from leaving: they are paused.
+    /// Topics that block draining because they are paused.
     pub left_alone: Vec<String>,
-    /// Brokers that have had their share of partitions: to be kept in the status.
+    /// Brokers that have received their share of partitions. Must be saved in the status.
     pub settled: BTreeSet<i32>,
-    /// Partitions that are held since etcd was restored.
+    /// Number of partitions on hold after an etcd restore.
     pub held: usize,
-    /// Brokers that are waited for there.
+    /// Brokers that the partitions on hold are waiting for.
     pub awaited: BTreeSet<i32>,
-    /// Which brokers may be evicted.
+    /// The brokers that may be evicted.
     pub evictable: Evictable,
-    /// How the balance by load stands; none where there are no brokers to compare.
+    /// The status of load-based balancing, or `None` if there are no brokers to compare.
     pub balance: Option<BalanceStanding>,
 }
 
 impl Controller {
-    /// What to write now, `now` by the clock on the wall. What is in the plan counts as handed over: statuses come
-    /// again only after [`Controller::status_done`], objects only after [`Controller::apply_chunk`] or
+    /// Returns the writes to execute. `now` is the wall clock time.
+    ///
+    /// Everything in the plan counts as in flight. A status is planned again only after
+    /// [`Controller::status_done`], and an object only after [`Controller::apply_chunk`] or
     /// [`Controller::chunk_failed`].
     pub fn plan(&mut self, now: Timestamp) -> Plan {
         let mut plan = Plan::default();
@@ -165,7 +173,8 @@ impl Controller {
             asked.go_back();
             self.dirty_chunks.extend(self.chunks.objects().keys());
         }
-        // The parts read what is known while they fill the writes.
+        // Move the chunks out of `self`, so that the steps below can read them while borrowing `self`
+        // mutably.
         let chunks = std::mem::take(&mut self.chunks);
         let name = self.name.clone();
         let mut writes = Writes::new(&chunks, &name, now);
@@ -205,15 +214,16 @@ impl Controller {
         plan
     }
 
-    /// The writing of an object failed, or it is not known how it ended: what it was for is looked at again. Before, hand
-    /// in what is there now by [`Controller::apply_chunk`] (rule 1: a proposal is repeated, never taken back).
+    /// Reports that the write of an object failed or has an unknown outcome, so that its changes are planned
+    /// again. First pass the current object to [`Controller::apply_chunk`] (rule 1: a proposal is retried,
+    /// never withdrawn).
     pub fn chunk_failed(&mut self, write: &ChunkWrite) {
         self.dirty_chunks.insert(write.chunk);
         let there: BTreeSet<Uuid> = write.spec.partitions.keys().filter_map(|key| topic_of(key)).collect();
         for id in there {
             self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
         }
-        // Topics that were to be put away, too.
+        // Retry soft deletions too.
         let parting =
             self.parting.keys().filter(|id| self.chunks.chunks_of(**id).any(|chunk| chunk == write.chunk));
         self.doomed.extend(parting.copied());
@@ -227,7 +237,7 @@ impl Controller {
         }
     }
 
-    /// Numbers of the whole cluster.
+    /// Returns cluster-wide statistics.
     #[must_use]
     pub fn summary(&self) -> Summary {
         let totals = self.chunks.totals();
@@ -256,9 +266,9 @@ impl Controller {
         }
     }
 
-    /// When [`Controller::plan`] has to be called although nothing changed: when the time of a missing topic is up, the
-    /// first topics have waited long enough for brokers, leadership is to go back to the first replicas, or brokers are to be
-    /// asked for their load.
+    /// Returns when [`Controller::plan`] must be called even if nothing changes: when a missing or
+    /// soft-deleted topic expires, new topics stop waiting for brokers, a preferred leader election is due,
+    /// or brokers must be polled for their load.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let is_paused = self.cluster.as_ref().is_some_and(|cluster| cluster.paused);
@@ -275,7 +285,7 @@ impl Controller {
             .min()
     }
 
-    /// Looks whether the first topics wait for more brokers; those that have waited are looked at again.
+    /// Updates the first topics' wait for brokers, and reconciles them again when the wait ends.
     fn gather(&mut self, chunks: &Chunks, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         let before = self.gathering.deadline();
@@ -295,7 +305,7 @@ impl Controller {
         }
     }
 
-    /// Rule 12: what is missing is reported, and dropped only when a person says so or its day is over.
+    /// Reports missing topics. Their data is deleted only on request or after [`MISSING_KEPT`] (rule 12).
     fn keep_missing(&mut self, writes: &mut Writes<'_>, notes: &mut Vec<Note>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         let for_good: BTreeSet<Uuid> =
@@ -307,7 +317,8 @@ impl Controller {
             if new {
                 notes.push(missing_note(*id));
             }
-            // The status is from the backup, too. Once an hour, for each change is a write.
+            // The status comes from the backup too, so restart the timer. Do it at most once per hour,
+            // because each change is a write.
             if cluster.restored.is_some() && now.duration_since(since.0).as_hours() > 0 {
                 *since = Time(now);
             }
@@ -318,7 +329,7 @@ impl Controller {
         }
     }
 
-    /// Elections in every object that changed, or that a broker's change concerns.
+    /// Runs elections in every object that changed or is affected by a broker change.
     fn hold_elections(&mut self, writes: &mut Writes<'_>, asked: &Asked) -> Tally {
         let mut tally = Tally::default();
         for chunk in std::mem::take(&mut self.dirty_chunks) {
@@ -368,7 +379,8 @@ impl Controller {
                     writes.replace(chunk, name, &next);
                 }
                 if state.leader.is_none() {
-                    // The status says why, and that may have changed.
+                    // The topic's status gives the reason why there is no leader, and that reason may have
+                    // changed.
                     self.dirty.extend(self.ids.get(&key.topic_id).into_iter().flatten().cloned());
                 }
                 continue;
@@ -399,9 +411,9 @@ fn topic_of(key: &str) -> Option<Uuid> {
 
 fn missing_note(id: Uuid) -> Note {
     let message = format!(
-        "the KafkaTopic of topic id {id} is missing, and its deletion was not seen. Its data is kept for a day. To keep it, \
-         create a KafkaTopic with the annotation {}: {id}; to drop it now, set the annotation {}: {id} on the \
-         KafkaCluster",
+        "the KafkaTopic with topic id {id} is missing, but no deletion was observed. Its data is kept for 24 hours. To keep \
+         the topic, create a KafkaTopic with the annotation {}: {id}. To delete the data now, set the annotation {}: {id} on \
+         the KafkaCluster",
         milena_crds::names::TOPIC_ID,
         milena_crds::names::DROP_TOPICS,
     );

@@ -1,5 +1,7 @@
-//! Rule 8: after a power cut of all. Once every member of ISR and ELR is known to have changed its generation, each is
-//! asked how far its log goes; when all have answered, the one that goes furthest leads with what its disk kept.
+//! Recovery elections after all replicas lost power (rule 8).
+//!
+//! Once the log generation of every ISR and ELR member is known to have changed, each member is asked for its
+//! log end offset. When all have responded, the member with the longest log becomes the leader.
 
 use std::collections::BTreeMap;
 
@@ -9,33 +11,33 @@ use crate::broker::{Broker, Liveness};
 use crate::controller::Controller;
 use crate::election::{Ballot, Why};
 
-/// What was heard for one partition.
+/// The pending recovery election of one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Recovery {
-    /// Leader epoch and partition epoch of the state that the answers are for.
+    /// Leader epoch and partition epoch of the state that the responses refer to.
     epochs: (i32, i32),
-    /// The replicas that are asked.
+    /// The replicas that must respond.
     members: Vec<Member>,
     reports: BTreeMap<i32, Report>,
 }
 
-/// Recovery elections that wait for answers, by KafkaPartitions object.
+/// Pending recovery elections, by KafkaPartitions object.
 pub(crate) type Recoveries = BTreeMap<u32, BTreeMap<PartitionKey, Recovery>>;
 
 impl Recovery {
-    /// For a partition in that state.
+    /// Starts a recovery election for a partition in `state`.
     pub(crate) fn new(state: &PartitionState) -> Self {
         Self { epochs: epochs(state), members: members(state), reports: BTreeMap::new() }
     }
 
-    /// Whether the answers are for that state.
+    /// Returns whether the responses refer to `state`.
     pub(crate) fn is_for(&self, state: &PartitionState) -> bool {
         self.epochs == epochs(state)
     }
 }
 
-/// Whose logs count: members of ISR and ELR; every replica, of no generation that there is, where it is not known which
-/// were in sync.
+/// Returns the replicas whose logs count: the ISR and ELR members. If it is unknown which replicas were in
+/// sync, returns all replicas, with a placeholder generation that matches no log.
 fn members(state: &PartitionState) -> Vec<Member> {
     match state.is_unproven() {
         true => state
@@ -52,8 +54,8 @@ fn epochs(state: &PartitionState) -> (i32, i32) {
 }
 
 impl Ballot<'_> {
-    /// Whether there is no leader, and every member of ISR and ELR is known to have changed its generation: only what their
-    /// disks kept is left.
+    /// Returns whether the partition needs a recovery election: it has no leader, and the log generation of
+    /// every ISR and ELR member is known to have changed.
     pub(crate) fn is_for_recovery(&self) -> bool {
         let changed = |member: &Member| {
             self.brokers.get(&member.broker).is_some_and(|broker| broker.generation != member.generation)
@@ -61,7 +63,8 @@ impl Ballot<'_> {
         self.state.leader.is_none() && members(self.state).iter().all(changed)
     }
 
-    /// Whether every replica that has to answer can, and one still has its disk: it is a matter of moments.
+    /// Returns whether a recovery election is about to succeed: every member can respond, and at least one
+    /// still has its disk.
     pub(crate) fn recovers_soon(&self) -> bool {
         let broker = |member: &Member| self.brokers.get(&member.broker);
         let serves = |member: &Member| broker(member).is_some_and(|broker| self.serves(broker));
@@ -73,14 +76,15 @@ impl Ballot<'_> {
         self.is_for_recovery() && members.iter().all(serves) && members.iter().any(has_disk)
     }
 
-    /// The recovery election, if all have answered.
+    /// Returns the result of the recovery election once all members have responded.
     pub(crate) fn recover(&self, recovery: &Recovery) -> Option<(PartitionState, Why)> {
         let mut refused = self.state.leader_epoch;
         let mut candidates: Vec<(i32, Report)> = Vec::new();
         for member in &recovery.members {
             let (id, known) = (member.broker, self.brokers.get(&member.broker)?);
             let report = recovery.reports.get(&id)?;
-            // One that answers in the generation of its entry can be elected in the ordinary way, once its Lease says so.
+            // A member that reports the generation in its entry can be elected normally once its Lease shows
+            // that generation.
             if report.generation == member.generation || report.generation != known.generation {
                 return None;
             }
@@ -95,8 +99,10 @@ impl Ballot<'_> {
     }
 }
 
-/// The first of those that go furthest. Retention drops nothing that was not committed: a log that ends before another
-/// begins goes less far, also where nothing is left behind that beginning whose epoch could be told.
+/// Returns the first candidate with the longest log.
+///
+/// Retention deletes only committed records, so a log that ends before another log starts is shorter. This
+/// holds even if the other log is empty and has no last epoch to compare.
 fn furthest(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
     let floor = candidates.iter().map(|(_, report)| report.log_start).max()?;
     let reach = candidates.iter().filter(|(_, report)| report.log_end >= floor);
@@ -104,8 +110,8 @@ fn furthest(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
 }
 
 impl Controller {
-    /// Which brokers to ask how far their logs go: by broker the partitions, each with the leader epoch up to which it
-    /// is to refuse everything from then on. To be asked again until nothing is wanted any more.
+    /// Returns the log end requests that the caller should send: for each broker, the partitions and the
+    /// highest leader epoch that it must reject from then on. Keep asking until the result is empty.
     #[must_use]
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         let mut wanted: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();
@@ -124,7 +130,8 @@ impl Controller {
         wanted
     }
 
-    /// What a broker answered for a partition. One that was asked for another state counts nothing.
+    /// Applies a broker's log end report for a partition. A response to a request for an older state is
+    /// ignored.
     pub fn apply_log_end(&mut self, broker: i32, key: PartitionKey, report: Report) {
         for (chunk, recoveries) in &mut self.recoveries {
             let Some(recovery) = recoveries.get_mut(&key) else { continue };
@@ -135,8 +142,8 @@ impl Controller {
         }
     }
 
-    /// The recovery election of a partition without a leader, if all have answered; else what was heard is kept
-    /// in `waiting`.
+    /// Runs the recovery election of a leaderless partition if all members have responded. The responses so
+    /// far are kept in `waiting`.
     pub(crate) fn try_recovery(
         ballot: &Ballot<'_>,
         before: &mut BTreeMap<PartitionKey, Recovery>,

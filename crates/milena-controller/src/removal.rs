@@ -1,5 +1,6 @@
-//! Rule 7: a broker that is believed dead leaves the in-sync replicas with the write that elects others, where the leader can
-//! do without it. So a broker's death costs one write for each KafkaPartitions object, and acks=all goes on at once.
+//! Removes a dead broker from the ISR in the same write that elects new leaders, if enough replicas remain
+//! (rule 7). A broker failure then costs one write per KafkaPartitions object, and `acks=all` writes resume
+//! immediately.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +10,11 @@ use crate::broker::Liveness;
 use crate::controller::Controller;
 
 impl Controller {
-    /// Brokers that have just said that they run, with the generation of their logs. It counts for the next plan alone:
-    /// a broker that leads by it has the log that its entry names, and what a Lease says of that may be old.
+    /// Sets the brokers that have just confirmed that they are running, with their log generations. The
+    /// confirmations apply only to the next plan.
+    ///
+    /// They prove that a leader has the log that its ISR entry names. A Lease cannot prove that, because it
+    /// may be stale.
     pub fn confirm_alive(&mut self, confirmed: BTreeMap<i32, Generation>) {
         self.confirmed = confirmed;
     }
@@ -19,8 +23,8 @@ impl Controller {
         self.brokers.get(&broker).is_none_or(|broker| broker.liveness == Liveness::Dead)
     }
 
-    /// How many in-sync replicas have to stay where some are dead and the leader has said that it runs; `None` where none is
-    /// to leave.
+    /// Returns the minimum ISR size to keep when removing dead members. Returns `None` if no member is dead
+    /// or the leader has not confirmed that it is running.
     fn to_stay(&self, key: PartitionKey, state: &PartitionState) -> Option<usize> {
         let leader = state.leader?;
         let confirmed = self.confirmed.get(&leader).copied();
@@ -29,7 +33,7 @@ impl Controller {
             .then(|| state.needed_in_sync(self.min_in_sync(key, state)))
     }
 
-    /// What an election has led to, without the dead.
+    /// Removes dead brokers from the ISR of an election's result.
     pub(crate) fn without_dead(&self, key: PartitionKey, next: PartitionState) -> PartitionState {
         match self.to_stay(key, &next) {
             Some(stay) => next.doing_without(|id| self.is_dead(id), stay),
@@ -37,7 +41,8 @@ impl Controller {
         }
     }
 
-    /// The state without the dead, where the leader stays; `None` where none leaves.
+    /// Returns the next state with the same leader and without dead ISR members, or `None` if none can be
+    /// removed.
     pub(crate) fn remove_dead(&self, key: PartitionKey, state: &PartitionState) -> Option<PartitionState> {
         let stay = self.to_stay(key, state)?;
         state.remove_dead(|id| self.is_dead(id), stay).ok()

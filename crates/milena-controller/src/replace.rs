@@ -1,4 +1,5 @@
-//! A broker that begins anew on empty disks under its own number: whether its disks may go, and when it has caught up.
+//! Disk replacement: restarts a broker with empty disks and the same id. Decides whether its disks can be
+//! deleted safely, and when it has caught up.
 
 use milena_crds::cluster::Replacing;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState};
@@ -10,30 +11,32 @@ use crate::controller::Controller;
 /// A PersistentVolumeClaim of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Its name.
+    /// The claim's name.
     pub name: String,
-    /// Its uid.
+    /// The claim's uid.
     pub uid: String,
 }
 
-/// What is to be done next.
+/// The next step of a disk replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing may be done, and why not.
+    /// The replacement cannot proceed, for this reason.
     Blocked(String),
-    /// It is to be remembered, before anything goes, what goes.
+    /// Save this record of the disks to replace before deleting anything.
     Remember(Replacing),
-    /// These go, and the pod that holds them.
+    /// Delete these claims and the pod that uses them.
     Delete(Vec<Claim>),
-    /// It runs on empty disks, or is about to; so many partitions wait for it.
+    /// The broker is running on empty disks, or is about to. This many partitions still have to catch up.
     CatchUp(usize),
-    /// Everything that it has is in sync.
+    /// All of the broker's replicas are in sync.
     Done,
 }
 
 impl Controller {
-    /// The next step to replace the disks of a broker that has these `claims`; `known` is what is remembered of it, and
-    /// `lost_node` the node that is gone with them.
+    /// Returns the next step in replacing the disks of a broker that has these `claims`.
+    ///
+    /// `known` is the record saved by [`Step::Remember`]. `lost_node` is set if the disks were lost together
+    /// with that node.
     #[must_use]
     pub fn replace(
         &self,
@@ -57,7 +60,7 @@ impl Controller {
                 .can_spare(broker, lost_node.is_some())
                 .map_or_else(Step::Blocked, |()| Step::Remember(next));
         };
-        // Those that were made since are the new disks.
+        // Claims that were created after the record are the new disks.
         let old: Vec<Claim> = claims.into_iter().filter(|claim| known.claims.contains(&claim.uid)).collect();
         if !old.is_empty() {
             return self
@@ -77,10 +80,10 @@ impl Controller {
         }
     }
 
-    /// Whether all that a broker has is safe without it; else why not.
+    /// Checks that every partition on a broker is safe without its replica there.
     fn can_spare(&self, broker: i32, is_lost: bool) -> Result<(), String> {
         if self.chunks.objects().values().any(|object| !object.held.is_empty()) {
-            return Err("partitions wait for their newest state, since etcd was restored".to_owned());
+            return Err("partition states are still being recovered after an etcd restore".to_owned());
         }
         let hosted = all(&self.chunks).filter(|(.., state)| state.replicas.contains(&broker));
         let mut unsafe_ones =
@@ -89,12 +92,12 @@ impl Controller {
         let topic = self.owner_of(key);
         let count = unsafe_ones.count().saturating_add(1);
         Err(format!(
-            "{count} partitions need what broker {broker} has; partition {} of KafkaTopic {topic}: {why}",
+            "{count} partitions depend on their replica on broker {broker}; for example, partition {} of KafkaTopic {topic}: {why}",
             key.partition
         ))
     }
 
-    /// Why a partition needs what a broker has of it.
+    /// Returns the reason why a partition depends on its replica on `broker`, if it does.
     fn why_needed(
         &self,
         broker: i32,
@@ -106,21 +109,22 @@ impl Controller {
             return Some("it has no leader".to_owned());
         }
         if state.replicas.len() == 1 {
-            return Some("it has no other replica: give it more, or empty the broker first".to_owned());
+            return Some("it has no other replica; add replicas or drain the broker first".to_owned());
         }
-        // A leader has all that was acknowledged, and a disk that is gone protects nothing: to wait would keep the copy from being made.
+        // The leader has all acknowledged records, and a lost disk protects nothing. Waiting would only delay
+        // the new replica.
         let is_up = |id: i32| self.brokers.get(&id).is_some_and(|known| known.liveness == Liveness::Alive);
         if is_lost && state.leader.is_some_and(|leader| leader != broker && is_up(leader)) {
             return None;
         }
         if !state.elr.is_empty() {
-            return Some(format!("too few replicas are in sync, others may have to lead ({state})"));
+            return Some(format!("too few replicas are in sync, so an ELR member may have to become the leader ({state})"));
         }
         let others = self.others_in_sync(broker, state);
-        // Where all replicas are asked for, writes wait for the broker, as they do in each restart.
+        // If `min.insync.replicas` requires all replicas, writes wait for the broker, as in any restart.
         let most = state.original().len().saturating_sub(1).max(1);
         let needed = self.min_in_sync(key, state).clamp(1, most);
         (others < needed)
-            .then(|| format!("{others} other replicas are in sync and up, {needed} are needed ({state})"))
+            .then(|| format!("{others} other replicas are in sync and running, but {needed} are needed ({state})"))
     }
 }

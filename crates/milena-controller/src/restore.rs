@@ -1,7 +1,12 @@
-//! Rule 13: after etcd was restored from a backup. What stands there is older than what brokers have acted on, so nothing
-//! is decided on it: partitions are held, in the objects, where brokers see it too. Every replica is asked for the newest
-//! state that it remembers; when all have answered, the newest of all is put back, in epochs above all that were named.
-//! Partitions of a topic that gets earlier records back are held in the same way, and those of an object made from a copy.
+//! Recovers partition states after etcd was restored from a backup (rule 13).
+//!
+//! The stored states may be older than the states that brokers have acted on, so nothing may be decided on
+//! them. The partitions are put on hold in the KafkaPartitions objects, where brokers see it too. Every
+//! replica is asked for its last known state. When all have responded, the latest state is stored with higher
+//! epochs than any that were reported.
+//!
+//! The same process applies to a topic that adopts existing logs, and to a KafkaPartitions object that was
+//! created from a backup copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,35 +27,36 @@ use crate::tally::Tally;
 use crate::wishes::Asked;
 use crate::writes::Writes;
 
-/// More elections than a partition has between a backup and its restore. A manifest in the bucket has seen them, and would fence
-/// a leader of a lower epoch (rule 16).
+/// Upper bound on a partition's elections between a backup and its restore. The manifest in the bucket has
+/// seen those epochs and would fence a leader with a lower epoch (rule 16).
 const EPOCHS_SINCE_BACKUP: i32 = 10_000;
 
-/// Why a partition is held whose topic named an earlier topic's id when it was made.
+/// The hold reason for a partition whose topic was created with an earlier topic's id.
 pub(crate) const ADOPTED: &str = "adopted";
 
-/// Partitions that are held, by KafkaPartitions object.
+/// Partitions on hold, by KafkaPartitions object.
 pub(crate) type Restores = BTreeMap<u32, BTreeMap<PartitionKey, Restore>>;
 
-/// A partition that is held, and what brokers have said of it.
+/// A partition on hold, with the brokers' responses.
 #[derive(Clone, Debug)]
 pub(crate) struct Restore {
-    /// Epochs of the state that is stored.
+    /// Leader epoch and partition epoch of the stored state.
     stored: (i32, i32),
     heard: BTreeMap<i32, (Generation, Recollection)>,
-    /// Brokers that have not answered yet.
+    /// Brokers that have not responded yet.
     missing: BTreeSet<i32>,
-    /// The object was made from a copy, which need not be of the same time as the volumes.
+    /// Whether the object was created from a backup copy, which may be older or newer than the volumes.
     is_copy: bool,
-    /// Leader epochs above the stored one that may have been used, although no broker remembers them.
+    /// Number of leader epochs above the stored epoch that may have been used even though no broker knows
+    /// them.
     skipped_epochs: i32,
 }
 
-/// Partitions of one object on which no election decides.
+/// The partitions of one object that elections must skip.
 #[derive(Debug, Default)]
 pub(crate) struct Held {
     pub(crate) partitions: BTreeSet<PartitionKey>,
-    /// Their leaders, by what stands there or is put back.
+    /// The leaders of those partitions, in the stored or recovered states.
     pub(crate) leaders: BTreeSet<i32>,
 }
 
@@ -69,23 +75,24 @@ impl Restore {
         self.heard.values().any(|(_, heard)| heard.state.is_some())
     }
 
-    /// The newest state that a broker remembers, or the one that is stored where none remembers a newer one.
+    /// Returns the latest state that any broker knows, or the stored state if no broker knows a newer one.
     fn newest<'a>(&'a self, stored: &'a PartitionState) -> &'a PartitionState {
         let remembered = self.heard.values().filter_map(|(_, heard)| heard.state.as_ref());
         let newest = remembered.max_by_key(|state| state.epochs());
-        // Volumes from snapshots may be older than the copy: records lie where brokers remember, not where they moved since.
-        // No log that either state names is left, so rule 8 follows, and reports the loss.
+        // Volumes restored from snapshots may be older than the copy. The records are then where the brokers'
+        // state says, not where they were reassigned later. No log that either state names is left, so a
+        // recovery election (rule 8) follows and reports the loss.
         let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
         newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
     }
 
-    /// Whether no broker that was heard has the log that a state names for it.
+    /// Returns whether none of the responding brokers still has the log generation that `state` names for it.
     fn has_lost_logs(&self, state: &PartitionState) -> bool {
         let mut members = state.isr.iter().chain(&state.elr);
         members.all(|member| self.heard.get(&member.broker).is_none_or(|(now, _)| *now != member.generation))
     }
 
-    /// The newest state in epochs above all that were named, and its leader.
+    /// Returns the latest state with higher epochs than any that were reported, after electing its leader.
     fn put_back(&self, ballot: &Ballot<'_>) -> Option<(PartitionState, Why)> {
         let named = self.heard.values().flat_map(|(_, heard)| {
             let state = heard.state.as_ref().map(PartitionState::epochs);
@@ -104,8 +111,10 @@ impl Restore {
 }
 
 impl Controller {
-    /// Holds what may be older than what brokers have acted on, and puts the newest states back. Elections pass over what is
-    /// held; the answer is none where they have to wait in the whole object, for a broker that is to say what it knows.
+    /// Puts partitions on hold whose stored state may be outdated, and recovers their latest states.
+    ///
+    /// Returns the partitions that elections must skip, or `None` if all elections in the object must wait
+    /// for a broker's last known state.
     pub(crate) fn hold_restored(
         &mut self,
         chunk: u32,
@@ -130,7 +139,7 @@ impl Controller {
         for name in object.not_settled(declared.as_deref()) {
             let Some((key, state)) = parse(object, name) else { continue };
             held.partitions.insert(key);
-            // Brokers say what they remember once they see that a partition is held.
+            // Brokers report their last known state only after they see that the partition is on hold.
             let next = (is_noted || declared.is_none()).then(|| {
                 let known = before.remove(&key).filter(|restore| restore.stored == state.epochs());
                 let mut restore = known.unwrap_or_else(|| Restore::new(&state));
@@ -169,7 +178,8 @@ impl Controller {
         Some(held)
     }
 
-    /// Takes note in an object of a restore that is declared, which holds all that is there, or of the end of one.
+    /// Records the start or end of a declared restore in an object. The start puts all of its partitions on
+    /// hold.
     fn note_declared(
         &self,
         chunk: u32,
@@ -184,14 +194,15 @@ impl Controller {
         if declared.is_some() {
             next.hold_deleted(Some(&now), false);
             for key in object.not_settled(declared) {
-                // Why one was held before still counts.
+                // Keep the reason of a partition that was already on hold.
                 next.held.entry(key.clone()).or_insert_with(|| "declared".to_owned());
                 tally.declared += 1;
             }
         }
     }
 
-    /// The state that is put back for a held partition, once all brokers are heard that may know a newer one.
+    /// Returns the recovered state of a partition on hold, once every broker that may know a newer state has
+    /// responded.
     fn judge_restore(
         &self,
         key: PartitionKey,
@@ -216,8 +227,11 @@ impl Controller {
         restore.put_back(&Ballot { key, state, brokers: &self.brokers, elected_in: None })
     }
 
-    /// Brokers that have to be heard yet: replicas by the newest state, and all others that are there. Where none knows
-    /// which had an earlier topic's partition, its log may lie with any broker; so it may by a copy of unknown age.
+    /// Returns the brokers that still have to respond: the replicas in the latest state, and all other live
+    /// brokers.
+    ///
+    /// All desired brokers must respond if the log could be on any of them. That is the case for an adopted
+    /// partition whose replicas no broker knows, and for a backup copy of unknown age.
     fn missing_for(&self, restore: &Restore, newest: &PartitionState, is_unknown: bool) -> BTreeSet<i32> {
         let alive = self.brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Alive);
         let wanted =
@@ -234,8 +248,8 @@ impl Controller {
         missing
     }
 
-    /// The state of a partition of which logs are found and no broker remembers a state: the log that goes furthest is
-    /// to lead (rule 8).
+    /// Builds a state for a partition that has logs but no known state, so that the longest log is elected
+    /// (rule 8).
     fn state_of_logs(&self, key: PartitionKey, stored: &PartitionState) -> Option<PartitionState> {
         let (replicas, leader_epoch) = self.disks.holders(key);
         let replicas: Vec<i32> = replicas.into_iter().take(MAX_REPLICAS).collect();
@@ -252,8 +266,8 @@ impl Controller {
         })
     }
 
-    /// Which brokers to ask for the states that they remember, and of which partitions. To be asked again until nothing is
-    /// wanted any more.
+    /// Returns the requests for last known states that the caller should send to each broker. Keep asking
+    /// until the result is empty.
     #[must_use]
     pub fn wanted_known_states(&self) -> BTreeMap<i32, Vec<(PartitionKey, Question)>> {
         let mut wanted = self.wanted_for_older();
@@ -270,7 +284,8 @@ impl Controller {
         self.brokers.get(&broker).is_some_and(|broker| broker.liveness == Liveness::Alive)
     }
 
-    /// What a broker remembers of a partition. What it was asked for another state counts nothing.
+    /// Applies a broker's last known state of a partition. A response to a request for an older stored state
+    /// is ignored.
     pub fn apply_known_state(
         &mut self,
         broker: i32,
@@ -289,14 +304,16 @@ impl Controller {
         }
     }
 
-    /// The annotation that declares a restore, once every object has taken note of it and nothing is held any more.
+    /// Returns the value of the restore annotation once every object has recorded the restore and no
+    /// partition is on hold.
     pub(crate) fn restore_is_over(&self, chunks: &Chunks) -> Option<String> {
         let declared = self.cluster.as_ref()?.restored.as_ref()?;
         let done = |object: &KafkaPartitionsSpec| object.restored == declared.id && object.held.is_empty();
         chunks.objects().values().all(done).then(|| declared.text.clone())
     }
 
-    /// The topics of an object that was made from a copy are back, although they were seen to go: their KafkaTopics follow.
+    /// Forgets the observed deletions of the topics in an object that was created from a backup copy. Their
+    /// KafkaTopics are restored next.
     pub fn forget_deletions(&mut self, copy: &KafkaPartitionsSpec) {
         for key in copy.partitions.keys().filter_map(|key| key.parse::<PartitionKey>().ok()) {
             self.doomed.remove(&key.topic_id);
@@ -304,18 +321,18 @@ impl Controller {
         }
     }
 
-    /// A KafkaPartitions object as it was handed in last.
+    /// Returns the last applied version of a KafkaPartitions object.
     #[must_use]
     pub fn chunk(&self, chunk: u32) -> Option<&KafkaPartitionsSpec> {
         self.chunks.objects().get(&chunk)
     }
 
-    /// Brokers that are waited for.
+    /// Returns the brokers that partitions on hold are waiting for.
     pub(crate) fn awaited(&self) -> BTreeSet<i32> {
         self.restores.values().flatten().flat_map(|(_, restore)| restore.missing.iter().copied()).collect()
     }
 
-    /// How a topic stands of which partitions are held.
+    /// Returns the not-ready status of a topic that has partitions on hold.
     pub(crate) fn held_back(&self, id: Uuid, found: &[Found], chunks: &Chunks) -> Option<Standing> {
         let declared = self.cluster.as_ref().and_then(|cluster| cluster.restored.as_ref());
         let declared = declared.map(|declared| declared.id.as_str());
@@ -333,8 +350,8 @@ impl Controller {
         let waits = match missing.is_empty() {
             true => String::new(),
             false => format!(
-                "; partition {partition} waits for broker {}: start it, or give up what it alone knows by the annotation \
-                 {}: \"true without={}\" of the KafkaCluster {}",
+                "; partition {partition} is waiting for broker {}. Start it, or accept the loss of the records that only it has by \
+                 setting the annotation {}: \"true without={}\" on the KafkaCluster {}",
                 missing.join(", "),
                 milena_crds::names::RESTORED,
                 missing.join(","),
@@ -343,19 +360,19 @@ impl Controller {
         };
         let why = chunks.objects().values().find_map(|object| object.held.get(&first.to_string()));
         let why = match why.map(String::as_str) {
-            Some(ADOPTED) => "the topic gets the records back that its id had before",
+            Some(ADOPTED) => "the topic is adopting the existing records of its topic id",
             Some(COPIED) => "the KafkaPartitions were restored from a backup",
             _ => "etcd was restored from a backup",
         };
         let message = format!(
-            "{why}: {count} of {all} partitions have no leader until every replica has said \
-             which state it remembers{waits}"
+            "{why}: {count} of {all} partitions have no leader until every replica has reported its last known \
+             state{waits}"
         );
         Some(Standing::not_ready("Restoring", message))
     }
 }
 
-/// A partition of an object, and its state.
+/// Parses the key and state of a partition in an object.
 fn parse(object: &KafkaPartitionsSpec, name: &str) -> Option<(PartitionKey, PartitionState)> {
     Some((name.parse().ok()?, object.partitions.get(name)?.parse().ok()?))
 }

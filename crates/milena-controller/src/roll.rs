@@ -1,5 +1,5 @@
-//! Which broker restarts next where brokers do not run with what their KafkaCluster asks for now: one at a time, and only one
-//! that partitions can spare.
+//! Rolling restarts: selects the next broker whose pod is out of date. Brokers restart one at a time, and
+//! only if their partitions stay available.
 
 use std::collections::BTreeMap;
 
@@ -10,38 +10,38 @@ use crate::broker::Liveness;
 use crate::controller::Controller;
 use crate::spare::Need;
 
-/// How a broker's pod stands.
+/// The state of a broker's pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It serves, and has caught up since its start.
+    /// The broker is serving and has caught up since it started.
     Ready,
-    /// It does not yet, or no longer.
+    /// The broker is not ready yet, or is no longer ready.
     Unready,
-    /// It is being deleted.
+    /// The pod is terminating.
     Ending,
-    /// It was to have ended long ago: its node does not answer.
+    /// The pod should have terminated long ago, but its node is unreachable.
     Lost,
 }
 
 /// A broker's pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pod {
-    /// It was made as the KafkaCluster asks for now.
+    /// Whether the pod matches the current KafkaCluster spec.
     pub is_current: bool,
-    /// How it stands.
+    /// The pod's state.
     pub stage: Stage,
 }
 
 /// The brokers' pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pods {
-    /// The names of those that there are to be, by broker id.
+    /// The names of the desired pods, by broker id.
     pub wanted: BTreeMap<i32, String>,
-    /// Those that there are.
+    /// The existing pods, by broker id.
     pub by_broker: BTreeMap<i32, Pod>,
-    /// All that are ready have been so for long enough that clients find them.
+    /// Whether all ready pods have been ready long enough for clients to discover them.
     pub settled: bool,
-    /// The same has been waited for so long that it does not come by itself.
+    /// Whether the restart has been blocked by the same cause for so long that waiting is unlikely to help.
     pub stuck: bool,
 }
 
@@ -50,17 +50,17 @@ impl Pods {
         self.wanted.get(&broker).map_or("", String::as_str)
     }
 
-    /// Why no other broker may restart before this one is back, by its pod.
+    /// Returns the reason why this broker's pod blocks the restart of other brokers, if it does.
     fn why_waited_for(&self, broker: i32) -> Option<String> {
         let name = self.name_of(broker);
         match self.by_broker.get(&broker) {
             None => {
                 let (set, _) = name.rsplit_once('-').unwrap_or_default();
-                Some(format!("{name} is about to be made: kubectl describe statefulset {set}"))
+                Some(format!("waiting for pod {name} to be created; see kubectl describe statefulset {set}"))
             }
-            Some(Pod { stage: Stage::Ending, .. }) => Some(format!("{name} restarts")),
+            Some(Pod { stage: Stage::Ending, .. }) => Some(format!("{name} is restarting")),
             Some(Pod { stage: Stage::Unready, is_current: true }) => Some(format!(
-                "{name} has restarted, and does not serve or is not in sync yet: kubectl describe pod {name}, kubectl logs \
+                "{name} has restarted but is not serving or not in sync yet; see kubectl describe pod {name} and kubectl logs \
                  {name}"
             )),
             Some(_) => None,
@@ -68,19 +68,19 @@ impl Pods {
     }
 }
 
-/// What is to be done next.
+/// The next step of a rolling restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing: every broker runs as it should.
+    /// Every broker is up to date.
     Nothing,
-    /// This broker's pod is to be made anew.
+    /// Re-create this broker's pod.
     Restart(i32),
-    /// Nothing yet: what is waited for, and what a person can do.
+    /// Wait. The message gives the reason and what an administrator can do.
     Wait(String),
 }
 
 impl Controller {
-    /// The next step to have every broker run as the KafkaCluster asks for.
+    /// Returns the next step of a rolling restart.
     #[must_use]
     pub fn next_restart(&self, pods: &Pods) -> Next {
         let old = |stage| {
@@ -91,29 +91,30 @@ impl Controller {
             return Next::Nothing;
         }
         let (unready, ready) = (old(Stage::Unready), old(Stage::Ready));
-        // It costs nothing, and may be what brings it up again: it waits for no other. One that has only paused is still ready.
+        // Restart a broker that is down right away: it costs nothing and may fix the broker. A broker that
+        // has only stalled briefly is still ready.
         if let Some(id) = unready.iter().find(|id| self.is_down(**id)) {
             return Next::Restart(*id);
         }
         if self.chunks.objects().values().any(|object| !object.held.is_empty()) {
             let why =
-                "partitions wait for their newest state, since etcd was restored: see the condition Restored";
+                "partition states are still being recovered after an etcd restore; see the Restored condition";
             return Next::Wait(why.to_owned());
         }
         if let Some(why) = pods.wanted.keys().find_map(|id| pods.why_waited_for(*id)) {
             return Next::Wait(why);
         }
-        // One that does not serve goes before those that do.
+        // Restart unready brokers before ready brokers.
         let next = if unready.is_empty() { ready } else { unready };
         if next.is_empty() {
             let lost: Vec<&str> = old(Stage::Lost).iter().map(|id| pods.name_of(*id)).collect();
             return Next::Wait(format!(
-                "the node of {} does not answer: start it, or delete it if it is gone for good (kubectl delete node)",
+                "the node of {} is unreachable; start it, or delete it if it is permanently gone (kubectl delete node)",
                 lost.join(", ")
             ));
         }
         if !pods.settled {
-            return Next::Wait("a broker has only just begun to serve".to_owned());
+            return Next::Wait("waiting for clients to discover a broker that has just become ready".to_owned());
         }
         let needs = self.needs_of(&next);
         let spare = next.iter().find(|id| !needs.contains_key(id));
@@ -125,18 +126,19 @@ impl Controller {
         }
     }
 
-    /// Whether a partition does not get what it needs by waiting, and the restart may be what mends it: it refuses acks=all
-    /// already, or the brokers that it lacks are all up.
+    /// Returns whether waiting will not help a partition, so that the restart may be the fix: it already
+    /// rejects `acks=all`, or all of its out-of-sync brokers are running.
     fn is_hopeless(&self, need: &Need) -> bool {
         !need.is_writable || !need.missing.iter().any(|id| self.is_down(*id))
     }
 
-    /// Whether a broker is down for certain.
+    /// Returns whether a broker is known to be down.
     fn is_down(&self, broker: i32) -> bool {
         self.brokers.get(&broker).is_none_or(|known| known.liveness == Liveness::Dead)
     }
 
-    /// For each of these brokers that partitions cannot spare, one of those partitions, not a hopeless one if there are others.
+    /// Returns one blocking partition for each of these brokers that has any. Prefers a partition that
+    /// waiting can help.
     fn needs_of(&self, brokers: &[i32]) -> BTreeMap<i32, Need> {
         let mut needs: BTreeMap<i32, Need> = BTreeMap::new();
         for (key, _, state) in all(&self.chunks) {
@@ -152,7 +154,7 @@ impl Controller {
         needs
     }
 
-    /// Why a broker cannot restart now, and what a person can do.
+    /// Returns a message that explains why a broker cannot restart now and what to do.
     fn explain(&self, broker: i32, pod: &str, need: &Need) -> String {
         let (topic, partition) = (self.owner_of(need.key), need.key.partition);
         let (down, behind): (Vec<i32>, Vec<i32>) = need.missing.iter().partition(|id| self.is_down(**id));
@@ -161,19 +163,19 @@ impl Controller {
         if !down.is_empty() {
             let ids = list(&down);
             wait.push(format!(
-                "broker {ids} is down: start it, or give its partitions to others (annotation {}={ids})",
+                "broker {ids} is down: start it, or move its partitions to other brokers (annotation {}={ids})",
                 names::EMPTY_BROKERS
             ));
         }
         if !behind.is_empty() {
             wait.push(format!(
-                "broker {} is not in sync yet: its log says why if it stays so",
+                "broker {} is not in sync yet: check its logs if this persists",
                 list(&behind)
             ));
         }
         format!(
-            "partition {partition} of KafkaTopic {topic} cannot spare broker {broker}: {} other replicas are in sync, {} are \
-             needed; {}. To restart it all the same: kubectl delete pod {pod}",
+            "cannot restart broker {broker}, because partition {partition} of KafkaTopic {topic} has {} other in-sync replicas \
+             and needs {}; {}. To restart it anyway: kubectl delete pod {pod}",
             need.others,
             need.least,
             wait.join("; ")

@@ -1,4 +1,5 @@
-//! KafkaSchemas: which requests make the registry hold what an object says, and what its status tells of the answers.
+//! Reconciles KafkaSchemas: generates the schema registry requests for a resource and derives its status from
+//! the responses.
 
 mod status;
 #[cfg(test)]
@@ -14,31 +15,31 @@ use serde_json::{Value, json};
 
 pub use status::status;
 
-/// What has become of a KafkaSchema.
+/// The result of reconciling a KafkaSchema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The subject has the schema.
+    /// The schema is registered under the subject.
     Registered {
-        /// Its id.
+        /// The schema id.
         id: i32,
-        /// Its version.
+        /// The schema's version in the subject.
         version: i32,
-        /// Whether the subject lacked it until now.
+        /// Whether this attempt registered the schema.
         is_new: bool,
     },
-    /// It does not, and will not until something changes.
+    /// The schema was rejected. A retry will not help until something changes.
     Refused {
-        /// The reason, as a condition names it.
+        /// The condition's reason.
         reason: &'static str,
-        /// The cause, and what to do.
+        /// The cause and what to do.
         message: String,
     },
-    /// The registry cannot say now, for this reason.
+    /// The registry is temporarily unavailable, for this reason.
     Unanswered(String),
 }
 
 impl Outcome {
-    /// A refusal for that reason.
+    /// Creates an [`Outcome::Refused`].
     #[must_use]
     pub fn refused(reason: &'static str, message: String) -> Self {
         Self::Refused { reason, message }
@@ -55,18 +56,19 @@ enum Stage<'a> {
     Register,
 }
 
-/// The exchange with the registry for one object. It only reads where the registry has what the object says.
+/// The sequence of registry requests for one KafkaSchema. It only reads if the registry already matches the
+/// resource.
 pub struct Registration<'a> {
     object: &'a KafkaSchema,
     subject: String,
     stage: Stage<'a>,
-    /// The references that were found so far, as the registry takes them.
+    /// The references resolved so far, in the registry's JSON format.
     references: Vec<Value>,
     compatibility: Option<Compatibility>,
 }
 
 impl<'a> Registration<'a> {
-    /// One that has not asked anything yet.
+    /// Starts the registration of a KafkaSchema.
     #[must_use]
     pub fn new(object: &'a KafkaSchema) -> Self {
         let subject = object.subject();
@@ -77,13 +79,13 @@ impl<'a> Registration<'a> {
         new
     }
 
-    /// The compatibility that the object has set for its subject, by now.
+    /// Returns the compatibility level that the KafkaSchema has set on its subject so far.
     #[must_use]
     pub fn compatibility(&self) -> Option<Compatibility> {
         self.compatibility
     }
 
-    /// The next request.
+    /// Returns the next request.
     #[must_use]
     pub fn question(&self) -> Question {
         let (spec, subject) = (&self.object.spec, escape(&self.subject));
@@ -108,7 +110,7 @@ impl<'a> Registration<'a> {
         Question { method: method.to_owned(), target, body }
     }
 
-    /// Takes the answer to [`Self::question`]; none while there is more to ask.
+    /// Handles the response to [`Self::question`]. Returns `None` if more requests follow.
     pub fn on_answer(&mut self, answer: &Answer) -> Option<Outcome> {
         let body: Value = serde_json::from_str(&answer.body).unwrap_or_default();
         let text = |field: &str| body.get(field).and_then(Value::as_str);
@@ -124,7 +126,7 @@ impl<'a> Registration<'a> {
             }
             (Stage::FindReference(SchemaReference { name, subject, .. }), 404) => {
                 let message = format!(
-                    "spec.references[{name}]: {said} Register that schema first, for example by a KafkaSchema with the subject {subject}"
+                    "spec.references[{name}]: {said} Register that schema first, for example with a KafkaSchema with the subject {subject}"
                 );
                 return Some(Outcome::refused("ReferenceNotFound", message));
             }
@@ -132,7 +134,8 @@ impl<'a> Registration<'a> {
                 let holds = |level: &Compatibility| text("compatibilityLevel") == Some(level.name());
                 match wanted {
                     Some(level) if !holds(&level) => Stage::SetCompatibility(level),
-                    // Another level than the object's was set by somebody else, and stays.
+                    // Reset only the level that this resource set. A different level was set by someone else
+                    // and stays.
                     None if self.compatibility.as_ref().is_some_and(holds) => Stage::ResetCompatibility,
                     _ => {
                         self.compatibility = wanted;
@@ -148,13 +151,13 @@ impl<'a> Registration<'a> {
                 let is_new = matches!(self.stage, Stage::Register);
                 return Some(match (number("id"), number("version")) {
                     (Some(id), Some(version)) => Outcome::Registered { id, version, is_new },
-                    _ => Outcome::Unanswered("the registry's answer names no id and version".to_owned()),
+                    _ => Outcome::Unanswered("the registry's response lacks the schema id or version".to_owned()),
                 });
             }
-            // Also where the schema cannot be read: the registration says why.
+            // Continue even if the schema is invalid, because the registration returns the reason.
             (Stage::LookUp, _) => Stage::Register,
             (Stage::Register, 409) => {
-                let message = format!("{said}. Change the schema, or spec.compatibility");
+                let message = format!("{said}. Change the schema or spec.compatibility");
                 return Some(Outcome::refused("Incompatible", message));
             }
             _ if number("error_code") == Some(INVALID_SCHEMA) => {
@@ -178,10 +181,10 @@ impl<'a> Registration<'a> {
     }
 }
 
-/// The registry's code for a schema that it cannot read.
+/// The registry's error code for an invalid schema.
 const INVALID_SCHEMA: i32 = 42201;
 
-/// A subject as one segment of a path.
+/// Percent-encodes a subject as one path segment.
 fn escape(subject: &str) -> String {
     let mut escaped = String::with_capacity(subject.len());
     for byte in subject.bytes() {
@@ -195,8 +198,8 @@ fn escape(subject: &str) -> String {
     escaped
 }
 
-/// The objects with each behind those that it refers to, and otherwise in their order. Objects that change together then
-/// make one version each.
+/// Sorts KafkaSchemas so that each comes after those it references, and otherwise keeps their order.
+/// Resources that change together then create only one version each.
 #[must_use]
 pub fn sort_by_references(mut waiting: Vec<&KafkaSchema>) -> Vec<&KafkaSchema> {
     let mut sorted = Vec::with_capacity(waiting.len());
@@ -206,7 +209,7 @@ pub fn sort_by_references(mut waiting: Vec<&KafkaSchema>) -> Vec<&KafkaSchema> {
             .into_iter()
             .partition(|one| one.spec.references.iter().all(|used| !subjects.contains(&used.subject)));
         if free.is_empty() {
-            // They refer to each other.
+            // The remaining references form a cycle.
             sorted.extend(rest);
             break;
         }
@@ -216,8 +219,10 @@ pub fn sort_by_references(mut waiting: Vec<&KafkaSchema>) -> Vec<&KafkaSchema> {
     sorted
 }
 
-/// Why a namespace other than its cluster's may not have a subject: it has those of its own topics, and those that are named
-/// after it. `owns_topic` is asked with Kafka's name.
+/// Returns a rejection if a namespace other than the cluster's may not use a subject.
+///
+/// A namespace may use the subjects of its own topics, and subjects that start with its name. `owns_topic` is
+/// called with the Kafka topic name.
 #[must_use]
 pub fn refuse_foreign_subject(
     subject: &str,
@@ -230,10 +235,10 @@ pub fn refuse_foreign_subject(
         None if subject.strip_prefix(namespace).is_some_and(|rest| rest.starts_with(['.', '_'])) => {
             return None;
         }
-        None => format!("it belongs to no topic, and does not begin with {namespace}. or {namespace}_"),
+        None => format!("it belongs to no topic and does not start with {namespace}. or {namespace}_"),
     };
     let message = format!(
-        "the subject {subject} is not this namespace's: {why}. Put the KafkaSchema into the cluster's namespace, or set \
+        "this namespace may not use the subject {subject}: {why}. Move the KafkaSchema to the cluster's namespace, or set \
          spec.namespaces.rights: Any in the KafkaCluster"
     );
     Some(Outcome::refused("SubjectNotAllowed", message))

@@ -1,4 +1,4 @@
-//! What partitions can spare: whether one of them needs a broker that is to restart, and which brokers evictions may take.
+//! Determines which brokers can be restarted or evicted without making a partition unavailable.
 
 use std::collections::BTreeSet;
 
@@ -7,52 +7,55 @@ use milena_crds::partition::{Member, PartitionKey, PartitionState};
 use crate::broker::Liveness;
 use crate::controller::Controller;
 
-/// Which brokers may be evicted.
+/// The brokers that may be evicted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Evictable {
-    /// Any, one at a time.
+    /// Any broker, one at a time.
     #[default]
     Any,
-    /// Only those that do not serve: partitions need the others.
+    /// Only unready brokers, because partitions depend on the others.
     Unready,
-    /// None: partitions need even one that is still catching up elsewhere, and is not ready yet.
+    /// No broker. Partitions even depend on a broker that is unready because it is still catching up on other
+    /// partitions.
     None,
 }
 
-/// What a partition lacks without a broker.
+/// A partition that would have too few in-sync replicas without a particular broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Need {
     pub(crate) key: PartitionKey,
-    /// Other replicas that are in sync and up, and how many there have to be.
+    /// Number of other replicas that are in sync and running. `least` is the required number.
     pub(crate) others: usize,
     pub(crate) least: usize,
-    /// Other replicas that are not in sync, or not up.
+    /// The other replicas that are out of sync or down.
     pub(crate) missing: Vec<i32>,
-    /// With the broker it takes acks=all.
+    /// Whether the partition accepts `acks=all` while the broker is running.
     pub(crate) is_writable: bool,
 }
 
 impl Controller {
-    /// How many other brokers are in sync with a partition, and up.
+    /// Returns the number of a partition's other replicas that are in sync and running.
     pub(crate) fn others_in_sync(&self, broker: i32, state: &PartitionState) -> usize {
         state.isr.iter().filter(|member| member.broker != broker && self.is_up(member)).count()
     }
 
-    /// The KafkaTopic that a partition belongs to, for people.
+    /// Returns the name of a partition's KafkaTopic for messages, or else its topic id.
     pub(crate) fn owner_of(&self, key: PartitionKey) -> String {
         let name = self.ids.get(&key.topic_id).and_then(BTreeSet::first);
         name.cloned().unwrap_or_else(|| key.topic_id.to_string())
     }
 
-    /// Whether the broker works, stays, and has the log that its entry names.
+    /// Returns whether the member's broker is alive, is not handing over leadership, and has the log
+    /// generation in its entry.
     fn is_up(&self, member: &Member) -> bool {
         self.brokers.get(&member.broker).is_some_and(|known| {
             known.liveness == Liveness::Alive && !known.draining && known.generation == member.generation
         })
     }
 
-    /// Why a partition cannot do without a broker for as long as it restarts; `None` where waiting for its other replicas
-    /// would change nothing: they are in sync, there are none, or the broker itself is not in sync or down.
+    /// Returns why a partition depends on a broker during a restart. Returns `None` if waiting would change
+    /// nothing: enough other replicas are in sync, there are no others, or the broker itself is out of sync
+    /// or down.
     pub(crate) fn need(&self, broker: i32, key: PartitionKey, state: &PartitionState) -> Option<Need> {
         let generation = state.in_isr(broker)?;
         let known = self.brokers.get(&broker)?;
@@ -60,7 +63,7 @@ impl Controller {
             return None;
         }
         let asked = state.needed_in_sync(self.min_in_sync(key, state));
-        // Where every replica is asked for, writes wait for each restart.
+        // If `min.insync.replicas` requires all replicas, writes wait during every restart anyway.
         let most = state.replicas.len().saturating_sub(state.adding.len()).saturating_sub(1);
         let (others, least) = (self.others_in_sync(broker, state), asked.min(most));
         if others >= least {
@@ -73,7 +76,8 @@ impl Controller {
         Some(Need { key, others, least, missing, is_writable: others.saturating_add(1) >= asked })
     }
 
-    /// Which brokers may be evicted. Looks at partitions alone that lack an in-sync replica: the others can spare any.
+    /// Returns the brokers that may be evicted. Only under-replicated partitions are checked, because the
+    /// others tolerate any single eviction.
     pub(crate) fn find_evictable(&self) -> Evictable {
         let (mut needed, mut behind) = (BTreeSet::new(), BTreeSet::new());
         for (key, state) in self.chunks.lacking() {

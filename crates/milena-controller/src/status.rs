@@ -1,4 +1,4 @@
-//! What people see of a topic.
+//! Builds the status and Events of a KafkaTopic.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -14,22 +14,22 @@ use crate::election::explain;
 use crate::paused::is_paused;
 use crate::plan::Note;
 
-/// Type of the condition that every object has.
+/// Type of the condition that every KafkaTopic has.
 const READY: &str = "Ready";
-/// Type of the condition of a topic that is not as its object says, and will not be by itself.
+/// Type of the condition that reports a spec that is not applied and needs user action.
 const SPEC_APPLIED: &str = "SpecApplied";
-/// Type of the condition of a topic that is left alone, and the reason of others that are due to a pause.
+/// Type of the condition of a paused topic. Also the reason of other conditions that a pause causes.
 const PAUSED: &str = "Paused";
 
-/// How a topic stands.
+/// The result of reconciling a topic, from which its conditions are built.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
     ready: bool,
     reason: &'static str,
     message: String,
-    /// The id that it gets in the place of the one that its object names.
+    /// The topic id to use instead of the id in the KafkaTopic.
     pub(crate) new_id: Option<Uuid>,
-    /// What waits for the end of a pause.
+    /// A message that lists the changes that a pause defers.
     held_back: Option<String>,
 }
 
@@ -38,7 +38,7 @@ impl Standing {
         Self { ready: false, reason, message, new_id: None, held_back: None }
     }
 
-    /// What is told of a topic that has the records of an earlier KafkaTopic, whose id its object names.
+    /// Adds to the message that the topic has adopted the records of an earlier KafkaTopic with the same id.
     pub(crate) fn with_earlier_records(mut self, object: &KafkaTopic) -> Self {
         if self.ready {
             self.message = format!("{}; {}", self.message, earlier_records(object));
@@ -46,7 +46,7 @@ impl Standing {
         self
     }
 
-    /// What is told of a topic whose name an earlier one had that can be brought back.
+    /// Adds to the message that a soft-deleted topic has the same name.
     pub(crate) fn with_earlier_topic(mut self, earlier: Option<&str>) -> Self {
         if let Some(earlier) = earlier.filter(|_| self.ready) {
             self.message = format!("{}; {earlier}", self.message);
@@ -54,12 +54,12 @@ impl Standing {
         self
     }
 
-    /// What is told of a topic that does not get what it asks for during a pause.
+    /// Sets the message about changes that a pause defers.
     pub(crate) fn with_held_back(self, held_back: Option<String>) -> Self {
         Self { held_back, ..self }
     }
 
-    /// The topic gets that id in the place of the one that its object names.
+    /// Sets the topic id to use instead of the id in the KafkaTopic.
     pub(crate) fn with_id(self, id: Uuid) -> Self {
         Self { new_id: Some(id), ..self }
     }
@@ -67,24 +67,24 @@ impl Standing {
 
 fn earlier_records(object: &KafkaTopic) -> String {
     let id = object.topic_id().unwrap_or_default();
-    format!("its records are those that topic id {id} had before this KafkaTopic was made")
+    format!("the topic has the records that topic id {id} had before this KafkaTopic was created")
 }
 
-/// An Event where a topic is found to have the records of an earlier KafkaTopic.
+/// Returns the Event for a topic that has adopted the records of an earlier KafkaTopic.
 pub(crate) fn note_earlier_records(name: &str, object: &KafkaTopic) -> Note {
     let message =
-        format!("{}; for a topic that begins empty, delete it and make it anew", earlier_records(object));
+        format!("{}; to start with an empty topic, delete and re-create it", earlier_records(object));
     Note { topic: Some(name.to_owned()), warning: false, reason: "EarlierRecords", message }
 }
 
-/// How a topic stands that has all its partitions.
+/// Returns the readiness of a topic whose partitions all exist.
 pub(crate) fn of_partitions(topic_id: Uuid, found: &[Found], brokers: &Brokers) -> Standing {
     let offline = |found: &&Found| found.state.as_ref().is_none_or(|state| state.leader.is_none());
     let count = found.iter().filter(offline).count();
     let Some(first) = found.iter().find(offline) else {
         let message = match found.len() {
             1 => "1 partition has a leader".to_owned(),
-            all => format!("{all} partitions have a leader each"),
+            all => format!("all {all} partitions have a leader"),
         };
         return Standing { ready: true, reason: "Ready", message, new_id: None, held_back: None };
     };
@@ -95,21 +95,21 @@ pub(crate) fn of_partitions(topic_id: Uuid, found: &[Found], brokers: &Brokers) 
     Standing::not_ready("PartitionsOffline", message)
 }
 
-/// How a topic stands that was paused before it had partitions.
+/// Returns the readiness of a topic that was paused before its partitions were created.
 pub(crate) fn of_paused() -> Standing {
     Standing::not_ready(
         PAUSED,
-        format!("it gets its partitions once the annotation {} is taken off", names::PAUSED),
+        format!("partitions will be created once the annotation {} is removed", names::PAUSED),
     )
 }
 
-/// What is wrong with the annotation that pins partitions, if anything.
+/// Returns a reason and a message if the annotation that pins partitions is invalid.
 fn unreadable_pins(object: &KafkaTopic) -> Option<(&'static str, String)> {
     let error = object.metadata.annotations.as_ref()?.get(names::PINNED)?.parse::<Pinned>().err()?;
-    Some(("AllPinned", format!("the annotation {} says {error}; no partition moves for load", names::PINNED)))
+    Some(("AllPinned", format!("the annotation {} is invalid: {error}; all partitions are treated as pinned", names::PINNED)))
 }
 
-/// The whole status.
+/// Builds a topic's status. `there` is the previous status.
 pub(crate) fn of_topic(
     object: &KafkaTopic,
     found: &[Found],
@@ -126,7 +126,7 @@ pub(crate) fn of_topic(
             reason: reason.to_owned(),
             message,
             observed_generation: object.metadata.generation,
-            // Of its last change of status.
+            // Keep the previous time unless the condition's status changes.
             last_transition_time: before.map_or(Time(now), |before| before.last_transition_time.clone()),
         }
     };
@@ -137,12 +137,12 @@ pub(crate) fn of_topic(
     let differs = differs.map(|(reason, message)| condition(SPEC_APPLIED, false, reason, message));
     let paused = is_paused(object).then(|| {
         let message =
-            format!("by the annotation {}: no partition is made or moved; elections go on", names::PAUSED);
+            format!("paused by the annotation {}: partitions are not created or reassigned, but leader elections continue", names::PAUSED);
         condition(PAUSED, true, PAUSED, message)
     });
     let states = || found.iter().filter_map(|found| found.state.as_ref());
     let count = |wanted: fn(&PartitionState) -> bool| size(states().filter(|state| wanted(state)).count());
-    // Partitions whose state was lost stay in the status, so that they are not begun anew.
+    // Keep counting partitions whose state was lost, so that they are not re-created.
     let lost = standing.reason == "StateLost";
     let known = there.filter(|_| lost).map_or(0, |status| status.partitions);
     KafkaTopicStatus {
@@ -160,8 +160,8 @@ pub(crate) fn of_topic(
     }
 }
 
-/// An Event where a topic stops being ready for a reason of its own. That partitions went offline is told once for
-/// all of them.
+/// Returns an Event if a topic becomes unready for a topic-specific reason. Offline partitions are reported
+/// in one Event for the whole cluster instead.
 pub(crate) fn note(name: &str, standing: &Standing, there: Option<&KafkaTopicStatus>) -> Option<Note> {
     let before = there.and_then(|there| condition(there, READY));
     let same = before.is_some_and(|condition| condition.reason == standing.reason);

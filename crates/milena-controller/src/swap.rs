@@ -1,5 +1,6 @@
-//! Changes that leaders make: by compare-and-swap on one partition's text (rule 1). For the embedded mode, which keeps
-//! the objects itself; against an API server a JSON Patch does the same.
+//! Applies the changes that partition leaders make, by compare-and-swap on one partition's state (rule 1).
+//! Standalone mode uses this because it stores the objects itself. With an API server, a JSON Patch does the
+//! same.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ use crate::controller::Controller;
 use crate::plan::ChunkWrite;
 
 impl Controller {
-    /// Puts each new state in the place of its old one, where that is what stands there. Answers the objects to write,
-    /// and for each change whether it is in them.
+    /// Replaces each old state with its new state if the old state is still stored. Returns the objects to
+    /// write, and whether each change was applied.
     #[must_use]
     pub fn swap<'a>(
         &self,
@@ -35,7 +36,7 @@ impl Controller {
         (writes.collect(), done)
     }
 
-    /// Applies changes of remote states, and returns the objects to write.
+    /// Applies changes to the partitions' tiered storage entries, and returns the objects to write.
     #[must_use]
     pub fn change_remote(&self, changes: &[RemoteChange]) -> Vec<ChunkWrite> {
         let mut objects: BTreeMap<u32, KafkaPartitionsSpec> = BTreeMap::new();

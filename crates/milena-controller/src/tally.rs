@@ -1,4 +1,4 @@
-//! What the elections of one plan came to, and what people are told of it.
+//! Counts the elections of one plan and builds their Events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,16 +9,17 @@ use crate::controller::Controller;
 use crate::election::Why;
 use crate::plan::Note;
 
-/// Partitions that a note names; of the others it says how many there are.
+/// Maximum number of partitions listed in an Event. The rest are only counted.
 const NAMED: usize = 10;
 
-/// Elections of one plan.
+/// The elections of one plan.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     counts: BTreeMap<&'static str, usize>,
     /// By topic and reason: partitions that may have lost records, with their leaders.
     losses: BTreeMap<(Uuid, &'static str), Vec<(i32, i32)>>,
-    /// Partitions that are held because a restore of etcd is declared, or because a broker remembers a newer state.
+    /// Number of partitions put on hold by a declared etcd restore. `found_older` counts those for which a
+    /// broker knows a newer state.
     pub(crate) declared: usize,
     pub(crate) found_older: usize,
     /// Every partition that changed.
@@ -26,7 +27,7 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// A change of one partition.
+    /// Records the change of one partition.
     pub(crate) fn count(&mut self, key: PartitionKey, next: &PartitionState, why: Why) {
         self.changed.push(key);
         let mut lossy = |reason| {
@@ -46,13 +47,13 @@ impl Tally {
         *self.counts.entry(reason).or_default() += 1;
     }
 
-    /// How many unclean elections there were.
+    /// Returns the number of unclean elections.
     pub(crate) fn unclean(&self) -> u64 {
         let unclean = self.losses.iter().filter(|((_, reason), _)| *reason == "UncleanElection");
         unclean.map(|(_, partitions)| u64::try_from(partitions.len()).unwrap_or(u64::MAX)).sum()
     }
 
-    /// Partitions whose leader changed, by reason.
+    /// Returns the number of leader changes, by reason.
     pub(crate) fn elections(&self) -> BTreeMap<&'static str, usize> {
         let mut elections = self.counts.clone();
         for ((_, reason), partitions) in &self.losses {
@@ -61,22 +62,22 @@ impl Tally {
         elections
     }
 
-    /// What people are told: one note for all partitions that come to the same.
+    /// Returns the Events: one for all partitions with the same outcome.
     pub(crate) fn notes(&self, controller: &Controller) -> Vec<Note> {
         let count = |(reason, count): (&&'static str, &usize)| {
             let (warning, message) = match *reason {
                 "PartitionsOffline" => {
-                    (true, format!("{count} partitions have no leader: no replica can lead"))
+                    (true, format!("{count} partitions have no leader: no eligible replica is available"))
                 }
                 "LeadersRestarted" => {
-                    (false, format!("{count} partitions are led again by their restarted broker"))
+                    (false, format!("{count} partitions have a new leader epoch because their leader restarted"))
                 }
                 "StatesRestored" => {
-                    let what = "the newest state that a replica remembers is put back";
+                    let what = "recovered the latest state from the replicas";
                     (false, format!("{what} for {count} partitions"))
                 }
                 "PreferredLeadersElected" => {
-                    (false, format!("{count} partitions are led by their first replica again"))
+                    (false, format!("{count} partitions moved back to their preferred leader"))
                 }
                 _ => (false, format!("{count} partitions have a new leader")),
             };
@@ -85,15 +86,15 @@ impl Tally {
         let loss = |((topic, reason), partitions): (&(Uuid, &'static str), &Vec<(i32, i32)>)| {
             let how = match *reason {
                 "UncleanElection" => {
-                    "led by a replica that was not in sync, for no other was left: acknowledged records that it did not \
-                     have are lost"
+                    "elected an out-of-sync replica because no in-sync replica was available; acknowledged records that it \
+                     did not have are lost"
                 }
                 "RestoredWithout" => {
-                    "put back without what the brokers know that were given up: records that \
-                     they alone have are lost"
+                    "recovered the state without the brokers that were excluded from the restore; records that only those \
+                     brokers have are lost"
                 }
                 _ => {
-                    "led with what a disk kept when its machine stopped: records that were not on disk yet are lost"
+                    "elected a replica that lost its unsynced data when its machine stopped; records that had not reached its disk are lost"
                 }
             };
             let owner = controller.ids.get(topic).and_then(BTreeSet::first).cloned();
@@ -101,21 +102,20 @@ impl Tally {
         };
         let held = |reason, count: usize, why: &str| {
             let message = format!(
-                "{why}: {count} partitions have no leader until every replica has said which state it remembers as the \
-                 newest"
+                "{why}: {count} partitions have no leader until every replica has reported its last known state"
             );
             (count > 0).then_some(Note { topic: None, warning: true, reason, message })
         };
         let declared = held("RestoreDeclared", self.declared, "etcd was restored from a backup");
         let older =
-            "brokers remember newer states than the API server shows. Was etcd restored from a backup?";
+            "brokers know newer partition states than the API server, possibly because etcd was restored from a backup";
         let older = held("OlderStates", self.found_older, older);
         let held = declared.into_iter().chain(older);
         self.counts.iter().map(count).chain(self.losses.iter().map(loss)).chain(held).collect()
     }
 }
 
-/// `partition 3 (broker 1)`, and how many more there are.
+/// Formats a list such as `partition 3 (broker 1)`, followed by the number of omitted partitions.
 fn named(partitions: &[(i32, i32)]) -> String {
     let name = |(partition, broker): &(i32, i32)| format!("{partition} (broker {broker})");
     let names: Vec<String> = partitions.iter().take(NAMED).map(name).collect();

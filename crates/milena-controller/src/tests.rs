@@ -1,4 +1,4 @@
-//! The controller against a store in memory that behaves as the API server does.
+//! Tests the controller against an in-memory store that behaves like the API server.
 
 mod assignments;
 mod by_load;

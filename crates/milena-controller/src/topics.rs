@@ -1,4 +1,4 @@
-//! What one KafkaTopic needs: partitions, or a message why it has none.
+//! Reconciles one KafkaTopic: validates it, creates its partitions and updates its status.
 
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ use crate::status::{self, Standing};
 use crate::writes::Writes;
 
 impl Controller {
-    /// Brings one topic closer to what its object says: new partitions if it lacks some, else its status.
+    /// Reconciles one topic. Creates its missing partitions if there are any, and otherwise updates its
+    /// status.
     pub(crate) fn reconcile_topic(
         &mut self,
         name: &str,
@@ -76,7 +77,7 @@ impl Controller {
         write_status(name, entry, &found, (standing, earlier), names_ids, plan, now);
     }
 
-    /// Why a topic gets no partitions, or no more of them.
+    /// Returns the reason why a topic cannot get any new partitions, if there is one.
     fn refuse(
         &self,
         name: &str,
@@ -88,19 +89,19 @@ impl Controller {
     ) -> Option<Standing> {
         if self.cluster.is_none() {
             let message =
-                format!("there is no KafkaCluster {} in this namespace: create it", object.cluster_name());
+                format!("KafkaCluster {} does not exist in this namespace; create it", object.cluster_name());
             return no("ClusterNotFound", message);
         }
         let Some(id) = id else {
             return no(
                 "InvalidTopicId",
-                format!("the annotation {} is no UUID: take it out", names::TOPIC_ID),
+                format!("the annotation {} is not a valid UUID; remove it", names::TOPIC_ID),
             );
         };
         self.refuse_claim(name, object, id, chunks, writes).or_else(|| refuse_spec(object, id, found))
     }
 
-    /// Why the name or the data that a topic claims is not its own.
+    /// Returns the reason why a KafkaTopic cannot have the name or id that it claims, if there is one.
     fn refuse_claim(
         &self,
         name: &str,
@@ -115,7 +116,7 @@ impl Controller {
         }
         if let Some(holder) = self.first(self.claims.get(topic), chunks).filter(|first| *first != name) {
             let message =
-                format!("the topic {topic} belongs to the older KafkaTopic {holder}: delete one of the two");
+                format!("the topic {topic} belongs to the older KafkaTopic {holder}; delete one of the two");
             return no("NameTaken", message);
         }
         if let Some(holder) = self.first(self.ids.get(&id), chunks).filter(|first| *first != name) {
@@ -123,12 +124,12 @@ impl Controller {
             return Some(of_its_own(object, id, "TopicIdTaken", message));
         }
         if object.own_id() != Some(id) && writes.is_deleted(id) {
-            return Some(of_its_own(object, id, "TopicDeleted", format!("the topic of id {id} was deleted")));
+            return Some(of_its_own(object, id, "TopicDeleted", format!("the topic with id {id} was deleted")));
         }
         None
     }
 
-    /// Which claim goes first: that of a topic with data, then the oldest.
+    /// Returns the winning claim: a KafkaTopic that has data, or else the oldest.
     fn first<'a>(
         &'a self,
         claims: Option<&'a std::collections::BTreeSet<String>>,
@@ -143,7 +144,7 @@ impl Controller {
             let id = self.topics.get(*name).and_then(|entry| entry.object.topic_id());
             let has_data = id.is_some_and(|id| chunks.chunks_of(id).next().is_some());
             let created = metadata.and_then(|m| m.creation_timestamp.as_ref()).map(|Time(time)| *time);
-            // An object without a time is so new that it has not been stamped yet.
+            // A resource without a creation timestamp has only just been created.
             (
                 !has_data,
                 created.unwrap_or(Timestamp::MAX),
@@ -154,7 +155,7 @@ impl Controller {
         claims.iter().min_by_key(rank).map(String::as_str)
     }
 
-    /// Places the partitions that a topic lacks.
+    /// Creates a topic's missing partitions.
     fn create(&self, id: Uuid, object: &KafkaTopic, found: &[Found], writes: &mut Writes<'_>) -> Created {
         let Some(cluster) = &self.cluster else { return Created::Nothing };
         if found.is_empty() {
@@ -166,24 +167,25 @@ impl Controller {
             }
         }
         let from = i32::try_from(found.len()).unwrap_or(i32::MAX);
-        // A topic that gets its records back has all the partitions that it had.
+        // A topic that adopts existing logs gets at least as many partitions as it had.
         let had = if found.is_empty() { self.disks.partitions(id).min(MAX_PARTITIONS) } else { 0 };
         let new = from..object.spec.partitions.max(had);
-        // Groups and transactions are found by the number of partitions. The status tells that once all of them are made.
+        // Internal topics must not grow, because groups and transactional ids are hashed by the partition
+        // count. The status has that count once all partitions exist.
         let was_whole = from > 0 && object.status.as_ref().is_some_and(|status| status.partitions == from);
         if new.is_empty() || is_paused(object) || was_whole && names::is_internal(object.topic_name()) {
             return Created::Nothing;
         }
         if cluster.restored.is_some() {
-            let message = "partitions are made once the newest state of those that there were is put back";
+            let message = "partitions will be created once all partition states have been recovered after the etcd restore";
             return Created::Wait(Standing::not_ready("Restoring", message.to_owned()));
         }
         let replicas = cluster.replicas_for(object, found);
         if replicas > cluster.size() {
             let brokers = cluster.size();
             let message = format!(
-                "replicas: {replicas}, and the cluster has {brokers} broker(s): use at most {brokers} replicas, or give \
-                 it more brokers"
+                "spec.replicas is {replicas}, but the cluster has only {brokers} broker(s); use at most {brokers} replicas or \
+                 add brokers"
             );
             return Created::Wait(Standing::not_ready("TooFewBrokers", message));
         }
@@ -207,12 +209,13 @@ impl Controller {
             let together = found.iter().rev().take_while(|other| other.chunk == last.chunk).count();
             (last.chunk, together)
         });
-        // Brokers of earlier releases hash groups by the partitions that they see, without waiting for all of them.
+        // Brokers from older releases hash groups by the partitions that they see, without waiting for all of
+        // them.
         let is_hashed = found.is_empty() && names::is_internal(object.topic_name());
         let together = is_hashed.then(|| writes.room().assign_together(new.clone())).flatten();
         let runs = together.unwrap_or_else(|| writes.room().assign(new, last));
-        // A topic that adopts data may adopt more than the objects know of: what brokers remember counts (rule 13).
-        // That a mirror's topic has the id of the source's is no sign of that.
+        // A topic with an earlier topic's id may have states that only the brokers know (rule 13). This does
+        // not apply to a mirrored topic that merely shares its id with the source.
         let adopts = object.own_id() != Some(id) && (object.mirror().is_none() || self.disks.know(id));
         let mirror = self.mirror_of_new_partitions(object, found);
         let mut placed = placed.into_iter();
@@ -229,7 +232,7 @@ impl Controller {
         Created::Some
     }
 
-    /// A new partition, in sync on every broker that was found alive for it.
+    /// Creates a partition whose ISR consists of its live replicas.
     fn begin(
         &self,
         key: PartitionKey,
@@ -249,13 +252,13 @@ impl Controller {
     }
 }
 
-/// How a topic stands whose object names an id that it cannot have, for it was copied from another's or is made anew: it gets
-/// one of its own, and begins empty.
+/// Returns the status of a KafkaTopic with a topic id that it cannot have, because it was copied from another
+/// KafkaTopic or re-created. The topic gets its own id and starts empty.
 fn of_its_own(object: &KafkaTopic, id: Uuid, reason: &'static str, message: String) -> Standing {
     match object.own_id().filter(|own| *own != id) {
         Some(own) => Standing::not_ready(
             reason,
-            format!("{message}: this one is another topic, and gets an id of its own"),
+            format!("{message}; this KafkaTopic is a separate topic and gets a new id"),
         )
         .with_id(own),
         None => Standing::not_ready(reason, message),
@@ -266,13 +269,12 @@ fn no(reason: &'static str, message: String) -> Option<Standing> {
     Some(Standing::not_ready(reason, message))
 }
 
-/// Why a topic cannot be what its object says.
+/// Returns the reason why a topic's spec cannot be applied, if there is one.
 fn refuse_spec(object: &KafkaTopic, id: Uuid, found: &[Found]) -> Option<Standing> {
     let spec = &object.spec;
     if let Some(lost) = lost_partition(object, id, found) {
         let message = format!(
-            "the state of partition {lost} is not there any more: restore the KafkaPartitions from a backup, or delete \
-             the topic"
+            "the state of partition {lost} is missing; restore the KafkaPartitions from a backup, or delete the topic"
         );
         return no("StateLost", message);
     }
@@ -283,32 +285,32 @@ fn refuse_spec(object: &KafkaTopic, id: Uuid, found: &[Found]) -> Option<Standin
         return no("InvalidConfig", error.to_string());
     }
     if !(1..=MAX_PARTITIONS).contains(&spec.partitions) {
-        return no("InvalidPartitions", format!("partitions: {}: 1 to {MAX_PARTITIONS}", spec.partitions));
+        return no("InvalidPartitions", format!("spec.partitions is {}, but must be between 1 and {MAX_PARTITIONS}", spec.partitions));
     }
     None
 }
 
-/// Why a topic cannot have that many replicas of each partition.
+/// Returns a not-ready status if the replication factor is out of range.
 fn refuse_replicas(replicas: i32) -> Option<Standing> {
     let wanted = usize::try_from(replicas).unwrap_or_default();
     if !(1..=MAX_REPLICAS).contains(&wanted) {
-        return no("InvalidReplicas", format!("replicas: {replicas}: 1 to {MAX_REPLICAS}"));
+        return no("InvalidReplicas", format!("spec.replicas is {replicas}, but must be between 1 and {MAX_REPLICAS}"));
     }
     None
 }
 
-/// What came of a topic's lack of partitions.
+/// The result of creating a topic's missing partitions.
 enum Created {
-    /// There is none.
+    /// No partitions were created.
     Nothing,
-    /// They are about to be written.
+    /// New partitions are in this plan's writes.
     Some,
-    /// There is no broker to hold them.
+    /// The partitions cannot be created yet, for this reason.
     Wait(Standing),
 }
 
-/// The first partition that the topic's status knows and that has no state, or one that cannot be read. Beginning it
-/// anew would begin its epochs anew.
+/// Returns the first partition that should exist but whose state is missing or invalid. Re-creating it would
+/// reset its epochs.
 fn lost_partition(object: &KafkaTopic, id: Uuid, found: &[Found]) -> Option<i32> {
     let status = object.status.as_ref();
     let same =
@@ -322,8 +324,8 @@ fn lost_partition(object: &KafkaTopic, id: Uuid, found: &[Found]) -> Option<i32>
     (0..known.max(last)).find(|partition| !readable(partition))
 }
 
-/// Puts the topic's status into the plan if it differs from what stands there, or is on its way there; and its id, once
-/// it has partitions.
+/// Adds the topic's status to the plan if it differs from the stored status or the status in flight. Also
+/// adds the topic id annotation once the topic has partitions.
 fn write_status(
     name: &str,
     entry: &mut Entry,
@@ -334,7 +336,7 @@ fn write_status(
     now: Timestamp,
 ) {
     let object = &entry.object;
-    // What stands under an id that it does not keep is another topic's.
+    // If the topic gets a new id, the partitions under its old id belong to another topic.
     let found = if standing.new_id.is_some() { &[] } else { found };
     let there = entry.sent.as_ref().or(object.status.as_ref());
     let has_earlier_records =

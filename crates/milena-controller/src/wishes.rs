@@ -1,5 +1,5 @@
-//! Elections that are asked for: by the annotation of a KafkaTopic, or directly, where brokers and controller are in
-//! one process. Each is held if it can be, once.
+//! Requested leader elections. They come from a KafkaTopic annotation or, in standalone mode, directly from a
+//! broker. Each request is attempted once.
 
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
@@ -15,31 +15,32 @@ use crate::election::{Ballot, Why};
 use crate::plan::{Note, Plan};
 use crate::rebalance::MAX_ELECTIONS;
 
-/// An annotation that was acted on, to be taken away; [`Controller::wishes_done`] says that it was tried.
+/// A handled election annotation to remove. Call [`Controller::wishes_done`] after the attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WishesDone {
     /// Name of the KafkaTopic.
     pub name: String,
-    /// Its uid.
+    /// The KafkaTopic's uid.
     pub uid: Option<String>,
-    /// The annotation as it was read: another one stays.
+    /// The handled value. Do not remove the annotation if it has changed.
     pub text: String,
-    /// Partitions whose elections could not be held: they may be asked for again.
+    /// Partitions whose elections failed. They may be requested again.
     pub refused: Vec<i32>,
 }
 
-/// What is asked for in one plan.
+/// The elections that are requested for one plan.
 #[derive(Debug, Default)]
 pub(crate) struct Asked {
     wishes: HashMap<PartitionKey, Wish>,
-    /// KafkaTopics that ask, with what cannot be read of it.
+    /// Name and topic id of each KafkaTopic with an election annotation, and the parse error if it is
+    /// invalid.
     topics: Vec<(String, Uuid, Option<String>)>,
-    /// How many more partitions go back to their first replica, if it is time for that.
+    /// Number of automatic preferred leader elections that this plan may still run.
     going_back: Cell<usize>,
 }
 
 impl Asked {
-    /// The election that is wanted of a partition, if it is possible.
+    /// Runs the requested or automatic election for a partition, if it is possible.
     pub(crate) fn hold(&self, ballot: &Ballot<'_>) -> Option<(PartitionState, Why)> {
         let wish = self.wishes.get(&ballot.key);
         let wish =
@@ -53,24 +54,24 @@ impl Asked {
         Some(held)
     }
 
-    /// Which election is asked for by name, if one is.
+    /// Returns the type of election that was explicitly requested for a partition, if any.
     pub(crate) fn kind(&self, key: PartitionKey) -> Option<ElectionType> {
         self.wishes.get(&key).map(|wish| wish.kind)
     }
 
-    /// Whether more partitions may have to go back than one round takes.
+    /// Returns whether the limit of automatic elections was reached, so that more may be needed.
     pub(crate) fn has_gone_back_enough(&self) -> bool {
         self.going_back.get() == 0
     }
 
-    /// It is time for partitions to go back to their first replicas.
+    /// Enables automatic preferred leader elections for this plan.
     pub(crate) fn go_back(&mut self) {
         self.going_back.set(MAX_ELECTIONS);
     }
 }
 
 impl Controller {
-    /// Asks for elections in one topic; the next plan holds those that are possible.
+    /// Requests elections in one topic. The next plan runs those that are possible.
     pub fn ask_elections(&mut self, topic: Uuid, wishes: impl IntoIterator<Item = Wish>) {
         self.asked.extend(
             wishes
@@ -80,8 +81,8 @@ impl Controller {
         self.dirty_chunks.extend(self.chunks.chunks_of(topic));
     }
 
-    /// The taking away of an annotation has ended, well or not. If it ended well, hand in the answer by
-    /// [`Controller::apply_topic`] before.
+    /// Reports that the removal of an election annotation has finished, successfully or not. After a success,
+    /// first pass the response to [`Controller::apply_topic`].
     pub fn wishes_done(&mut self, name: &str) {
         if let Some(entry) = self.topics.get_mut(name) {
             entry.wishes_sent = None;
@@ -89,7 +90,7 @@ impl Controller {
         }
     }
 
-    /// All that is asked for now.
+    /// Collects all pending election requests.
     pub(crate) fn gather_wishes(&mut self) -> Asked {
         let wishes = std::mem::take(&mut self.asked).into_iter().collect();
         let mut asked = Asked { wishes, ..Asked::default() };
@@ -115,7 +116,8 @@ impl Controller {
         asked
     }
 
-    /// Annotations that led to nothing in this plan have had what they can get: they go.
+    /// Schedules the removal of the election annotations that caused no change in this plan, because nothing
+    /// more can be done for them.
     pub(crate) fn finish_wishes(
         &mut self,
         asked: &Asked,
@@ -153,13 +155,13 @@ impl Controller {
     }
 }
 
-/// The annotation of a KafkaTopic that asks for elections.
+/// Returns the value of a KafkaTopic's election annotation.
 pub(crate) fn wishes_of(entry: &Entry) -> Option<&str> {
     let annotations = entry.object.metadata.annotations.as_ref()?;
     annotations.get(names::ELECT_LEADERS).map(String::as_str)
 }
 
-/// Partitions whose elections could not be held, and why, for people.
+/// Returns the partitions whose elections failed, and a message that explains the first failure.
 fn refused<'a>(
     wishes: impl Iterator<Item = (&'a PartitionKey, &'a Wish)>,
     chunks: &Chunks,
@@ -170,7 +172,7 @@ fn refused<'a>(
     let mut partitions: Vec<i32> = wishes
         .filter(|(key, wish)| match (states.get(&key.partition), wish.kind) {
             (None, _) => true,
-            // Another change came first.
+            // The request is obsolete because the leader epoch has changed.
             (Some(state), _) if wish.leader_epoch.is_some_and(|epoch| epoch != state.leader_epoch) => false,
             (Some(state), ElectionType::Preferred) => state.leader != state.replicas.first().copied(),
             (Some(state), ElectionType::Unclean) => state.leader.is_none(),
@@ -181,12 +183,12 @@ fn refused<'a>(
     let Some(first) = partitions.first() else { return (partitions, None) };
     let (count, one) = (partitions.len(), states.get(first));
     let message = format!(
-        "{count} of the elections that were asked for could not be held; partition {first}: {}",
+        "{count} of the requested leader elections failed; partition {first}: {}",
         match one {
-            None => "there is no such partition".to_owned(),
+            None => "the partition does not exist".to_owned(),
             Some(state) if state.leader.is_some() =>
-                format!("its first replica is not in sync, or is down ({state})"),
-            Some(state) => format!("no broker that has a replica is up ({state})"),
+                format!("the preferred leader is out of sync or down ({state})"),
+            Some(state) => format!("all replicas are down ({state})"),
         }
     );
     (partitions, Some(message))

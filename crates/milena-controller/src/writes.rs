@@ -1,4 +1,4 @@
-//! KafkaPartitions objects as a plan is about to leave them.
+//! Accumulates one plan's changes to KafkaPartitions objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,18 +12,19 @@ use crate::deleted::Away;
 use crate::placement::Load;
 use crate::plan::ChunkWrite;
 
-/// How long the id of a deleted topic stays on record. A broker that was away for longer sets the data aside.
+/// How long a deleted topic's id stays recorded. A broker that was down for longer sets the topic's logs
+/// aside instead of deleting them.
 const DELETED_KEPT: SignedDuration = SignedDuration::from_hours(7 * 24);
-/// Most ids of deleted topics in one object; the oldest go first.
+/// Maximum number of deleted topic ids per object. The oldest are dropped first.
 const MAX_DELETED: usize = 512;
 
-/// Changes of one plan, one object each however many partitions change.
+/// The changes of one plan, with one write per object regardless of how many partitions change.
 pub(crate) struct Writes<'a> {
     chunks: &'a Chunks,
     cluster: &'a str,
     pub(crate) now: Timestamp,
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
-    /// Made when the first partition is placed.
+    /// Initialized when the first partition is placed.
     room: Option<Room>,
     load: Option<Load>,
 }
@@ -33,12 +34,12 @@ impl<'a> Writes<'a> {
         Self { chunks, cluster, now, objects: BTreeMap::new(), room: None, load: None }
     }
 
-    /// The object as it was before this plan.
+    /// Returns the object as it was before this plan.
     pub(crate) fn before(&self, chunk: u32) -> Option<&'a KafkaPartitionsSpec> {
         self.chunks.objects().get(&chunk)
     }
 
-    /// The object, to be changed.
+    /// Returns this plan's mutable copy of the object.
     pub(crate) fn object(&mut self, chunk: u32) -> &mut KafkaPartitionsSpec {
         let (chunks, cluster) = (self.chunks, self.cluster);
         self.objects.entry(chunk).or_insert_with(|| match chunks.objects().get(&chunk) {
@@ -51,43 +52,44 @@ impl<'a> Writes<'a> {
         self.object(chunk).partitions.insert(key.to_string(), state.to_string());
     }
 
-    /// Changes the state of a partition that is there, `name` by its text.
+    /// Replaces the state of an existing partition. `name` is the partition key as text.
     pub(crate) fn replace(&mut self, chunk: u32, name: &str, state: &PartitionState) {
         if let Some(text) = self.object(chunk).partitions.get_mut(name) {
             *text = state.to_string();
         }
     }
 
-    /// Whether this plan has changed the state of a partition.
+    /// Returns whether this plan has changed a partition's state.
     pub(crate) fn has_changed(&self, chunk: u32, key: PartitionKey) -> bool {
         let name = key.to_string();
         let before = self.before(chunk).and_then(|spec| spec.partitions.get(&name));
         self.objects.get(&chunk).is_some_and(|spec| spec.partitions.get(&name) != before)
     }
 
-    /// Whether a partition is held, or is from this plan on.
+    /// Returns whether a partition is on hold, taking this plan's changes into account.
     pub(crate) fn is_held(&self, chunk: u32, key: PartitionKey) -> bool {
         let object = self.objects.get(&chunk).or_else(|| self.before(chunk));
         object.is_some_and(|object| object.held.contains_key(&key.to_string()))
     }
 
-    /// Room in objects, with what this plan takes of it.
+    /// Returns the allocator for new partitions, taking this plan's changes into account.
     pub(crate) fn room(&mut self) -> &mut Room {
         self.room.get_or_insert_with(|| Room::new(self.chunks))
     }
 
-    /// Load of brokers, with what this plan adds to it.
+    /// Returns the brokers' replica and leader counts, taking this plan's changes into account.
     pub(crate) fn load(&mut self) -> &mut Load {
         self.load.get_or_insert_with(|| self.chunks.load().clone())
     }
 
-    /// Takes a topic's partitions out and records its id as deleted, in each object that has some.
+    /// Permanently deletes a topic: removes its partitions and records the deletion in each object that held
+    /// any.
     pub(crate) fn delete(&mut self, topic: Uuid) {
         let prefix = format!("{}/", topic.as_hyphenated());
         let mut chunks = self.chunks_of(topic);
         chunks.extend(self.deleted(topic).into_iter().flat_map(|away| away.chunks.keys().copied()));
         if chunks.is_empty() {
-            // Its records were found on disks, and it went before it had partitions.
+            // The topic's logs were found on disk, and it was deleted before its partitions were created.
             chunks.push(self.chunks.objects().keys().next().copied().unwrap_or_default());
         }
         let (now, text) = (self.now, self.now.to_string());
@@ -102,34 +104,34 @@ impl<'a> Writes<'a> {
         }
     }
 
-    /// Whether the deletion of a topic is recorded, or is by this plan.
+    /// Returns whether a topic's deletion is recorded, including by this plan.
     pub(crate) fn is_deleted(&self, topic: Uuid) -> bool {
         let id = topic.as_hyphenated().to_string();
         let known = self.chunks.objects().values();
         self.objects.values().chain(known).any(|object| object.deleted.contains_key(&id))
     }
 
-    /// The objects that a topic has partitions in.
+    /// Returns the indexes of the objects that hold a topic's partitions.
     pub(crate) fn chunks_of(&self, topic: Uuid) -> Vec<u32> {
         self.chunks.chunks_of(topic).collect()
     }
 
-    /// How many partitions a topic has.
+    /// Returns a topic's partition count before this plan.
     pub(crate) fn known_partitions(&self, topic: Uuid) -> usize {
         self.chunks.partitions(topic).len()
     }
 
-    /// A deleted topic that can be brought back.
+    /// Returns the soft-deleted topic with this id.
     pub(crate) fn deleted(&self, topic: Uuid) -> Option<&'a Away> {
         self.chunks.deleted().get(topic)
     }
 
-    /// Whether a topic has partitions, or can have them back.
+    /// Returns whether a topic has partitions or is soft-deleted.
     pub(crate) fn is_known(&self, topic: Uuid) -> bool {
         self.chunks.chunks_of(topic).next().is_some() || self.deleted(topic).is_some()
     }
 
-    /// What to write: every object that differs from what is there, and those that are `absent`.
+    /// Returns the writes: every changed object, plus the `absent` objects that must be re-created.
     pub(crate) fn finish(mut self, absent: &BTreeSet<u32>) -> Vec<ChunkWrite> {
         for chunk in absent {
             self.object(*chunk);

@@ -1,9 +1,10 @@
-//! Which topics lie in your log directories that you do not serve? Asked before topics are made (rule 12).
+//! Lists the topics that are in a broker's log directories but that it does not serve. The operator sends
+//! this request before it creates topics (rule 12).
 //!
-//! Asked is `{"after": "<topic id>"}`, or `{}` for the
-//! first topics; the answer is `{"broker": 1, "epoch": 7, "generation": "9f2c41d7-1", "topics": {"<topic id>": {"name":
-//! "orders", "partitions": 6, "logs": [0, 3], "leaderEpoch": 4, "inSync": {"1": 2670477783}}, …}, "more": false}`, without
-//! `topics` while the broker does not know its cluster yet.
+//! The request is `{}` for the first page and `{"after": "<topic id>"}` for later pages. The response is
+//! `{"broker": 1, "epoch": 7, "generation": "9f2c41d7-1", "topics": {"<topic id>": {"name": "orders",
+//! "partitions": 6, "logs": [0, 3], "leaderEpoch": 4, "inSync": {"1": 2670477783}}, …}, "more": false}`. It
+//! omits `topics` until the broker knows its cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,50 +15,51 @@ use uuid::Uuid;
 use crate::frame::{self, unreadable};
 use crate::{MAX_FRAME, Unreadable};
 
-/// API key of a question: far above Kafka's own.
+/// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4c;
-/// Bytes of an answer that are not its topics.
+/// Bytes reserved for the parts of a response other than its topics.
 const AROUND: usize = 256;
 
-/// A topic in the log directories of a broker that does not serve it.
+/// A topic that is in a broker's log directories but that the broker does not serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DiskTopic {
-    /// Kafka's name of the topic. Empty if it was soft-deleted, so that no new topic adopts its logs by name.
+    /// The Kafka topic name. Empty if the topic was soft-deleted, so that no new topic adopts its logs by
+    /// name.
     pub name: String,
-    /// How many partitions it has at least.
+    /// Lower bound of the topic's partition count.
     pub partitions: i32,
-    /// Partitions whose logs are here.
+    /// Partitions whose logs are on this broker.
     #[serde(default)]
     pub logs: BTreeSet<i32>,
     /// The highest leader epoch in those logs.
     #[serde(default)]
     pub leader_epoch: i32,
-    /// Brokers that were in sync with one of its partitions by what this broker remembers, with the ids of their disks.
+    /// Brokers in the last known ISR of any of the topic's partitions, with their disk ids.
     #[serde(default)]
     pub in_sync: BTreeMap<i32, u32>,
 }
 
-/// Which topics lie in your log directories that you do not serve?
+/// A request for the topics that a broker has on disk but does not serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
-    /// Those with higher ids alone: what the answer before had no room for.
+    /// Pagination cursor. Only topics with a higher id are listed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Uuid>,
 }
 
-/// What a broker answers.
+/// One page of the topics that a broker has on disk but does not serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The broker that answers.
+    /// Id of the responding broker.
     pub broker: i32,
-    /// Its broker epoch.
+    /// The broker epoch.
     pub epoch: i64,
-    /// Generation of its logs.
+    /// The broker's log generation.
     pub generation: Generation,
-    /// The topics; none while it does not know its cluster yet.
+    /// The topics, or `None` until the broker knows its cluster.
     pub topics: Option<BTreeMap<Uuid, DiskTopic>>,
-    /// Whether there are more than those.
+    /// Whether another page follows.
     pub more: bool,
 }
 
@@ -73,28 +75,29 @@ struct AnswerJson {
 }
 
 impl Question {
-    /// The frame, with its length.
+    /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         frame::encode(KEY, self)
     }
 
-    /// The question in a frame without its length.
+    /// Decodes a request from a frame without its length prefix.
     ///
     /// # Errors
-    /// It is none, or of another version.
+    /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         frame::decode(KEY, frame)
     }
 }
 
 impl Answer {
-    /// The frame, with its length. Topics that do not fit are left out, and it says that there are more.
+    /// Encodes the response as a frame with its length prefix. If not all topics fit, omits the rest and sets
+    /// `more`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut room = MAX_FRAME.saturating_sub(AROUND);
         let mut fits = |(id, topic): &(&Uuid, &DiskTopic)| {
-            // Texts, numbers and maps of them can always be written.
+            // Serializing strings, numbers and maps cannot fail.
             let size = serde_json::to_vec(&(id, topic)).map_or(0, |json| json.len());
             room.checked_sub(size).map(|left| room = left).is_some()
         };
@@ -115,10 +118,10 @@ impl Answer {
         )
     }
 
-    /// The answer in a frame without its length.
+    /// Decodes a response from a frame without its length prefix.
     ///
     /// # Errors
-    /// It is none, or of another version.
+    /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         let AnswerJson { broker, epoch, generation, topics, more } = frame::decode(KEY, frame)?;
         let generation = generation.parse().map_err(|_| unreadable(&generation))?;

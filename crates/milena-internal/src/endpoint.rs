@@ -1,30 +1,30 @@
-//! What annotations of a broker's Lease say of keys: the broker's own, and that of the operator which works.
+//! The annotations on a broker's Lease that hold public keys: the broker's own and the active operator's.
 //!
-//! Each names the broker epoch for which it was written. An earlier release that takes the broker over leaves annotations
-//! that it does not know as they are, and raises the epoch: so it is seen that they are not about it.
+//! Each annotation includes the broker epoch for which it was written. After a downgrade, the older release
+//! keeps annotations that it does not know but raises the epoch, so readers can tell that they are stale.
 
 use std::{fmt, str::FromStr};
 
 use crate::frame::unreadable;
 use crate::{PublicKey, Unreadable};
 
-/// Where other brokers and the operator reach a broker, and by which key they know it. As text: `port=9091 key=…`.
+/// The internal port and public key of a broker. Text form: `port=9091 key=…`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// The port for brokers and the operator.
+    /// The port that other brokers and the operator connect to.
     pub port: u16,
-    /// The key that the broker proves to have.
+    /// The public key that authenticates the broker.
     pub key: PublicKey,
 }
 
 impl Endpoint {
-    /// The annotation, in that broker epoch: `epoch=7 port=9091 key=…`.
+    /// Formats the annotation for a broker epoch: `epoch=7 port=9091 key=…`.
     #[must_use]
     pub fn annotation(&self, epoch: i32) -> String {
         format!("epoch={epoch} {self}")
     }
 
-    /// What the annotation says; none where it is of another broker epoch, or cannot be read.
+    /// Parses the annotation. Returns `None` if it is malformed or belongs to another broker epoch.
     #[must_use]
     pub fn read(annotation: &str, epoch: i32) -> Option<Self> {
         annotation.parse().ok().filter(|_| is_of(annotation, epoch))
@@ -47,13 +47,14 @@ impl FromStr for Endpoint {
     }
 }
 
-/// The annotation by which the operator says its key to a broker in that broker epoch: `epoch=7 key=…`.
+/// Formats the annotation that gives the operator's key to a broker in that broker epoch: `epoch=7 key=…`.
 #[must_use]
 pub fn operator_annotation(key: PublicKey, epoch: i32) -> String {
     format!("epoch={epoch} key={key}")
 }
 
-/// The operator's key in its annotation; none where it is of another broker epoch, or cannot be read.
+/// Parses the operator's key from its annotation. Returns `None` if it is malformed or belongs to another
+/// broker epoch.
 #[must_use]
 pub fn read_operator(annotation: &str, epoch: i32) -> Option<PublicKey> {
     field(annotation, "key")?.parse().ok().filter(|_| is_of(annotation, epoch))
@@ -63,7 +64,7 @@ fn is_of(annotation: &str, epoch: i32) -> bool {
     field(annotation, "epoch").is_some_and(|text| text.parse() == Ok(epoch))
 }
 
-/// The value of a field; what a later release adds is passed over.
+/// Returns the value of a `name=value` field. Other fields are ignored, so later releases can add some.
 pub(crate) fn field<'a>(annotation: &'a str, name: &str) -> Option<&'a str> {
     annotation.split(' ').find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
 }
@@ -80,7 +81,7 @@ mod tests {
         let text = endpoint.annotation(7);
         assert_eq!(text, format!("epoch=7 port=9091 key={key}"));
         assert_eq!(Endpoint::read(&text, 7), Some(endpoint));
-        assert_eq!(Endpoint::read(&text, 8), None, "a broker of the first release has taken over");
+        assert_eq!(Endpoint::read(&text, 8), None, "the broker was downgraded to the first release");
         assert_eq!(Endpoint::read(&format!("{text} more=1"), 7), Some(endpoint));
         let text = operator_annotation(key, 7);
         assert_eq!((read_operator(&text, 7), read_operator(&text, 8)), (Some(key), None));

@@ -1,4 +1,4 @@
-//! Frames over a connection.
+//! Reads frames from a connection and performs the client side of the handshake.
 
 use std::io;
 
@@ -7,25 +7,26 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use crate::introduction::MAX_INTRODUCTION;
 use crate::{Introduction, Reception};
 
-/// Reads one frame, without its length.
+/// Reads one frame and returns it without its length prefix.
 ///
 /// # Errors
-/// It is longer than `limit`, or the connection ends.
+/// Fails if the frame is longer than `limit` or the connection closes.
 pub async fn read_frame(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io::Result<Vec<u8>> {
     let length = usize::try_from(stream.read_u32().await?).unwrap_or(usize::MAX);
     if length > limit {
-        return Err(invalid(format!("a frame of {length} bytes; {limit} are allowed")));
+        return Err(invalid(format!("frame of {length} bytes exceeds the limit of {limit} bytes")));
     }
-    // What is not there yet takes no memory.
+    // Allocate as bytes arrive instead of trusting the announced length.
     let mut frame = Vec::new();
     let read = stream.take(u64::try_from(length).unwrap_or_default()).read_to_end(&mut frame).await?;
     if read < length { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(frame) }
 }
 
-/// Says who connects, over TLS. Answers whether all that follows is encrypted, too.
+/// Sends the handshake over a TLS stream. Returns whether the rest of the connection must stay encrypted.
 ///
 /// # Errors
-/// `PermissionDenied` where the broker refuses, `AddrNotAvailable` where it is another one; else what the connection says.
+/// Returns `PermissionDenied` if the broker rejects the handshake, `AddrNotAvailable` if a different broker
+/// responds, and otherwise the connection's error.
 pub async fn introduce(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     introduction: Introduction,
@@ -35,7 +36,7 @@ pub async fn introduce(
     let frame = read_frame(stream, MAX_INTRODUCTION).await?;
     let Reception { broker, encrypt, refused } = Reception::decode(&frame).map_err(invalid)?;
     if broker != introduction.to {
-        let text = format!("broker {broker} is where broker {} should be", introduction.to);
+        let text = format!("expected broker {} at this address, but broker {broker} responded", introduction.to);
         return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
     }
     match refused {

@@ -1,9 +1,11 @@
-//! Who is there? The first frame of a connection between two processes of a cluster, inside TLS, and its answer. Both ends
-//! have shown a key by then; whether it is that of whom they claim to be, the [`members`] of the cluster say.
+//! The handshake between two processes of a cluster: the first request and response inside TLS.
 //!
-//! The one that connects says `{"from": "broker-1", "to": 2, "encrypt": false}`, or `"from": "operator"`; the answer is
-//! `{"broker": 2, "encrypt": false}`, or `{"broker": 2, "refused": "…"}`. Behind the answer both go on without TLS, unless it
-//! says to encrypt.
+//! By then, both peers have proven possession of a key. The cluster's [`members`] determine whether that key
+//! belongs to the identity that the peer claims.
+//!
+//! The client sends `{"from": "broker-1", "to": 2, "encrypt": false}`, or `"from": "operator"`. The response
+//! is `{"broker": 2, "encrypt": false}` or `{"broker": 2, "refused": "…"}`. After the response, both peers
+//! continue in plaintext unless it sets `encrypt`.
 
 pub mod members;
 
@@ -14,15 +16,15 @@ use serde::{Deserialize, Serialize};
 use crate::Unreadable;
 use crate::frame::{self, unreadable};
 
-/// API key of both frames: far above Kafka's own.
+/// API key of the request and the response, far above Kafka's range.
 const KEY: i16 = 0x4d4d;
-/// Longest of these frames, in bytes: who sends it may be a stranger yet.
+/// Maximum size of a handshake frame, in bytes. It is small because the sender is not authenticated yet.
 pub const MAX_INTRODUCTION: usize = 1024;
 
-/// A process of a cluster.
+/// The identity of a process in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Member {
-    /// The operator that works.
+    /// The active operator.
     Operator,
     /// A broker, by its id.
     Broker(i32),
@@ -49,26 +51,26 @@ impl FromStr for Member {
     }
 }
 
-/// What the one that connects says.
+/// The handshake request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// Who it is.
+    /// The identity that the client claims.
     pub from: Member,
-    /// The broker that it means to reach.
+    /// Id of the broker that the client expects to reach.
     pub to: i32,
-    /// Whether it wants all that follows to be encrypted, too.
+    /// Whether the client wants the rest of the connection to be encrypted.
     pub encrypt: bool,
 }
 
-/// What the broker that was connected to answers.
+/// The handshake response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reception {
-    /// The broker that answers.
+    /// Id of the responding broker.
     pub broker: i32,
-    /// Whether all that follows is encrypted, too: one end that wants it is enough.
+    /// Whether the rest of the connection is encrypted. True if either peer wants encryption.
     #[serde(default)]
     pub encrypt: bool,
-    /// Why nothing follows.
+    /// The reason, if the broker rejects the connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
@@ -82,17 +84,17 @@ struct IntroductionJson {
 }
 
 impl Introduction {
-    /// The frame, with its length.
+    /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let Self { from, to, encrypt } = *self;
         frame::encode(KEY, &IntroductionJson { from: from.to_string(), to, encrypt })
     }
 
-    /// The introduction in a frame without its length.
+    /// Decodes a request from a frame without its length prefix.
     ///
     /// # Errors
-    /// It is none, or of another version.
+    /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         let IntroductionJson { from, to, encrypt } = frame::decode(KEY, frame)?;
         Ok(Self { from: from.parse()?, to, encrypt })
@@ -100,16 +102,16 @@ impl Introduction {
 }
 
 impl Reception {
-    /// The frame, with its length.
+    /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         frame::encode(KEY, self)
     }
 
-    /// The answer in a frame without its length.
+    /// Decodes a response from a frame without its length prefix.
     ///
     /// # Errors
-    /// It is none, or of another version.
+    /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         frame::decode(KEY, frame)
     }

@@ -1,4 +1,5 @@
-//! The key by which a process of a cluster is known to the others: it makes one when it starts, and its Lease says which.
+//! The Ed25519 keys that identify a cluster's processes to each other. Each process generates a key pair at
+//! startup and publishes the public key.
 
 use std::{fmt, str::FromStr, sync::Arc};
 
@@ -12,27 +13,28 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-/// What stands before the key in a SubjectPublicKeyInfo of Ed25519.
+/// The DER bytes that precede the key in an Ed25519 `SubjectPublicKeyInfo`.
 const SPKI_HEAD: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
-/// Bytes of a key.
+/// Length of a public key, in bytes.
 const LENGTH: usize = 32;
 
-/// A public key of Ed25519. It is as short as a fingerprint, so it stands for itself: as text it has 64 hexadecimal digits.
+/// An Ed25519 public key, written as 64 hexadecimal digits. It is short enough to need no fingerprint.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PublicKey([u8; LENGTH]);
 
-/// A text that is no key.
+/// The error for a string that is not a valid public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a key has {} hexadecimal digits", LENGTH * 2)]
+#[error("invalid public key: expected {} hexadecimal digits", LENGTH * 2)]
 pub struct NoKey;
 
-/// No pair of keys could be made.
+/// The error for a key pair that could not be generated or loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no key can be made: the system has no random numbers, or gave what is no key")]
+#[error("cannot create an Ed25519 key pair: the system's random number generator failed, or the key data is invalid")]
 pub struct NoKeyPair;
 
 impl PublicKey {
-    /// The key in a SubjectPublicKeyInfo, as TLS shows it; none of another kind.
+    /// Extracts the key from a DER `SubjectPublicKeyInfo`, as presented in TLS. Returns `None` for other key
+    /// types.
     #[must_use]
     pub fn from_spki(der: &[u8]) -> Option<Self> {
         der.strip_prefix(&SPKI_HEAD)?.try_into().ok().map(Self)
@@ -72,7 +74,7 @@ impl FromStr for PublicKey {
     }
 }
 
-/// A process's own key, with the half that it shows nobody.
+/// A process's own public and private key.
 #[derive(Clone)]
 pub struct KeyPair {
     public: PublicKey,
@@ -87,36 +89,37 @@ impl fmt::Debug for KeyPair {
 }
 
 impl KeyPair {
-    /// A new one.
+    /// Generates a random key pair.
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// Fails if the system's random number generator is unavailable.
     pub fn generate() -> Result<Self, NoKeyPair> {
         let pkcs8 = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).map_err(|_| NoKeyPair)?;
         Self::from_pkcs8(pkcs8.as_ref())
     }
 
-    /// The pair in what [`KeyPair::to_pkcs8`] gave.
+    /// Loads a key pair from the output of [`KeyPair::to_pkcs8`].
     ///
     /// # Errors
-    /// There is none in it.
+    /// Fails if the data is not an Ed25519 key pair.
     pub fn from_pkcs8(pkcs8: &[u8]) -> Result<Self, NoKeyPair> {
         let pair = Ed25519KeyPair::from_pkcs8(pkcs8).map_err(|_| NoKeyPair)?;
         let public = PublicKey(pair.public_key().as_ref().try_into().map_err(|_| NoKeyPair)?);
         let key = any_eddsa_type(&PrivatePkcs8KeyDer::from(pkcs8)).map_err(|_| NoKeyPair)?;
-        // Instead of a certificate: TLS shows the key alone (RFC 7250).
+        // TLS presents the raw public key instead of a certificate (RFC 7250).
         let shown = CertificateDer::from(public.to_spki());
         let certified = Arc::new(CertifiedKey::new(vec![shown], key));
         Ok(Self { public, pkcs8: pkcs8.into(), certified })
     }
 
-    /// Both halves, for a file that nobody else may read.
+    /// Returns the key pair in PKCS #8 format. It includes the private key, so store it only in a file that
+    /// other users cannot read.
     #[must_use]
     pub fn to_pkcs8(&self) -> &[u8] {
         &self.pkcs8
     }
 
-    /// The half that others know.
+    /// Returns the public key.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         self.public

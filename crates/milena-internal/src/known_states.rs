@@ -1,9 +1,10 @@
-//! Which states of partitions do you remember as the newest? They may be newer than what is stored (rule 13).
+//! Fetches a broker's last known partition states, which may be newer than the stored states after a restore
+//! (rule 13).
 //!
-//! Asked is
-//! `{"<topic id>/<partition>": {"leaderEpoch": 3, "refuse": true}, …}` with the leader epoch that is stored; the answer is
-//! `{"broker": 1, "generation": "9f2c41d7-1", "partitions": {"<topic id>/<partition>": {"state": "replicas=…",
-//! "refuses": 5}, …}}`, without the partitions for which there is nothing to say yet.
+//! The request is `{"<topic id>/<partition>": {"leaderEpoch": 3, "refuse": true}, …}`, with the stored leader
+//! epochs. The response is `{"broker": 1, "generation": "9f2c41d7-1", "partitions": {"<topic
+//! id>/<partition>": {"state": "replicas=…", "refuses": 5}, …}}`. It omits partitions that the broker cannot
+//! report yet.
 
 use std::collections::BTreeMap;
 
@@ -13,39 +14,39 @@ use serde::{Deserialize, Serialize};
 use crate::frame::{self, unreadable};
 use crate::{MAX_FRAME, Unreadable};
 
-/// API key of a question: far above Kafka's own.
+/// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4b;
-/// Most partitions of one question.
+/// Maximum number of partitions in one request.
 pub const MAX_ASKED: usize = 250;
-/// Bytes of an answer that are not its partitions' texts, for each of them, at most.
+/// Upper bound on the size of one partition's entry in a response, excluding its state, in bytes.
 const AROUND: usize = 128;
 
-/// What is asked of one partition.
+/// The request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Asked {
-    /// The leader epoch that is stored.
+    /// The stored leader epoch.
     pub leader_epoch: i32,
-    /// Whether everything up to that epoch, and up to all that is remembered, is to be refused from then on. If not, it
-    /// is only looked whether something newer is remembered.
+    /// Whether the broker must from now on reject the stored epoch, every epoch that it knows, and all lower
+    /// epochs. If false, the request only checks whether the broker knows a newer state.
     pub refuse: bool,
 }
 
-/// What do you remember of some partitions?
+/// A request for a broker's last known states of some partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Question {
-    /// By partition.
+    /// The requested partitions.
     pub partitions: BTreeMap<PartitionKey, Asked>,
 }
 
-/// What a broker remembers.
+/// A broker's last known partition states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The broker that answers.
+    /// Id of the responding broker.
     pub broker: i32,
-    /// Generation of its logs.
+    /// The broker's log generation.
     pub generation: Generation,
-    /// What it remembers.
+    /// The last known state and the highest rejected epoch of each partition.
     pub partitions: BTreeMap<PartitionKey, Recollection>,
 }
 
@@ -64,7 +65,7 @@ struct AnswerJson {
 }
 
 impl Question {
-    /// The frame, with its length.
+    /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let texts: BTreeMap<String, Asked> =
@@ -72,14 +73,15 @@ impl Question {
         frame::encode(KEY, &texts)
     }
 
-    /// The question in a frame without its length.
+    /// Decodes a request from a frame without its length prefix.
     ///
     /// # Errors
-    /// It is none, of another version, or about more than [`MAX_ASKED`] partitions.
+    /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_ASKED`]
+    /// partitions.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         let texts: BTreeMap<String, Asked> = frame::decode(KEY, frame)?;
         if texts.len() > MAX_ASKED {
-            return Err(Unreadable(format!("{} partitions; {MAX_ASKED} can be asked for", texts.len())));
+            return Err(Unreadable(format!("the request lists {} partitions; the limit is {MAX_ASKED}", texts.len())));
         }
         let partitions = texts.into_iter().map(|(key, asked)| Ok((frame::partition(&key)?, asked)));
         Ok(Self { partitions: partitions.collect::<Result<_, Unreadable>>()? })
@@ -87,7 +89,8 @@ impl Question {
 }
 
 impl Answer {
-    /// The frame, with its length. Partitions that do not fit are left out: they are asked for again.
+    /// Encodes the response as a frame with its length prefix. Omits partitions that do not fit; the operator
+    /// requests them again.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut room = MAX_FRAME.saturating_sub(AROUND);
@@ -105,10 +108,10 @@ impl Answer {
         frame::encode(KEY, &AnswerJson { broker: self.broker, generation, partitions })
     }
 
-    /// The answer in a frame without its length.
+    /// Decodes a response from a frame without its length prefix.
     ///
     /// # Errors
-    /// It is none, or of another version.
+    /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         let answer: AnswerJson = frame::decode(KEY, frame)?;
         let recollection = |(key, json): (String, RecollectionJson)| {

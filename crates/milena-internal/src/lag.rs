@@ -1,87 +1,88 @@
-//! How far a group is behind, in two steps: its coordinator tells its offsets, then the leaders of those partitions tell what lies
-//! beyond them.
+//! Measures a consumer group's lag in two steps. The group coordinator returns the committed offsets, and
+//! then the partition leaders return the lag behind those offsets.
 //!
-//! Asked is `{"offsets": {"group": {"id": "billing"}, "topic": null}}`, then `{"behind": {"positions": […], "withAge": true}}`.
+//! The requests are `{"offsets": {"group": {"id": "billing"}, "topic": null}}` and `{"behind": {"positions":
+//! […], "withAge": true}}`.
 
 use serde::{Deserialize, Serialize};
 
 use crate::frame;
 
-/// API key of a question: far above Kafka's own.
+/// API key of the request, far above Kafka's range.
 const KEY: i16 = 0x4d60;
-/// Longest answer, in bytes.
+/// Maximum size of a response, in bytes.
 pub const MAX_ANSWER: usize = 16 * 1024 * 1024;
 
-/// How a group is named.
+/// Identifies a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum GroupName {
-    /// By its id.
+    /// The group id.
     Id(String),
-    /// By the first hexadecimal digits of the SHA-256 of its id, in lower case.
+    /// A prefix of the SHA-256 hash of the group id, in lowercase hexadecimal.
     Sha256(String),
 }
 
-/// One step.
+/// The request for one of the two steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Question {
-    /// Where a group stands.
+    /// Requests a group's committed offsets.
     Offsets {
-        /// Which.
+        /// The group.
         group: GroupName,
-        /// In this topic alone.
+        /// If set, limits the response to this topic.
         topic: Option<String>,
     },
-    /// What lies beyond offsets, in partitions that the broker leads.
+    /// Requests the lag behind the given offsets, in partitions that the broker leads.
     Behind {
-        /// The offsets.
+        /// The group's offsets.
         positions: Vec<Position>,
-        /// Whether records are read for their times.
+        /// Whether to read the timestamp of each partition's next record, to compute the lag in time.
         with_age: bool,
     },
 }
 
-/// Where a group stands in a partition.
+/// A group's position in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// The topic's name.
+    /// The topic name.
     pub topic: String,
-    /// The partition's number.
+    /// The partition number.
     pub partition: i32,
-    /// Its leader, if it has one.
+    /// Broker id of the partition's leader, if it has one.
     pub leader: Option<i32>,
-    /// The committed offset, if there is one; else the log's start stands for it.
+    /// The committed offset. If there is none, the log start offset is used.
     pub offset: Option<i64>,
 }
 
-/// What a broker answers.
+/// A broker's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Answer {
-    /// It coordinates no such group.
+    /// The broker does not coordinate such a group.
     NoGroup,
-    /// It coordinates the group.
+    /// The broker coordinates the group.
     Offsets {
-        /// The group's id.
+        /// The group id.
         group: String,
-        /// Whether that is a share group, which has no offsets.
+        /// Whether the group is a share group, which has no committed offsets.
         is_share_group: bool,
         /// Every partition of the topics that the group reads.
         positions: Vec<Position>,
     },
-    /// Of all partitions that were asked for.
+    /// The lag over all requested partitions.
     Behind {
-        /// How many records are unread.
+        /// Total number of unread records.
         records: i64,
-        /// How old the oldest of each partition's next records is, in milliseconds.
+        /// Age of the oldest next record among the partitions, in milliseconds.
         age_ms: i64,
     },
-    /// It cannot tell at the moment, and why.
+    /// The broker cannot respond at the moment, for this reason.
     Unknown(String),
 }
 
-/// Whether a frame without its length is such a question.
+/// Returns whether a frame without its length prefix is a lag request.
 #[must_use]
 pub fn is_question(frame: &[u8]) -> bool {
     frame::api_key(frame) == Some(KEY)

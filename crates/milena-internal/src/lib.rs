@@ -1,8 +1,12 @@
-//! What brokers and the operator say to each other, but for records: who they are ([`keys`], [`tls`], [`introduction`]), what
-//! the operator asks of brokers, and what they answer.
+//! The internal protocol between brokers and the operator, apart from the replication of records.
 //!
-//! A frame is a length of four bytes, then an API key that Kafka does not have and a version, two bytes each, then one JSON
-//! object. Each question has a module, and an API key. Questions are only ever added, and fields of them.
+//! Peers authenticate each other with [`keys`], [`tls`] and the handshake in [`introduction`]. Every other
+//! module defines one request and its response, with its own API key. [`Request`] decodes the operator's
+//! requests for broker state.
+//!
+//! A frame consists of a 4-byte length, a 2-byte API key that Kafka does not use, a 2-byte version and one
+//! JSON object. To stay compatible across releases, requests and their fields are only ever added.
+//! [`VERSION`] indicates which requests a broker supports.
 
 pub mod disk_topics;
 mod endpoint;
@@ -26,31 +30,40 @@ pub use introduction::{Introduction, Member, Reception};
 pub use keys::{KeyPair, PublicKey};
 pub use tls::Tls;
 
-/// What a broker of this release can do, as its Lease says: from 2 on it answers [`disk_topics`], from 3 on it keeps the logs
-/// of deleted topics, from 4 on it answers [`usage`], from 5 on it follows [`mirrors`], from 6 on it answers [`schemas`].
-/// Brokers of the first release say nothing, and understand the other questions.
+/// The protocol version of this release, which each broker publishes in its Lease.
+///
+/// | version | adds |
+/// |---|---|
+/// | 2 | [`disk_topics`] requests |
+/// | 3 | keeping the logs of soft-deleted topics |
+/// | 4 | [`usage`] requests |
+/// | 5 | [`mirrors`] |
+/// | 6 | [`schemas`] requests |
+///
+/// Brokers of the first release publish no version. They support [`log_ends`] and [`known_states`].
 pub const VERSION: u32 = 6;
 
-/// A question of an operator.
+/// A request from the operator to a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// How far logs go.
+    /// Log end offsets, for recovery elections.
     LogEnds(log_ends::Question),
-    /// Which states of partitions are remembered.
+    /// The last known partition states.
     KnownStates(known_states::Question),
-    /// Which topics lie in log directories and are not served.
+    /// Topics that are on disk but not served.
     DiskTopics(disk_topics::Question),
-    /// How full disks are, and how much traffic there is.
+    /// Disk usage and traffic.
     Usage(usage::Question),
-    /// How far mirrors are.
+    /// The progress of mirrors.
     Mirrors(mirrors::Question),
 }
 
 impl Question {
-    /// The question in a frame without its length; none where it is a request of a Kafka client.
+    /// Decodes a frame without its length prefix. Returns `None` for any other API key, such as that of a
+    /// Kafka client's request.
     ///
     /// # Errors
-    /// It cannot be read, or asks for too much.
+    /// Fails if the request is malformed or lists too many partitions.
     pub fn decode(frame: &[u8]) -> Option<Result<Self, Unreadable>> {
         Some(match frame::api_key(frame)? {
             log_ends::KEY => log_ends::Question::decode(frame).map(Self::LogEnds),

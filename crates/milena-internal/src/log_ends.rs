@@ -1,8 +1,9 @@
-//! How far do your logs go? For recovery elections (rule 8).
+//! Fetches a broker's log end offsets for recovery elections (rule 8).
 //!
-//! Asked is `{"<topic id>/<partition>": <leader epoch>, …}` with the leader epochs that are to be refused from
-//! then on; the answer is `{"broker": 1, "reports": {"<topic id>/<partition>": {"generation": "9f2c41d7-1", "lastEpoch": 3,
-//! "logStart": 0, "logEnd": 70, "refuses": 5}, …}}`, without the partitions for which there is nothing to say yet.
+//! The request is `{"<topic id>/<partition>": <leader epoch>, …}`, with the leader epochs that the broker
+//! must reject from then on. The response is `{"broker": 1, "reports": {"<topic id>/<partition>":
+//! {"generation": "9f2c41d7-1", "lastEpoch": 3, "logStart": 0, "logEnd": 70, "refuses": 5}, …}}`. It omits
+//! partitions that the broker cannot report yet.
 
 use std::collections::BTreeMap;
 
@@ -12,24 +13,24 @@ use serde::{Deserialize, Serialize};
 use crate::Unreadable;
 use crate::frame::{self, unreadable};
 
-/// API key of a question: far above Kafka's own.
+/// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4a;
-/// Most partitions of one question.
+/// Maximum number of partitions in one request.
 pub const MAX_ASKED: usize = 1000;
 
-/// How far do the logs of some partitions go?
+/// A request for the log end offsets of some partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Question {
-    /// By partition the leader epoch up to which everything is to be refused from then on.
+    /// By partition: the highest leader epoch that the broker must reject from now on.
     pub partitions: BTreeMap<PartitionKey, i32>,
 }
 
-/// What a broker says.
+/// A broker's log end offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The broker that answers.
+    /// Id of the responding broker.
     pub broker: i32,
-    /// What is known.
+    /// The log position of each partition that the broker can report.
     pub reports: BTreeMap<PartitionKey, Report>,
 }
 
@@ -50,7 +51,7 @@ struct AnswerJson {
 }
 
 impl Question {
-    /// The frame, with its length.
+    /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let texts: BTreeMap<String, i32> =
@@ -58,14 +59,15 @@ impl Question {
         frame::encode(KEY, &texts)
     }
 
-    /// The question in a frame without its length.
+    /// Decodes a request from a frame without its length prefix.
     ///
     /// # Errors
-    /// It is none, of another version, or about more than [`MAX_ASKED`] partitions.
+    /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_ASKED`]
+    /// partitions.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         let texts: BTreeMap<String, i32> = frame::decode(KEY, frame)?;
         if texts.len() > MAX_ASKED {
-            return Err(Unreadable(format!("{} partitions; {MAX_ASKED} can be asked for", texts.len())));
+            return Err(Unreadable(format!("the request lists {} partitions; the limit is {MAX_ASKED}", texts.len())));
         }
         let partitions = texts.into_iter().map(|(key, epoch)| Ok((frame::partition(&key)?, epoch)));
         Ok(Self { partitions: partitions.collect::<Result<_, Unreadable>>()? })
@@ -73,7 +75,7 @@ impl Question {
 }
 
 impl Answer {
-    /// The frame, with its length.
+    /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let json = |report: &Report| ReportJson {
@@ -87,10 +89,10 @@ impl Answer {
         frame::encode(KEY, &AnswerJson { broker: self.broker, reports })
     }
 
-    /// The answer in a frame without its length.
+    /// Decodes a response from a frame without its length prefix.
     ///
     /// # Errors
-    /// It is none, or of another version.
+    /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         let answer: AnswerJson = frame::decode(KEY, frame)?;
         let report = |(key, json): (String, ReportJson)| {
@@ -128,7 +130,7 @@ mod tests {
             Report { generation, last_epoch: -1, log_start: i64::MAX, log_end: i64::MAX, refuses: 4 };
         let answer = Answer { broker: 2, reports: [(key(5), report)].into() };
         assert_eq!(Answer::decode(&answer.encode()[4..]).unwrap(), answer);
-        assert!(answer.encode().len() < MAX_FRAME / MAX_ASKED, "the longest answer fits");
+        assert!(answer.encode().len() < MAX_FRAME / MAX_ASKED, "the largest response fits");
     }
 
     #[test]

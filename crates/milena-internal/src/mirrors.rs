@@ -1,27 +1,28 @@
-//! How far are your mirrors? For their status, and for the phases of a cut (rule 15).
+//! Fetches the progress of a broker's mirrors, for their status and for the phases of a cutover (rule 15).
 //!
-//! Asked is `{}`; the answer is `{"broker": 1, "mirrors": [{"name": "old-kafka", "phase": "Holding", "round": 2, …}]}`.
+//! The request is `{}`. The response is `{"broker": 1, "mirrors": [{"name": "old-kafka", "phase": "Holding",
+//! "round": 2, …}]}`.
 
 use milena_crds::mirror::MirrorReport;
 use serde::{Deserialize, Serialize};
 
 use crate::frame;
 
-/// API key of a question: far above Kafka's own.
+/// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4f;
-/// Longest answer, in bytes. It names every partition that is ready, and the lag of every topic.
+/// Maximum size of a response, in bytes. A response lists every ready partition and the lag of every topic.
 pub const MAX_ANSWER: usize = 32 * 1024 * 1024;
 
-/// How far are your mirrors?
+/// A request for the progress of all mirrors on a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {}
 
-/// What a broker answers.
+/// The progress of a broker's mirrors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// The broker that answers.
+    /// Id of the responding broker.
     pub broker: i32,
-    /// One for each plan that it has.
+    /// One report for each mirror plan that the broker has.
     pub mirrors: Vec<MirrorReport>,
 }
 

@@ -1,14 +1,15 @@
-//! The requests with which one broker takes a restore point of the whole cluster (rule 23), in the order in which it sends them.
+//! The requests that one broker sends to take a restore point of the whole cluster (rule 23), in the order of
+//! sending.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::frame;
 
-/// API key of a request: far above Kafka's own.
+/// API key of the request, far above Kafka's range.
 const KEY: i16 = 0x4d70;
 
-/// One step. `sequence` identifies the attempt, and increases with every attempt.
+/// The request for one step. The `u64` is the attempt's sequence number, which increases with every attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Question {
@@ -56,7 +57,7 @@ pub enum Answer {
     Superseded(u64),
 }
 
-/// Returns whether a frame without its length is one of these requests.
+/// Returns whether a frame without its length prefix is a restore point request.
 #[must_use]
 pub fn is_question(frame: &[u8]) -> bool {
     frame::api_key(frame) == Some(KEY)

@@ -1,40 +1,40 @@
-//! A request to the schema registry, as its REST interface has it: from the operator for a KafkaSchema, or from a broker that
-//! passes a write on. No rights are checked.
+//! Carries a schema registry REST request. The operator sends it for a KafkaSchema, and a broker sends it to
+//! forward a write. No ACLs are checked.
 //!
-//! Asked is `{"method": "POST", "target": "/subjects/a-value/versions", "body": "{…}"}`; the answer is
-//! `{"status": 200, "body": "{\"id\":1}"}`.
+//! The request is `{"method": "POST", "target": "/subjects/a-value/versions", "body": "{…}"}`. The response
+//! is `{"status": 200, "body": "{\"id\":1}"}`.
 
 use serde::{Deserialize, Serialize};
 
 use crate::frame;
 
-/// API key of a question: far above Kafka's own.
+/// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d50;
-/// Longest answer, in bytes.
+/// Maximum size of a response, in bytes.
 pub const MAX_ANSWER: usize = 32 * 1024 * 1024;
 
-/// One request.
+/// A schema registry request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     /// `GET`, `POST`, `PUT` or `DELETE`.
     pub method: String,
     /// Path and query, percent-encoded.
     pub target: String,
-    /// JSON, or nothing.
+    /// The JSON body, or an empty string.
     #[serde(default)]
     pub body: String,
 }
 
-/// What a broker answers.
+/// A schema registry response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// The status of HTTP. From 500 on it is worth asking again.
+    /// The HTTP status code. Codes of 500 and above are retriable.
     pub status: u16,
-    /// JSON; of a refusal `{"error_code": 409, "message": "…"}`.
+    /// The JSON body. For an error: `{"error_code": 409, "message": "…"}`.
     pub body: String,
 }
 
-/// Whether a frame without its length is such a question.
+/// Returns whether a frame without its length prefix is a schema registry request.
 #[must_use]
 pub fn is_question(frame: &[u8]) -> bool {
     frame::api_key(frame) == Some(KEY)

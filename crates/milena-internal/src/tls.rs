@@ -1,5 +1,8 @@
-//! TLS 1.3 between processes of a cluster. Each end shows a bare public key (RFC 7250) and proves that it has the other half:
-//! no certificates, so nothing that runs out. Any key will do here; whose it is, the Leases say.
+//! TLS 1.3 between the processes of a cluster.
+//!
+//! Each peer presents a raw public key (RFC 7250) and proves that it has the private key. There are no
+//! certificates, so nothing expires. This layer accepts any key; the caller must check whose key it is (see
+//! [`crate::introduction`]).
 
 use std::sync::Arc;
 
@@ -21,20 +24,20 @@ use rustls::{
 
 use crate::{KeyPair, PublicKey};
 
-/// How a process speaks TLS with the others, on either end.
+/// A process's TLS configuration for internal connections.
 #[derive(Clone, Debug)]
 pub struct Tls {
-    /// Where it connects.
+    /// The configuration for outgoing connections.
     pub client: Arc<ClientConfig>,
-    /// Where others connect.
+    /// The configuration for incoming connections.
     pub server: Arc<ServerConfig>,
 }
 
 impl Tls {
-    /// With that key of its own.
+    /// Builds both configurations from the process's own key pair.
     ///
     /// # Errors
-    /// None that can be, with the algorithms that are built in.
+    /// Does not fail with the built-in algorithms.
     pub fn new(key: &KeyPair) -> Result<Self, Error> {
         let provider = Arc::new(ring::default_provider());
         let any = Arc::new(AnyKey(Arc::clone(&provider)));
@@ -51,27 +54,27 @@ impl Tls {
             .with_client_cert_verifier(any)
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&key.certified))));
         server.session_storage = Arc::new(NoServerSessionStorage {});
-        // Nothing follows the handshake: both ends may go on without TLS.
+        // No TLS records may follow the handshake, because both peers may continue in plaintext.
         server.send_tls13_tickets = 0;
         Ok(Self { client: Arc::new(client), server: Arc::new(server) })
     }
 
-    /// What a client calls its server: nothing is compared with it.
+    /// Returns the placeholder server name that rustls requires. It is never verified.
     ///
     /// # Errors
-    /// None that can be.
+    /// Does not fail in practice.
     pub fn server_name() -> Result<ServerName<'static>, Error> {
         ServerName::try_from("broker").map_err(|error| Error::General(error.to_string()))
     }
 }
 
-/// The key that the other end has proven to have, from what rustls has of its certificates.
+/// Returns the public key that the peer has proven to own, given the peer certificates from rustls.
 #[must_use]
 pub fn proven_key(certificates: &[CertificateDer<'_>]) -> Option<PublicKey> {
     certificates.first().and_then(|shown| PublicKey::from_spki(shown))
 }
 
-/// Has the other end prove that it has the key that it shows, whichever that is.
+/// A verifier that accepts any public key whose private key the peer proves to have.
 #[derive(Debug)]
 struct AnyKey(Arc<CryptoProvider>);
 

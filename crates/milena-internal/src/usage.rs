@@ -1,9 +1,12 @@
-//! How full are your disks, and how much traffic do you have? For the balance by load.
+//! Fetches a broker's disk usage and traffic, for load-based balancing.
 //!
-//! Asked is `{}`; the answer is `{"broker": 1, "epoch": 7, "disks": [{"size": 1000, "used": 400}], "full": false, "logs": 380,
-//! "traffic": 90, "partitions": [{"topic": "<topic id>", "partition": 3, "size": 200, "traffic": 70}, …]}`. Sizes are bytes;
-//! traffic is bytes a second from producers and to consumers, since the broker was asked last. Where leaders follow producers
-//! there is also `"origins": [{"topic": "<topic id>", "partition": 3, "size": 200, "zone": "a", "fromZone": 50, "fromHere": 9}, …]`.
+//! The request is `{}`. The response is `{"broker": 1, "epoch": 7, "disks": [{"size": 1000, "used": 400}],
+//! "full": false, "logs": 380, "traffic": 90, "partitions": [{"topic": "<topic id>", "partition": 3, "size":
+//! 200, "traffic": 70}, …]}`. Sizes are in bytes. Traffic is produce plus consume throughput since the
+//! previous request, in bytes per second.
+//!
+//! If leaders follow their producers' zone, the response also has `"origins": [{"topic": "<topic id>",
+//! "partition": 3, "size": 200, "zone": "a", "fromZone": 50, "fromHere": 9}, …]`.
 
 use std::cmp::Reverse;
 
@@ -14,70 +17,71 @@ use uuid::Uuid;
 use crate::Unreadable;
 use crate::frame;
 
-/// API key of a question: far above Kafka's own.
+/// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4e;
-/// An answer names so many of the largest partitions, and as many of the busiest among the others.
+/// Number of largest partitions in a response. The same number of busiest partitions is added from the rest.
 pub const HEAVIEST: usize = 128;
 
-/// How full are your disks, and how much traffic do you have?
+/// A request for a broker's disk usage and traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {}
 
-/// What a broker answers.
+/// A broker's disk usage and traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// The broker that answers.
+    /// Id of the responding broker.
     pub broker: i32,
-    /// Its broker epoch.
+    /// The broker epoch.
     pub epoch: i64,
-    /// The file systems of its log directories; none while it cannot say.
+    /// The file systems of the broker's log directories. Empty while their usage is unknown.
     pub disks: Vec<Disk>,
-    /// One of them refuses records of clients.
+    /// Whether any of these file systems is too full to accept produce requests.
     pub full: bool,
-    /// Size of all logs that it serves.
+    /// Total size of the logs that the broker serves, in bytes.
     pub logs: u64,
-    /// Traffic of all of them.
+    /// Total traffic of those logs, in bytes per second.
     pub traffic: u64,
-    /// The [`heaviest`] of them.
+    /// The largest and busiest partitions, as selected by [`heaviest`].
     pub partitions: Vec<PartitionUsage>,
-    /// Of partitions that it leads: those that would gain most in another zone, and those among the heaviest.
+    /// The producer zones of partitions that this broker leads, as selected by [`notable`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<Origin>,
 }
 
-/// The zone that more than half of a partition's records come from.
+/// The zone that produces more than half of a partition's records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Origin {
-    /// The topic's id.
+    /// The topic id.
     pub topic: Uuid,
-    /// Number of the partition.
+    /// The partition number.
     pub partition: i32,
-    /// Size of its log.
+    /// Size of the log, in bytes.
     pub size: u64,
-    /// The zone.
+    /// The producers' zone.
     pub zone: String,
-    /// Bytes a second that are produced there.
+    /// Produce rate from that zone, in bytes per second.
     pub from_zone: u64,
-    /// Bytes a second that are produced in the leader's zone.
+    /// Produce rate from the leader's zone, in bytes per second.
     pub from_here: u64,
 }
 
 impl Origin {
-    /// Which partition it is.
+    /// Returns the partition's key.
     #[must_use]
     pub fn key(&self) -> PartitionKey {
         PartitionKey { topic_id: self.topic, partition: self.partition }
     }
 
-    /// Bytes a second that would cross zones no more with a leader there.
+    /// Returns the cross-zone traffic that a leader in the producers' zone would save, in bytes per second.
     #[must_use]
     pub fn saving(&self) -> u64 {
         self.from_zone.saturating_sub(self.from_here)
     }
 }
 
-/// Those of these origins that an answer with those partitions names.
+/// Selects the origins for a response: up to [`HEAVIEST`] with the largest savings, plus those of
+/// `partitions`.
 #[must_use]
 pub fn notable(mut origins: Vec<Origin>, partitions: &[PartitionUsage]) -> Vec<Origin> {
     origins.sort_unstable_by_key(|one| Reverse(one.saving()));
@@ -88,37 +92,38 @@ pub fn notable(mut origins: Vec<Origin>, partitions: &[PartitionUsage]) -> Vec<O
     origins
 }
 
-/// A file system.
+/// The usage of one file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disk {
-    /// How large it is.
+    /// Capacity, in bytes.
     pub size: u64,
-    /// How much of it cannot be written any more, whatever lies there.
+    /// Space that is not available for writing, in bytes. Includes files that are not logs.
     pub used: u64,
 }
 
-/// One replica.
+/// The size and traffic of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionUsage {
-    /// The topic's id.
+    /// The topic id.
     pub topic: Uuid,
-    /// Number of the partition.
+    /// The partition number.
     pub partition: i32,
-    /// Size of its log.
+    /// Size of the log, in bytes.
     pub size: u64,
-    /// Traffic that would go along with its leadership; none where another broker leads.
+    /// Traffic that would move with the partition's leadership, in bytes per second. 0 if another broker
+    /// leads.
     pub traffic: u64,
 }
 
 impl PartitionUsage {
-    /// Which partition it is.
+    /// Returns the partition's key.
     #[must_use]
     pub fn key(&self) -> PartitionKey {
         PartitionKey { topic_id: self.topic, partition: self.partition }
     }
 }
 
-/// The largest and the busiest of these partitions, [`HEAVIEST`] of each.
+/// Returns the [`HEAVIEST`] largest partitions, plus the same number of busiest partitions from the rest.
 #[must_use]
 pub fn heaviest(mut partitions: Vec<PartitionUsage>) -> Vec<PartitionUsage> {
     let weights: [fn(&PartitionUsage) -> u64; 2] = [|one| one.size, |one| one.traffic];
@@ -134,16 +139,17 @@ pub fn heaviest(mut partitions: Vec<PartitionUsage>) -> Vec<PartitionUsage> {
 frame::plain_frames!(KEY, Question);
 
 impl Answer {
-    /// The frame, with its length.
+    /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         frame::encode(KEY, self)
     }
 
-    /// The answer in a frame without its length. Of more partitions than this release asks for the heaviest are kept.
+    /// Decodes a response from a frame without its length prefix. If it has more partitions than this release
+    /// expects, keeps only the heaviest.
     ///
     /// # Errors
-    /// It is none, or of another version.
+    /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
         let mut answer: Self = frame::decode(KEY, frame)?;
         if answer.partitions.len() > 2 * HEAVIEST {

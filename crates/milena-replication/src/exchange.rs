@@ -1,96 +1,100 @@
-//! What a follower and its leader say to each other, whatever carries it.
+//! The messages between a follower and its leader, independent of the transport.
 
 use milena_crds::partition::Member;
 
-/// A log as far as replication reads it.
+/// The read-only view of a log that replication needs.
 pub trait LogView {
-    /// First offset that is kept.
+    /// Returns the log start offset.
     fn log_start(&self) -> i64;
 
-    /// Offset that the next record gets.
+    /// Returns the log end offset, which is the offset of the next record.
     fn log_end(&self) -> i64;
 
-    /// The greatest leader epoch up to `epoch` of which something is known, and where it ends; none where nothing is
-    /// known (KIP-101, KIP-279).
+    /// Returns the largest known leader epoch that is at most `epoch`, and its end offset. Returns `None` if
+    /// the log has no information about `epoch` (KIP-101, KIP-279).
     fn epoch_end(&self, epoch: i32) -> Option<(i32, i64)>;
 
-    /// The leader epoch that wrote the record at `offset`; none where there is no record.
+    /// Returns the leader epoch of the record at `offset`, or `None` if there is no such record.
     fn epoch_at(&self, offset: i64) -> Option<i32>;
 
-    /// Leader epoch of the last record, -1 for an empty log. An epoch that has begun and written nothing is none.
+    /// Returns the leader epoch of the last record, or -1 for an empty log. An epoch without records does not
+    /// count.
     fn last_epoch(&self) -> i32 {
         let last = self.log_end().checked_sub(1).filter(|last| *last >= self.log_start());
         last.and_then(|last| self.epoch_at(last)).unwrap_or(-1)
     }
 }
 
-/// A follower asks for what comes next. It says by this that it has everything below `offset`.
+/// A follower's fetch request. It also acknowledges every record below `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FollowerFetch {
-    /// The follower, with the generation of its log (rule 3).
+    /// The follower's broker id and log generation (rule 3).
     pub replica: Member,
-    /// The leader epoch that it knows.
+    /// The follower's current leader epoch.
     pub leader_epoch: i32,
-    /// Its log end.
+    /// The follower's log end offset.
     pub offset: i64,
-    /// Leader epoch of its last record, -1 for an empty log (KIP-595).
+    /// Leader epoch of the follower's last record, or -1 for an empty log (KIP-595).
     pub last_epoch: i32,
 }
 
-/// The next leader, as a follower tells the one that it leaves.
+/// A partition's new leader, as a follower reports it to the previous leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Successor {
-    /// The new leader.
+    /// Broker id of the new leader.
     pub leader: i32,
-    /// Its leader epoch.
+    /// The new leader epoch.
     pub epoch: i32,
 }
 
-/// What a leader answers.
+/// The leader's response to a [`FollowerFetch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LeaderAnswer {
-    /// Nothing is served.
+    /// The fetch was rejected.
     Refused(Refusal),
-    /// The logs differ: cut down to where the leader's `epoch` ends, or to where the follower's own does (rule 6).
+    /// The logs diverge. The follower truncates to the end of `epoch` in the leader's log or in its own log,
+    /// whichever is lower (rule 6).
     Diverging {
-        /// The leader's greatest epoch up to that of the follower's last record, -1 where it knows none.
+        /// The leader's largest epoch that is at most the epoch of the follower's last record, or -1 if there
+        /// is none.
         epoch: i32,
-        /// Where that epoch ends in the leader's log.
+        /// End offset of that epoch in the leader's log.
         end_offset: i64,
     },
-    /// The follower has nothing that the leader's log can vouch for: start anew where that begins.
+    /// The leader cannot verify any of the follower's records. The follower discards its log and starts at
+    /// the leader's log start offset.
     StartsLater {
-        /// First offset of the leader's log.
+        /// The leader's log start offset.
         log_start: i64,
     },
-    /// Batches from the offset on, which may be none.
+    /// The fetch was accepted. Zero or more batches follow, starting at the fetch offset.
     Records {
         /// The leader's high watermark.
         high_watermark: i64,
-        /// First offset of the leader's log.
+        /// The leader's log start offset.
         log_start: i64,
     },
 }
 
-/// Why a leader serves nothing.
+/// The reason why a follower's fetch was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Refusal {
-    /// This broker does not lead.
+    /// This broker is not the leader.
     #[error("not the leader")]
     NotLeader,
-    /// The follower knows an older leader epoch (rule 2).
-    #[error("a lower leader epoch than {current}")]
+    /// The follower has an older leader epoch (rule 2).
+    #[error("the fetch has an older leader epoch than the current epoch {current}")]
     LowerEpoch {
         /// The leader's epoch.
         current: i32,
     },
-    /// The follower knows a newer leader epoch: the broker that it asks steps down (rule 2).
-    #[error("a higher leader epoch than {current}")]
+    /// The follower has a newer leader epoch, so the broker that received the fetch steps down (rule 2).
+    #[error("the fetch has a newer leader epoch than the current epoch {current}")]
     HigherEpoch {
-        /// The epoch of the broker that it asks.
+        /// The leader epoch of the broker that received the fetch.
         current: i32,
     },
-    /// No replica of this partition.
+    /// The sender is not a follower of this partition.
     #[error("not a replica")]
     NotReplica,
 }

@@ -1,11 +1,11 @@
-//! The follower's side of one partition in one leader epoch (rules 2, 3 and 6).
+//! The follower state machine for one partition in one leader epoch (rules 2, 3 and 6).
 
 use milena_crds::partition::Member;
 
 use crate::exchange::{FollowerFetch, LeaderAnswer, LogView};
 use crate::rules::{Rule, holds};
 
-/// A replica that follows a leader.
+/// The state of a replica that follows a leader.
 #[derive(Clone, Debug)]
 pub struct Follower {
     me: Member,
@@ -14,15 +14,15 @@ pub struct Follower {
     high_watermark: i64,
 }
 
-/// What a follower does with an answer.
+/// The action that a follower takes on a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerStep {
-    /// Nothing: it answers a question of another epoch or of another moment, or it is a refusal.
+    /// Do nothing. The response is a rejection, or belongs to a fetch with another epoch or log position.
     Ignore,
-    /// Cut the log down to that end and sync it, before the next fetch; where it begins later, it begins anew there.
-    /// Then call [`Follower::truncated`].
+    /// Truncate the log to this offset and sync it before the next fetch. If the offset is below the log
+    /// start offset, start an empty log there. Then call [`Follower::truncated`].
     Truncate(i64),
-    /// Drop the whole log and begin at that offset. Then call [`Follower::truncated`].
+    /// Delete the whole log and start at this offset. Then call [`Follower::truncated`].
     StartAt(i64),
     /// Append the batches, then call [`Follower::appended`].
     Append,
@@ -33,22 +33,22 @@ impl Follower {
         Follower { me, leader, epoch, high_watermark }
     }
 
-    /// The leader that it follows.
+    /// Returns the broker id of the leader.
     pub fn leader(&self) -> i32 {
         self.leader
     }
 
-    /// In which leader epoch.
+    /// Returns the leader epoch.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    /// What it knows to be committed of its own log.
+    /// Returns the offset below which the local log is known to be committed.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// What to ask the leader next.
+    /// Builds the next fetch request.
     pub fn next_fetch(&self, log: &impl LogView) -> FollowerFetch {
         FollowerFetch {
             replica: self.me,
@@ -58,8 +58,8 @@ impl Follower {
         }
     }
 
-    /// Decides what follows from the answer to `asked`. One that is late or repeated, or that a leader of another epoch
-    /// gave, is ignored.
+    /// Decides how to handle the response to the fetch `asked`. Late and duplicate responses are ignored, as
+    /// are responses from another leader epoch.
     pub fn apply_answer(
         &mut self,
         asked: &FollowerFetch,
@@ -75,27 +75,28 @@ impl Follower {
             LeaderAnswer::Refused(_) => FollowerStep::Ignore,
             LeaderAnswer::Records { .. } => FollowerStep::Append,
             LeaderAnswer::StartsLater { log_start } if log_start >= log.log_end() || asked.last_epoch < 0 => {
-                // What a leader has let go of was committed.
+                // Records below the leader's log start offset were committed.
                 self.high_watermark = self.high_watermark.max(log_start);
                 FollowerStep::StartAt(log_start)
             }
             LeaderAnswer::StartsLater { .. } => FollowerStep::Ignore,
             LeaderAnswer::Diverging { epoch, end_offset } => {
                 let own = log.epoch_end(epoch).map_or(log.log_start(), |(_, end)| end);
-                // The last record is not the leader's: it goes at least, or the same answer would come for ever.
+                // The leader does not have the last record. Remove at least that record, or the same response
+                // would repeat forever.
                 let last = log.log_end().saturating_sub(1);
                 FollowerStep::Truncate(own.min(end_offset).min(last).max(0))
             }
         }
     }
 
-    /// The log was cut and ends at `log_end` now.
+    /// Records that the log was truncated and now ends at `log_end`.
     pub fn truncated(&mut self, log_end: i64) {
         self.high_watermark = self.high_watermark.min(log_end);
     }
 
-    /// The log ends at `log_end`, and the leader has said that its high watermark is `high_watermark`. Answers whether
-    /// what is known to be committed has grown.
+    /// Records the log end offset after an append, and the leader's high watermark. Returns whether the
+    /// follower's high watermark advanced.
     pub fn appended(&mut self, log_end: i64, high_watermark: i64) -> bool {
         let known = high_watermark.min(log_end);
         let moved = known > self.high_watermark;

@@ -1,4 +1,4 @@
-//! What a leader knows of its followers, and the high watermark that follows from it (rules 3, 4 and 10).
+//! The leader state machine: tracks follower positions and computes the high watermark (rules 3, 4 and 10).
 
 mod isr;
 
@@ -11,66 +11,68 @@ use isr::Pending;
 
 pub use isr::{Belief, Change, Outcome};
 
-/// How a broker came to lead.
+/// How a broker became the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
-    /// It was made leader in this epoch while it ran.
+    /// The running broker process was elected in this leader epoch.
     Elected,
-    /// It restarted within an epoch in which it had led before: a proposal of its former life may be on its
-    /// way, so it proposes nothing and waits for every replica of the partition (rule 10).
+    /// The broker restarted during an epoch in which it was already the leader. An ISR change from its
+    /// previous incarnation may still be in flight, so it proposes no changes and its high watermark waits
+    /// for every replica (rule 10).
     Resumed,
 }
 
-/// The leader's side of one partition in one leader epoch.
+/// The leader's state for one partition in one leader epoch.
 #[derive(Clone, Debug)]
 pub struct Leader {
     me: i32,
     leadership: Leadership,
     min_in_sync: usize,
-    /// The newest state that is known to be in force.
+    /// The latest partition state that is known to be committed.
     state: PartitionState,
-    /// A change of the ISR whose outcome is not known.
+    /// The proposed ISR change whose outcome is still unknown.
     pending: Option<Pending>,
     followers: Vec<(i32, Position)>,
-    /// Log end, and the time in milliseconds, when this epoch's leadership began.
+    /// Log end offset when this leadership began. `start_ms` is the time, in milliseconds.
     start: i64,
     start_ms: i64,
     log_end: i64,
-    /// Up to where the leader's own log counts: less than its end where `flush.messages` asks for the disk.
+    /// Offset up to which the leader's own log counts toward the high watermark. Below `log_end` while
+    /// `flush.messages` requires a sync.
     durable_end: i64,
     high_watermark: i64,
 }
 
-/// How far a follower has come in this leader epoch.
+/// A follower's progress in this leader epoch.
 #[derive(Clone, Copy, Debug)]
 struct Position {
     generation: Generation,
     log_end: i64,
-    /// When it last had everything, in milliseconds.
+    /// Time at which the follower was last fully caught up, in milliseconds.
     caught_up_ms: i64,
-    /// When it fetched last, and what the leader's log end was then.
+    /// Time of the last fetch, in milliseconds. `leader_end` is the leader's log end offset at that time.
     fetched_ms: i64,
     leader_end: i64,
-    /// It has fetched since its removal was last proposed.
+    /// Whether the follower has fetched since its removal from the ISR was last proposed.
     fresh: bool,
-    /// It has said that it cannot append what comes next ([`Leader::cannot_append`]).
+    /// Whether the follower has reported that it cannot append ([`Leader::cannot_append`]).
     stuck: bool,
 }
 
-/// What came of a follower's fetch.
+/// The result of handling a follower's fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Served {
-    /// What it is told.
+    /// The response for the follower.
     pub answer: LeaderAnswer,
-    /// The high watermark moved.
+    /// Whether the high watermark advanced.
     pub moved: bool,
-    /// It may join the ISR: ask [`Leader::propose`].
+    /// Whether the follower may join the ISR. If so, call [`Leader::propose`].
     pub may_join: bool,
 }
 
 impl Leader {
-    /// Begins to lead, with the log as it is. None where `state` does not make `me` of that generation the leader
-    /// (rule 3).
+    /// Starts leading at the current log end. Returns `None` unless `state` names `me` as the leader, with
+    /// the same log generation (rule 3).
     pub fn new(
         me: Member,
         state: &PartitionState,
@@ -92,7 +94,7 @@ impl Leader {
             start: log_end,
             start_ms: now_ms,
             log_end,
-            // What came as a follower may not be on this disk yet.
+            // Records that were appended as a follower may not be synced yet.
             durable_end: durable_end.min(log_end),
             high_watermark: high_watermark.min(log_end),
         };
@@ -100,55 +102,59 @@ impl Leader {
         Some(leader)
     }
 
-    /// The leader epoch of this leadership.
+    /// Returns the leader epoch.
     pub fn epoch(&self) -> i32 {
         self.state.leader_epoch
     }
 
-    /// The newest state that is known to be in force.
+    /// Returns the latest partition state that is known to be committed.
     pub fn state(&self) -> &PartitionState {
         &self.state
     }
 
-    /// The high watermark: everything below is on every in-sync replica.
+    /// Returns the high watermark. Every in-sync replica has all records below it.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// Whether the latest offset may be told: from here on it never goes back (rule 4).
+    /// Returns whether the latest offset may be reported to clients. Once this is true, the reported offset
+    /// cannot go backward (rule 4).
     pub fn tells_latest(&self) -> bool {
         self.high_watermark >= self.start || !holds(Rule::TellsFromStart)
     }
 
-    /// Whether acks=all can be promised: enough replicas are in sync. As in Kafka, a topic with fewer
-    /// replicas than `min.insync.replicas` needs all of them.
+    /// Returns whether enough replicas are in sync to accept `acks=all` writes. As in Kafka, a topic with
+    /// fewer replicas than `min.insync.replicas` needs all of them.
     pub fn has_enough_in_sync(&self) -> bool {
         self.spare_in_sync() >= 0
     }
 
-    /// How many members the committed ISR has beyond those that acks=all needs; below zero that many are lacking.
+    /// Returns the size of the committed ISR minus the size that `acks=all` needs. Negative if replicas are
+    /// missing.
     pub fn spare_in_sync(&self) -> i64 {
         let count = |all: usize| i64::try_from(all).unwrap_or(i64::MAX);
         count(self.state.isr.len()).saturating_sub(count(self.state.needed_in_sync(self.min_in_sync)))
     }
 
-    /// Whether every in-sync replica has an append whose last record is at `last_offset`. It counts for good: the high
-    /// watermark moves only while enough are in sync. Kafka looks at the ISR once more, and answers
-    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND where that has shrunk since.
+    /// Returns whether every in-sync replica has the append that ends at `last_offset`.
+    ///
+    /// The result is final, because the high watermark only advances while enough replicas are in sync.
+    /// Kafka, in contrast, checks the ISR again and returns `NOT_ENOUGH_REPLICAS_AFTER_APPEND` if it has
+    /// shrunk since.
     pub fn acknowledges(&self, last_offset: i64) -> bool {
         self.high_watermark > last_offset
     }
 
-    /// `min.insync.replicas` changed; answers whether the high watermark moved.
+    /// Updates `min.insync.replicas`. Returns whether the high watermark advanced.
     pub fn set_min_in_sync(&mut self, min_in_sync: usize) -> bool {
         self.min_in_sync = min_in_sync;
         self.advance()
     }
 
-    /// The leader's own log ends at `log_end` now, and is as durable as the topic asks up to `durable_end`; answers
-    /// whether the high watermark moved.
+    /// Records that the leader's log now ends at `log_end` and meets the topic's flush policy up to
+    /// `durable_end`. Returns whether the high watermark advanced.
     pub fn appended(&mut self, log_end: i64, durable_end: i64, now_ms: i64) -> bool {
-        // Followers that had everything until now are behind from now on: a follower need not ask for what is idle.
+        // Followers do not fetch idle partitions, so the lag of a caught-up follower starts with this append.
         for (_, position) in &mut self.followers {
             if position.log_end >= self.log_end {
                 position.caught_up_ms = position.caught_up_ms.max(now_ms);
@@ -159,13 +165,16 @@ impl Leader {
         self.advance()
     }
 
-    /// The leader's own log begins anew at `offset`, for all below is committed and kept in the bucket (rule 20).
+    /// Restarts the leader's log at `offset`, because all earlier records are committed and stored in the
+    /// bucket (rule 20).
     pub fn go_on_from(&mut self, offset: i64) {
         (self.start, self.log_end, self.durable_end, self.high_watermark) = (offset, offset, offset, offset);
     }
 
-    /// A follower fetches. `log` is the leader's own. A position counts only in this epoch and for the generation that
-    /// sent it, and only where the follower's log is the beginning of this one (rules 2, 3 and 6).
+    /// Handles a follower's fetch against the leader's `log`.
+    ///
+    /// The fetch offset counts only in this leader epoch, only for the log generation that sent it, and only
+    /// if the follower's log is a prefix of the leader's (rules 2, 3 and 6).
     pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
         let nothing = |answer| Served { answer, moved: false, may_join: false };
         let current = self.epoch();
@@ -212,9 +221,9 @@ impl Leader {
             self.followers.push((fetch.replica.broker, position));
             return;
         };
-        // To ask again for what it could not append says nothing new.
+        // A follower stays stuck while it keeps fetching the offset that it failed to append.
         position.stuck &= log_end <= position.log_end && log_end < leader_end;
-        // Requests may be late or repeated: within an epoch a position never goes back.
+        // Requests may be late or duplicated, so a position never moves backward within an epoch.
         position.log_end = position.log_end.max(log_end);
         if log_end >= leader_end {
             position.caught_up_ms = position.caught_up_ms.max(now_ms);
@@ -226,8 +235,10 @@ impl Leader {
         position.fresh = true;
     }
 
-    /// Moves the high watermark to what every member of the maximal ISR has. While a replica is in the ELR, and may be
-    /// elected, it stands still: `min.insync.replicas` may have come down to what the ISR has (KIP-966).
+    /// Advances the high watermark to the lowest log end offset in the maximal ISR.
+    ///
+    /// It does not advance while the ELR has members, because they can be elected. The ISR size check does
+    /// not cover this: `min.insync.replicas` may have been lowered to the size of the ISR (KIP-966).
     fn advance(&mut self) -> bool {
         if !self.has_enough_in_sync() && holds(Rule::WaitsBelowMin) {
             return false;
@@ -241,8 +252,8 @@ impl Leader {
         moved
     }
 
-    /// What all replicas have that may be in sync: committed members, and those of a change whose outcome is unknown. None
-    /// where the position of one is unknown.
+    /// Returns the lowest log end offset in the maximal ISR: the committed members plus those of a pending
+    /// change. Returns `None` if a member's position is unknown.
     fn reached(&self) -> Option<i64> {
         let pending = || self.pending.iter().map(|pending| &pending.change.new);
         let proposed = pending().filter(|_| holds(Rule::MaximalIsr)).flat_map(|new| &new.isr);
@@ -264,7 +275,7 @@ impl Leader {
         self.followers.iter().find(|(id, _)| *id == broker).map(|(_, position)| position)
     }
 
-    /// The log end of a member; none where it is unknown, or known of another generation only.
+    /// Returns a member's log end offset, or `None` if that log generation has not fetched in this epoch.
     fn position(&self, member: Member) -> Option<i64> {
         if member.broker == self.me {
             return Some(self.durable_end);
@@ -274,29 +285,32 @@ impl Leader {
         same.then_some(position.log_end)
     }
 
-    /// How far the slowest replica has come beside this one; none where there is no other. One that has said nothing in
-    /// this epoch, which may be long gone, had at most what there was at its start.
+    /// Returns the lowest log end offset among the followers, or `None` if there are no followers.
+    ///
+    /// A follower that has not fetched in this epoch may have been down for a long time. It is assumed to be
+    /// at the epoch's start offset, which is the most that it can have.
     pub fn slowest(&self) -> Option<i64> {
         let others = self.state.replicas.iter().filter(|id| **id != self.me);
         others.map(|id| self.follower_end(*id).unwrap_or(self.start)).min()
     }
 
-    /// How far a follower of that id has come in this epoch, whatever its generation.
+    /// Returns the log end offset that a follower reported in this epoch, with any log generation.
     pub fn follower_end(&self, broker: i32) -> Option<i64> {
         self.known(broker).map(|position| position.log_end)
     }
 }
 
-/// What keeps a follower's log from being the beginning of this one.
+/// Returns the response for a follower whose log is not a prefix of `log`, or `None` if it is a prefix.
 fn difference(fetch: &FollowerFetch, log: &impl LogView) -> Option<LeaderAnswer> {
     let (log_start, log_end) = (log.log_start(), log.log_end());
     if fetch.last_epoch < 0 {
-        // An empty log contradicts no other, but it must begin where this one can continue it.
+        // An empty log cannot diverge, but its offset must be in the range of the leader's log.
         let fits = (log_start..=log_end).contains(&fetch.offset);
         return (!fits).then_some(LeaderAnswer::StartsLater { log_start });
     }
-    // Of what is below its start this log knows nothing: where the follower ends just there, its last records may be some
-    // that never counted, unless this leader wrote them, or goes on in the same epoch.
+    // The leader cannot verify records below its log start offset. If the follower's log ends exactly there,
+    // its last records may never have been committed. They are safe only if this leader wrote them, or if the
+    // leader's log starts in the same epoch.
     let vouched = fetch.last_epoch == fetch.leader_epoch || log.epoch_at(log_start) == Some(fetch.last_epoch);
     if fetch.offset < log_start || (fetch.offset == log_start && !vouched) {
         return Some(LeaderAnswer::StartsLater { log_start });

@@ -1,11 +1,22 @@
-//! Leader, follower and in-sync replicas as state machines. No I/O, no clock, no async.
+//! Partition replication as pure state machines, without I/O, clocks or async code.
 //!
-//! A [`Replica`] is one partition on one broker: it is told of states ([`Replica::learn`]) and of what it must refuse,
-//! and is [`Leader`], [`Follower`] or neither. Inputs are method calls with plain data and the time as an argument;
-//! what is to be done comes back: [`Learned`], [`Served`], [`FollowerStep`], [`Change`]. The log is only read, by
-//! [`LogView`]: the caller appends and truncates. The broker and the simulation drive the same code.
+//! A [`Replica`] is one partition on one broker. It receives partition states through [`Replica::learn`] and
+//! acts as a [`Leader`], a [`Follower`] or neither. Inputs are method calls that take plain data and the
+//! current time. The return values tell the caller what to do: [`Learned`], [`Served`], [`FollowerStep`] and
+//! [`Change`]. This crate only reads the log, through [`LogView`]; the caller appends and truncates. The
+//! broker and the simulation test drive the same code.
 //!
-//! The numbers of the rules are those of `docs/rules.md`.
+//! # Invariants
+//!
+//! - A replica never acts on a lower leader epoch than the highest that it has seen (rule 2).
+//! - A broker leads only if the ISR names its current log generation, which changes whenever the log may have
+//!   lost data (rule 3).
+//! - The high watermark advances only over records that every member of the maximal ISR has. The maximal ISR
+//!   includes the members of a pending change (rule 4).
+//! - A follower truncates only where its log diverges from the leader's, never to the high watermark (rule
+//!   6).
+//!
+//! Rule numbers refer to `docs/rules.md`.
 
 mod exchange;
 mod follower;

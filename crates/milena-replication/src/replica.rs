@@ -1,4 +1,4 @@
-//! One replica: which states it acts on, and what it is by them (rules 2, 3, 8, 10 and 13).
+//! A replica's role, and the checks that decide which partition states it accepts (rules 2, 3, 8, 10 and 13).
 
 use milena_crds::partition::{Member, PartitionState, Report};
 
@@ -9,82 +9,87 @@ use crate::{
     rules::{Rule, holds},
 };
 
-/// One replica of a partition, on one broker, from its start to its stop.
+/// One replica of a partition, for the lifetime of one broker process.
 #[derive(Clone, Debug)]
 pub struct Replica {
     me: Member,
-    /// Lower leader epochs are refused.
+    /// The lowest accepted leader epoch.
     lowest: i32,
-    /// Highest leader epoch that an earlier life of this process may have acted in.
+    /// The highest leader epoch in which a previous incarnation of this broker may have acted.
     former: i32,
-    /// The generation changed at this start, and no state has been read past all caches since.
+    /// Whether the log generation changed at startup and no uncached read of the state has followed yet.
     needs_fresh: bool,
-    /// The newest state that was acted on.
+    /// The latest accepted partition state.
     state: Option<PartitionState>,
     role: Role,
-    /// What it knew as leader when it stopped acting on its state, see [`Replica::suspend`].
+    /// The leader state saved by [`Replica::suspend`].
     suspended: Option<Box<Leader>>,
 }
 
-/// What a replica is.
+/// A replica's current role.
 #[derive(Clone, Debug, Default)]
 pub enum Role {
-    /// Neither: nothing is known, there is no leader, or what is known is not to be acted on.
+    /// Neither leader nor follower: the state is unknown, has no leader, or must not be acted on.
     #[default]
     Idle,
-    /// It leads.
+    /// The replica is the leader.
     Leader(Box<Leader>),
-    /// It follows.
+    /// The replica is a follower.
     Follower(Follower),
 }
 
-/// Where a state was read.
+/// Where a partition state was read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The store itself, past every cache, during this start.
+    /// An uncached read from the metadata store, made by this broker process.
     Store,
-    /// A watch or a cache: it may be old.
+    /// A watch or a cache, which may be stale.
     Cache,
-    /// What this broker remembered of its former life.
+    /// The state that the broker's previous incarnation saved on disk.
     Memory,
 }
 
-/// What a replica needs to know when it takes a role.
+/// The inputs that a replica needs when it changes its role.
 #[derive(Clone, Copy, Debug)]
 pub struct Conditions {
-    /// End of its log.
+    /// The log end offset.
     pub log_end: i64,
-    /// Up to where its log is as durable as the topic asks: less than its end where `flush.messages` asks for the disk.
+    /// Offset up to which the log meets the topic's flush policy. Below `log_end` while `flush.messages`
+    /// requires a sync.
     pub durable_end: i64,
-    /// What it knows to be committed of it.
+    /// The last known high watermark.
     pub high_watermark: i64,
     /// `min.insync.replicas` of the topic.
     pub min_in_sync: usize,
-    /// Time in milliseconds.
+    /// The current time, in milliseconds.
     pub now_ms: i64,
 }
 
-/// What became of a state.
+/// The result of [`Replica::learn`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Learned {
-    /// It is older than what is known, or a changed generation asks for a read of the store itself.
+    /// The state was rejected because it is stale, or because a changed log generation requires an uncached
+    /// read.
     Refused,
-    /// The role stays; `moved` says whether the high watermark moved.
+    /// The role did not change.
     Unchanged {
-        /// The high watermark moved.
+        /// Whether the high watermark advanced.
         moved: bool,
     },
-    /// It leads from now on: the leader epoch has to be written to the log before anything is appended or served.
+    /// The replica became the leader. The caller must write the leader epoch to the log before it appends or
+    /// serves records.
     Leads,
-    /// It follows from now on.
+    /// The replica became a follower.
     Follows,
-    /// It does neither from now on.
+    /// The replica is now neither leader nor follower.
     Idles,
 }
 
 impl Replica {
-    /// A replica that has just started. `remembered` is the highest leader epoch that this broker may have acted in
-    /// before (-1 for none); `changed` says that its log's generation is not that of its former life (rule 3).
+    /// Creates an idle replica at broker startup.
+    ///
+    /// `remembered` is the highest leader epoch in which this broker may have acted before, or -1. `changed`
+    /// is whether the log generation differs from that of the previous incarnation (rule 3).
     pub fn new(me: Member, remembered: i32, changed: bool) -> Replica {
         Replica {
             me,
@@ -97,12 +102,12 @@ impl Replica {
         }
     }
 
-    /// What it is.
+    /// Returns the current role.
     pub fn role(&self) -> &Role {
         &self.role
     }
 
-    /// Its leader's side, where it leads.
+    /// Returns the leader state if this replica is the leader.
     pub fn leader(&self) -> Option<&Leader> {
         match &self.role {
             Role::Leader(leader) => Some(leader),
@@ -110,7 +115,7 @@ impl Replica {
         }
     }
 
-    /// Its leader's side, where it leads.
+    /// Returns the mutable leader state if this replica is the leader.
     pub fn leader_mut(&mut self) -> Option<&mut Leader> {
         match &mut self.role {
             Role::Leader(leader) => Some(leader),
@@ -118,7 +123,7 @@ impl Replica {
         }
     }
 
-    /// Its follower's side, where it follows.
+    /// Returns the follower state if this replica is a follower.
     pub fn follower(&self) -> Option<&Follower> {
         match &self.role {
             Role::Follower(follower) => Some(follower),
@@ -126,7 +131,7 @@ impl Replica {
         }
     }
 
-    /// Its follower's side, where it follows.
+    /// Returns the mutable follower state if this replica is a follower.
     pub fn follower_mut(&mut self) -> Option<&mut Follower> {
         match &mut self.role {
             Role::Follower(follower) => Some(follower),
@@ -134,22 +139,22 @@ impl Replica {
         }
     }
 
-    /// The newest state that it acted on.
+    /// Returns the latest accepted partition state.
     pub fn state(&self) -> Option<&PartitionState> {
         self.state.as_ref()
     }
 
-    /// Whether it takes nothing but what was read from the store itself, past every cache (rule 3).
+    /// Returns whether the replica accepts only a state from an uncached read, [`Source::Store`] (rule 3).
     pub fn needs_fresh(&self) -> bool {
         self.needs_fresh
     }
 
-    /// The lowest leader epoch that it does not refuse.
+    /// Returns the lowest leader epoch that the replica accepts.
     pub fn lowest_epoch(&self) -> i32 {
         self.lowest
     }
 
-    /// A state of the partition, as it was read. Write it to disk before it is acted on (rule 13).
+    /// Applies a partition state. The caller must write the state to disk before acting on it (rule 13).
     pub fn learn(&mut self, state: &PartitionState, source: Source, conditions: Conditions) -> Learned {
         if state.leader_epoch < self.lowest || (self.needs_fresh && source != Source::Store) {
             return Learned::Refused;
@@ -188,7 +193,8 @@ impl Replica {
         }
         self.role = match state.leader {
             Some(leader) if leader == self.me.broker => {
-                // An epoch that a former life may have led in: its proposals may be on their way (rule 10).
+                // If a previous incarnation may have led in this epoch, its ISR changes may still be in
+                // flight (rule 10).
                 let former = state.leader_epoch <= self.former && holds(Rule::ResumesWaiting);
                 let how = if former { Leadership::Resumed } else { Leadership::Elected };
                 Leader::new(self.me, state, how, &conditions)
@@ -207,8 +213,9 @@ impl Replica {
         }
     }
 
-    /// Some request or answer names that leader epoch. A higher one than is known ends leading and following until the
-    /// state that it belongs to is learned; answers whether it did (rule 2).
+    /// Handles a leader epoch seen in a request or response. If it is higher than any known epoch, the
+    /// replica stops leading or following until it learns that epoch's state (rule 2). Returns whether it
+    /// gave up a role.
     pub fn saw_epoch(&mut self, epoch: i32) -> bool {
         if epoch <= self.lowest {
             return false;
@@ -217,8 +224,11 @@ impl Replica {
         self.stand_down()
     }
 
-    /// Neither leads nor follows until a state is learned; answers whether it did. It may have proposals under way, so
-    /// in this same epoch it leads again as after a restart (rule 10).
+    /// Stops leading or following until the next state is learned. Returns whether the replica gave up a
+    /// role.
+    ///
+    /// ISR changes may still be in flight, so a leader that regains the same epoch behaves as after a restart
+    /// (rule 10).
     pub fn stand_down(&mut self) -> bool {
         if let Role::Leader(leader) = &self.role {
             self.former = self.former.max(leader.epoch());
@@ -226,8 +236,11 @@ impl Replica {
         !matches!(std::mem::take(&mut self.role), Role::Idle)
     }
 
-    /// Neither leads nor follows while what it is shown is not to be acted on, and keeps what it knows as leader: it goes
-    /// on where it stopped if it turns out to be the leader still; answers whether it did lead or follow.
+    /// Stops leading or following while the stored state must not be acted on. Returns whether the replica
+    /// gave up a role.
+    ///
+    /// Unlike [`Replica::stand_down`], this keeps the leader state, so that the replica resumes where it
+    /// stopped if it is still the leader.
     pub fn suspend(&mut self) -> bool {
         match std::mem::take(&mut self.role) {
             Role::Idle => false,
@@ -239,7 +252,7 @@ impl Replica {
         }
     }
 
-    /// A follower's fetch. A higher leader epoch than is known ends a leadership.
+    /// Handles a follower's fetch. A fetch with a higher leader epoch makes this replica step down.
     pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
         if let Role::Leader(leader) = &mut self.role {
             let served = leader.fetch(fetch, log, now_ms);
@@ -252,7 +265,7 @@ impl Replica {
         Served { answer: LeaderAnswer::Refused(Refusal::NotLeader), moved: false, may_join: false }
     }
 
-    /// An attempt to change the ISR has ended. Answers whether the high watermark moved.
+    /// Handles the outcome of writing an ISR change. Returns whether the high watermark advanced.
     pub fn answered(&mut self, change: &Change, outcome: Outcome) -> bool {
         let suspended = self.suspended.as_mut();
         let Some(leader) = (match &mut self.role {
@@ -266,9 +279,11 @@ impl Replica {
         moved
     }
 
-    /// Tells how far the log goes, and refuses every leader epoch up to `stored`, that of the state for which a recovery
-    /// election is held, from now on (rule 8). `None` until it has learned that state, or a later one, by which no replica
-    /// leads: what is learned is on disk before it is acted on, so that a restart takes none of it back.
+    /// Reports the log's position for a recovery election, and rejects every leader epoch up to `stored` from
+    /// now on (rule 8). `stored` is the leader epoch of the state that the election is based on.
+    ///
+    /// Returns `None` unless the replica has learned that state or a later one, and it has no leader. A
+    /// learned state is already on disk, so the replica still rejects the older epochs after a restart.
     pub fn report(&mut self, stored: i32, log: &impl LogView) -> Option<Report> {
         self.state.as_ref().filter(|state| state.leader.is_none() && state.leader_epoch >= stored)?;
         self.lowest = self.lowest.max(stored.saturating_add(1));
@@ -282,10 +297,13 @@ impl Replica {
         })
     }
 
-    /// Refuses every leader epoch up to `stored`, and up to all that it may have acted in, from now on, and answers up to
-    /// which: it has said which state it remembers as the newest, and acts on none that is not newer than all of those
-    /// (rule 13). Asked again, by a late question or in another life, it refuses nothing more: what is put back by the
-    /// first answer may be on its way, and its epoch may have been named to it already ([`Replica::saw_epoch`]).
+    /// Fences the replica after it has reported its last known state (rule 13). From now on it rejects every
+    /// leader epoch up to `stored`, and every epoch in which it may have acted. Returns the highest rejected
+    /// epoch.
+    ///
+    /// A repeated call, from a late request or after a restart, fences no additional epochs. The state that
+    /// was recovered from the first response may be on its way, and the replica may already have seen its
+    /// epoch ([`Replica::saw_epoch`]).
     pub fn freeze(&mut self, stored: i32) -> i32 {
         if !holds(Rule::ReportFreezes) {
             return self.lowest.max(stored);

@@ -1,38 +1,40 @@
-//! Which of the coordination rules are in force: all of them. The simulation switches one off at a time, to show that it
-//! would notice; in a build that is no test there is no switch.
+//! Test-only switches for the safety rules. The simulation disables one rule at a time to prove that it
+//! detects the resulting failure. Outside tests, every rule is always enabled.
 
-/// A rule that is kept within these state machines.
+/// A safety rule that these state machines enforce. Rule numbers refer to `docs/rules.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// A proposal whose answer was lost counts until a later partition epoch is seen (1).
+    /// A proposal whose response was lost stays pending until a later partition epoch is seen (rule 1).
     KeepProposal,
-    /// Requests and answers of a lower leader epoch are refused (2).
+    /// Requests and responses with a lower leader epoch are rejected (rule 2).
     RefuseLower,
-    /// A broker leads only where the ISR names its own generation (3).
+    /// A broker leads only if the ISR names its own log generation (rule 3).
     OwnGeneration,
-    /// A position counts only for the generation that sent it (3).
+    /// A follower's position counts only for the log generation that sent it (rule 3).
     FetchGeneration,
-    /// The high watermark waits for proposed members as well as for committed ones (4).
+    /// The high watermark waits for proposed ISR members as well as committed members (rule 4).
     MaximalIsr,
-    /// Below `min.insync.replicas` the high watermark stands still (4).
+    /// The high watermark does not advance while the ISR is below `min.insync.replicas` (rule 4).
     WaitsBelowMin,
-    /// While a replica is in the ELR the high watermark stands still (4, 7).
+    /// The high watermark does not advance while the ELR has members (rules 4 and 7).
     WaitsForElr,
-    /// No latest offset is told before the high watermark has reached the log end at which leadership began (4).
+    /// The latest offset is not reported until the high watermark reaches the leader epoch's start offset
+    /// (rule 4).
     TellsFromStart,
-    /// A follower joins only at the high watermark (5).
+    /// A follower joins the ISR only after it reaches the high watermark (rule 5).
     JoinsAtWatermark,
-    /// A follower joins only at the start of the leader epoch (5).
+    /// A follower joins the ISR only after it reaches the leader epoch's start offset (rule 5).
     JoinsAtStart,
-    /// A replica that is to be removed is waited for until the change has succeeded (5).
+    /// The high watermark waits for a leaving member until its removal has succeeded (rule 5).
     ShrinkSucceeds,
-    /// After a restart within an epoch nothing is proposed and every replica is waited for (10).
+    /// A leader that restarts within its epoch proposes nothing and waits for every replica (rule 10).
     ResumesWaiting,
-    /// A broker that says what it remembers, after etcd was restored, refuses all of that from then on (13).
+    /// A broker that reports its last known state after an etcd restore rejects the reported epochs from then
+    /// on (rule 13).
     ReportFreezes,
 }
 
-/// Whether a rule is in force.
+/// Returns whether a rule is enabled.
 #[cfg(not(test))]
 pub(crate) const fn holds(_: Rule) -> bool {
     true
@@ -43,13 +45,13 @@ thread_local! {
     static BROKEN: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
 }
 
-/// Whether a rule is in force.
+/// Returns whether a rule is enabled.
 #[cfg(test)]
 pub(crate) fn holds(rule: Rule) -> bool {
     BROKEN.get() != Some(rule)
 }
 
-/// Switches one rule off in this thread, and all others on.
+/// Disables `rule` on this thread and enables all other rules.
 #[cfg(test)]
 pub(crate) fn switch_off(rule: Option<Rule>) {
     BROKEN.set(rule);

@@ -1,8 +1,8 @@
-//! A simulation of everything that keeps records safe: brokers' state machines, the operator's controller, the API
-//! server's object, and the network between them, with random faults. One seed is one run, the same on every machine.
+//! Deterministic simulation of replication under random faults. It covers the brokers' state machines, the
+//! operator's controller, the API server and the network. A seed produces the same run on every machine.
 //!
-//! `MILENA_SIM_SEED=17 cargo test -p milena-replication simulation::tests::replay -- --nocapture` replays a run in plain
-//! words.
+//! To replay a run with a trace:
+//! `MILENA_SIM_SEED=17 cargo test -p milena-replication simulation::tests::replay -- --nocapture`
 
 mod exchange;
 mod ghost;
@@ -30,24 +30,24 @@ use rng::Rng;
 use rules::{Broken, Case};
 use world::World;
 
-/// How a run ended.
+/// The result of a run.
 struct Ended {
     found: Option<(Violation, String)>,
     acknowledgements: u64,
     troubles: u32,
     cuts: u64,
-    /// How often the newest state of a partition was put back after etcd was restored, and how often a broker went on
-    /// from one before any operator could tell that it was one.
+    /// Number of partition states recovered after an etcd restore.
     put_back: u32,
+    /// Number of times that a broker changed a restored state before any operator could detect the restore.
     in_the_dark: u32,
 }
 
-/// One run: as many steps as the profile says, then healing. It ends with the first violation.
+/// Runs the profile's number of steps, then heals all faults. Stops at the first violation.
 fn run(seed: u64, case: Option<&Case>, trace: bool) -> Ended {
     let broken = case.map(|case| case.broken);
     let rule = match broken {
         Some(Broken::Machine(rule)) => Some(rule),
-        // It alone would make up for the other.
+        // `WaitsForElr` would mask the failure, so disable it too.
         Some(Broken::ElrCleared) => Some(crate::rules::Rule::WaitsForElr),
         _ => None,
     };

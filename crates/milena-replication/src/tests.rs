@@ -1,4 +1,4 @@
-//! Replicas, by what they are told and asked.
+//! Unit tests of the replication state machines.
 
 mod follower;
 mod isr;

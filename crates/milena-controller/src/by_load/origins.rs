@@ -1,4 +1,4 @@
-//! Which zone most of a partition's records come from, and for how long they have.
+//! Tracks which zone produces most of each partition's records, and for how long.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use milena_crds::partition::PartitionKey;
 use milena_internal::usage::{Answer, Origin};
 
-/// A partition is forgotten after so many looks without a word of it; in fewer its producers only pause.
+/// Number of samples without a report after which a partition is forgotten. Shorter gaps count as producer
+/// pauses.
 const MAX_SILENT_LOOKS: u8 = 10;
 
-/// What leaders have said of that.
+/// The dominant producer zone of each partition, as reported by its leader.
 #[derive(Debug, Default)]
 pub(super) struct Origins(BTreeMap<PartitionKey, Seen>);
 
@@ -17,16 +18,16 @@ pub(super) struct Origins(BTreeMap<PartitionKey, Seen>);
 struct Seen {
     leader: i32,
     origin: Origin,
-    /// In how many looks in a row it was this zone, with this leader.
+    /// Number of consecutive samples with this zone and this leader.
     looks: i64,
     silent_looks: u8,
 }
 
 impl Origins {
-    /// Takes in one look.
+    /// Adds one sample.
     pub(super) fn add(&mut self, answers: &BTreeMap<i32, Answer>) {
         for answer in answers.values() {
-            // It is written to, and from no zone above all.
+            // Count down for partitions that have traffic but no dominant zone.
             let named = |key: PartitionKey| answer.origins.iter().any(|origin| origin.key() == key);
             for busy in answer.partitions.iter().filter(|one| one.traffic > 0 && !named(one.key())) {
                 if let Some(seen) = self.0.get_mut(&busy.key()) {
@@ -48,15 +49,15 @@ impl Origins {
         }
     }
 
-    /// The zone that most of a partition's records came from lately.
+    /// Returns the zone that recently produced most of a partition's records.
     pub(super) fn zone_of(&self, key: PartitionKey) -> Option<&str> {
         self.0.get(&key).map(|seen| seen.origin.zone.as_str())
     }
 
-    /// Partitions that would have been better led in another zone for more than so many looks, with their leaders; the one that
-    /// saves most first.
+    /// Returns the leader and origin of each partition that would have benefited from a leader in another
+    /// zone for more than `needed` samples. Sorted by saving, largest first.
     pub(super) fn due(&self, needed: i64) -> Vec<(i32, Origin)> {
-        // With a quarter more, or leaders would go to and fro between zones that write about as much.
+        // Require 25% more traffic, so that leaders do not flap between zones with similar produce rates.
         let is_worth_it = |origin: &Origin| origin.from_zone / 5 > origin.from_here / 4;
         let due = self.0.values().filter(|seen| seen.looks > needed && is_worth_it(&seen.origin));
         let mut due: Vec<(i32, Origin)> = due.map(|seen| (seen.leader, seen.origin.clone())).collect();

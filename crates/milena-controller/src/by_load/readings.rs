@@ -1,4 +1,5 @@
-//! What the looks at brokers came to: their last figures, their traffic on average, and for how long each has differed.
+//! Aggregates usage samples: each broker's latest usage, its average traffic, and how long it has been
+//! overloaded.
 
 use std::collections::BTreeMap;
 
@@ -10,61 +11,62 @@ use milena_internal::usage::Answer;
 use super::origins::Origins;
 use super::scales::{Host, Resource, Scales, Weight};
 
-/// Traffic is averaged over about so many looks.
+/// Approximate number of samples in the moving average of traffic.
 const AVERAGED: u64 = 4;
-/// Nothing moves before so many looks have shown what the last moves have led to.
+/// Number of samples to wait after a move, so that its effect is measured before the next move.
 const LOOKS_BETWEEN_MOVES: u64 = 3;
-/// A look without a difference takes back so many with one: bursts add up to nothing, and a lull does not undo an hour.
+/// Number of overloaded samples that one balanced sample cancels. Bursts do not add up, and a short lull does
+/// not reset the count.
 const LULL: i64 = 2;
-/// For so long after a move its old log may still be on its way out of a disk.
+/// Time after a move during which the old log may still occupy disk space.
 const REMOVAL: SignedDuration = SignedDuration::from_mins(10);
 
-/// What is known of the load of all brokers.
+/// The measured load of all brokers.
 #[derive(Debug, Default)]
 pub(super) struct Readings {
     brokers: BTreeMap<i32, Reading>,
-    /// In how many looks a broker had too much.
+    /// By resource and broker: the number of samples in which the broker was overloaded.
     lasted: BTreeMap<(Resource, i32), i64>,
-    /// In more than so many it has lasted long enough.
+    /// Number of samples that an overload must exceed before partitions move.
     needed: i64,
-    /// Looks that the averages are of.
+    /// Number of samples in the averages.
     looks: u64,
-    /// The next look tells of a time in which leaders changed.
+    /// Whether the next sample covers a period with leader changes, and must be skipped.
     is_interrupted: bool,
     last_move: Option<Timestamp>,
-    /// Which zones records come from.
+    /// The producers' zones.
     pub(super) origins: Origins,
 }
 
 #[derive(Debug, Default)]
 struct Reading {
     latest: Host,
-    /// What lies on its disks beside the logs that it serves.
+    /// Disk space used by anything other than the logs that the broker serves, in bytes.
     other: u64,
-    /// Its traffic on average.
+    /// Average traffic, in bytes per second.
     traffic: u64,
-    /// Its heaviest partitions, with their traffic on average.
+    /// The heaviest partitions, with their average traffic.
     partitions: BTreeMap<PartitionKey, Weight>,
 }
 
 impl Readings {
-    /// Nothing of what was measured counts any more.
+    /// Discards all measurements.
     pub(super) fn forget(&mut self) {
         *self = Self { last_move: self.last_move, ..Self::default() };
     }
 
-    /// Traffic is averaged anew, from the look after the next one.
+    /// Restarts the traffic averages and skips the next sample.
     pub(super) fn interrupt(&mut self) {
         (self.looks, self.is_interrupted) = (0, true);
     }
 
-    /// Partitions move now.
+    /// Records that partitions are moving.
     pub(super) fn note_moves(&mut self, now: Timestamp) {
         self.interrupt();
         self.last_move = Some(now);
     }
 
-    /// Takes in one look. A difference is due once it was seen in more than `needed`.
+    /// Adds one sample. An imbalance becomes due once it has appeared in more than `needed` samples.
     pub(super) fn add(
         &mut self,
         answers: BTreeMap<i32, Answer>,
@@ -88,7 +90,8 @@ impl Readings {
         for (resource, id) in scales.all() {
             let lasted = self.lasted.entry((resource, id)).or_default();
             *lasted = match *lasted > needed {
-                // Moves go on to half of what is tolerated, or they would begin again with the next small change.
+                // Keep moving until the imbalance is half the tolerance. Otherwise the next small change
+                // would start moves again.
                 true if scales.is_worth_moves(resource, id) => *lasted,
                 true => 0,
                 false if scales.difference(resource, id).is_some() => *lasted + 1,
@@ -97,17 +100,17 @@ impl Readings {
         }
     }
 
-    /// Brokers that have had too much of something for long enough; disks first.
+    /// Returns the brokers that have been overloaded for long enough, disk overloads first.
     pub(super) fn due(&self) -> Vec<(Resource, i32)> {
         self.lasted.iter().filter(|(_, lasted)| **lasted > self.needed).map(|(what, _)| *what).collect()
     }
 
-    /// Whether enough was measured since partitions moved last.
+    /// Returns whether enough samples were taken since the last move.
     pub(super) fn are_settled(&self) -> bool {
         self.looks >= LOOKS_BETWEEN_MOVES
     }
 
-    /// Differences that are within the tolerance again have to last anew.
+    /// Resets the count of each due imbalance that is within the tolerance again.
     pub(super) fn end_tolerated(&mut self, scales: &Scales<'_>) {
         let needed = self.needed;
         self.lasted.retain(|(resource, id), lasted| {
@@ -115,18 +118,18 @@ impl Readings {
         });
     }
 
-    /// The brokers as the last look showed them.
+    /// Returns the brokers' load in the latest sample.
     pub(super) fn latest<'a>(&self, balance: &'a Balance) -> Scales<'a> {
         Scales::new(self.brokers.iter().map(|(id, reading)| (*id, reading.latest)).collect(), balance)
     }
 
-    /// The same, with their traffic on average.
+    /// Returns the brokers' latest disk usage and average traffic.
     pub(super) fn averages<'a>(&self, balance: &'a Balance) -> Scales<'a> {
         let host = |reading: &Reading| Host { traffic: reading.traffic, ..reading.latest };
         Scales::new(self.brokers.iter().map(|(id, reading)| (*id, host(reading))).collect(), balance)
     }
 
-    /// The heaviest partitions of a broker.
+    /// Returns a broker's heaviest partitions.
     pub(super) fn partitions(&self, broker: i32) -> impl Iterator<Item = (PartitionKey, Weight)> {
         let partitions = self.brokers.get(&broker).into_iter().flat_map(|reading| &reading.partitions);
         partitions.map(|(key, weight)| (*key, *weight))
@@ -134,14 +137,14 @@ impl Readings {
 }
 
 impl Reading {
-    /// What is known of a broker after its answer in the last of so many `looks`.
+    /// Returns a broker's load updated with a response. `looks` is the number of samples, including this one.
     fn next(before: Option<Reading>, answer: &Answer, looks: u64, is_after_move: bool) -> Reading {
         let parts = looks.clamp(1, AVERAGED);
         let average = |before: u64, now: u64| before.saturating_mul(parts - 1).saturating_add(now) / parts;
         let mut latest = Host::of(answer);
         let mut other = latest.used.saturating_sub(latest.logs);
         if let Some(before) = before.as_ref().filter(|before| is_after_move && before.other < other) {
-            // Or more would move off a broker for logs that have left it already.
+            // Ignore moved logs that await deletion, or they would cause further moves off this broker.
             other = before.other;
             latest.used = latest.logs.saturating_add(other);
         }

@@ -1,7 +1,7 @@
-//! Which brokers have too much, and which moves help.
+//! Finds overloaded brokers and selects the moves that relieve them.
 //!
-//! A move changes neither of two brokers by more than two thirds of the gap between them. So the sum of the squares of what
-//! brokers have shrinks with each, and the same move backwards is far from being worth it.
+//! A move changes the load of either broker by at most two thirds of the gap between them. Every move
+//! therefore reduces the sum of the squared loads, and reversing it is never worthwhile.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,33 +12,33 @@ use milena_internal::usage::{Answer, Disk};
 
 use crate::broker::{Brokers, SharedSite, Site};
 
-/// Shares of disks are millionths: so many are a percent.
+/// One percent, in the unit of disk usage (parts per million).
 pub(super) const PERCENT: u64 = 10_000;
-/// No move fills a disk beyond so many percent: partitions grow, and the kubelet evicts pods at 90.
+/// Maximum disk usage that a move may cause, in percent. Partitions grow, and the kubelet evicts pods at 90%.
 pub(super) const CEILING: u64 = 85;
-/// A partition that closes a smaller part of a gap is not worth its move.
+/// A partition is not worth moving if its load is less than the gap divided by this number.
 const SMALLEST_PART: u64 = 1000;
 
-/// What brokers are compared by.
+/// A resource by which brokers are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Resource {
-    /// The share of their disks that is used.
+    /// The used fraction of the broker's disks.
     Disk,
-    /// Bytes a second from producers and to consumers.
+    /// Produce and consume throughput, in bytes per second.
     Traffic,
 }
 
 /// The load of one broker.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Host {
-    /// Bytes of all its disks, of what is used of them, and of the logs among that.
+    /// Total disk capacity, in bytes. `used` is the used space, and `logs` the part of it that logs occupy.
     pub(super) size: u64,
     pub(super) used: u64,
     pub(super) logs: u64,
-    /// Bytes that its emptiest disk, where new logs go, takes up to the ceiling.
+    /// Bytes left below [`CEILING`] on the emptiest disk, which is where new logs go.
     pub(super) room: u64,
     pub(super) traffic: u64,
-    /// A disk refuses records: it is given nothing.
+    /// Whether a disk is too full to accept records. Such a broker receives no load.
     pub(super) is_full: bool,
 }
 
@@ -56,13 +56,13 @@ pub(super) struct Candidate {
     pub(super) holder: i32,
     pub(super) weight: Weight,
     pub(super) state: PartitionState,
-    /// Brokers that it does not go back to.
+    /// Brokers that the partition recently left and must not return to.
     pub(super) left: Vec<i32>,
-    /// The zone of its producers, which its leader does not leave for traffic.
+    /// The producers' zone. Balancing traffic never moves the leader to another zone.
     pub(super) zone: Option<String>,
 }
 
-/// Two brokers, with how much each has.
+/// An imbalance between two brokers, each given as broker id and load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Difference {
     pub(super) resource: Resource,
@@ -70,34 +70,34 @@ pub(super) struct Difference {
     pub(super) low: (i32, u64),
 }
 
-/// A move.
+/// A selected move.
 #[derive(Clone, Debug)]
 pub(super) struct Choice {
     pub(super) key: PartitionKey,
     pub(super) weight: Weight,
-    /// The broker that is relieved.
+    /// The overloaded broker.
     pub(super) from: i32,
-    /// The broker that loses its replica; none where only the leader changes.
+    /// The broker that loses its replica, or `None` if only the leader changes.
     pub(super) gone: Option<i32>,
     pub(super) target: Vec<i32>,
-    /// The first of those is to lead.
+    /// Whether the first replica in `target` should become the leader.
     pub(super) leads: bool,
-    /// The broker that is relieved and the one that takes the load, as they were before.
+    /// The imbalance between the overloaded and the receiving broker before the move.
     pub(super) why: Difference,
 }
 
 /// The ways to relieve a broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
-    /// Of a log: another broker takes its place among the replicas.
+    /// Reduces disk usage by moving the replica to another broker.
     Replica,
-    /// Of traffic: another replica leads.
+    /// Reduces traffic by moving leadership to an existing replica.
     Leader,
-    /// Of traffic: a new replica leads.
+    /// Reduces traffic by moving leadership to a new replica.
     LeaderOnNewReplica,
 }
 
-/// All brokers side by side.
+/// The load of all brokers, for comparing them and simulating moves.
 pub(super) struct Scales<'a> {
     hosts: BTreeMap<i32, Host>,
     balance: &'a Balance,
@@ -117,7 +117,7 @@ impl Host {
         }
     }
 
-    /// Which share of its disks so many bytes are.
+    /// Returns `bytes` as a fraction of the broker's disk capacity, in parts per million.
     fn share(&self, bytes: u64) -> u64 {
         let share = u128::from(bytes) * u128::from(100 * PERCENT) / u128::from(self.size.max(1));
         u64::try_from(share).unwrap_or(u64::MAX)
@@ -127,7 +127,7 @@ impl Host {
         self.step(resource, Weight { size: self.used, traffic: self.traffic })
     }
 
-    /// By how much its level changes with a partition.
+    /// Returns how much a partition changes the broker's load.
     fn step(&self, resource: Resource, weight: Weight) -> u64 {
         match resource {
             Resource::Disk => self.share(weight.size),
@@ -141,23 +141,23 @@ impl<'a> Scales<'a> {
         Self { hosts, balance }
     }
 
-    /// Every broker with everything that it is compared by.
+    /// Returns every combination of resource and broker.
     pub(super) fn all(&self) -> impl Iterator<Item = (Resource, i32)> {
         let brokers = move |resource| self.hosts.keys().map(move |id| (resource, *id));
         [Resource::Disk, Resource::Traffic].into_iter().flat_map(brokers)
     }
 
-    /// How a broker differs from the one that has least, if that is more than is tolerated.
+    /// Returns the imbalance between a broker and the least loaded broker if it exceeds the tolerance.
     pub(super) fn difference(&self, resource: Resource, broker: i32) -> Option<Difference> {
         self.beyond(resource, broker, 1)
     }
 
-    /// Whether it differs by more than half of what is tolerated.
+    /// Returns whether a broker's imbalance exceeds half the tolerance.
     pub(super) fn is_worth_moves(&self, resource: Resource, broker: i32) -> bool {
         self.beyond(resource, broker, 2).is_some()
     }
 
-    /// The difference of the broker that has most; that of disks first.
+    /// Returns the imbalance of the most loaded broker. Disk imbalances take precedence.
     pub(super) fn widest(&self) -> Option<Difference> {
         let all = self.all().filter_map(|(resource, id)| self.difference(resource, id));
         all.min_by_key(|one| (one.resource, Reverse(one.high.1)))
@@ -165,7 +165,8 @@ impl<'a> Scales<'a> {
 
     fn beyond(&self, resource: Resource, broker: i32, parts: u64) -> Option<Difference> {
         let host = self.hosts.get(&broker)?;
-        // A disk that is full of what others have written, as that of a node may be, is not relieved by a few small logs.
+        // Moving a few small logs does not help a disk that is filled by other data, as a node's shared disk
+        // can be.
         let has_logs = host.share(host.logs) >= number(self.balance.disk_tolerance_percent) * PERCENT / 2;
         let (high, low) =
             ((broker, host.level(resource)), self.takers(resource).min_by_key(|(_, level)| *level)?);
@@ -174,7 +175,7 @@ impl<'a> Scales<'a> {
         differs.then_some(Difference { resource, high, low })
     }
 
-    /// Whether two levels differ by more than what is tolerated, divided into so many `parts`.
+    /// Returns whether two loads differ by more than the tolerance divided by `parts`.
     fn exceeds(&self, resource: Resource, high: u64, low: u64, parts: u64) -> bool {
         let (balance, gap) = (self.balance, high.saturating_sub(low).saturating_mul(parts));
         match resource {
@@ -190,12 +191,13 @@ impl<'a> Scales<'a> {
         }
     }
 
-    /// Brokers that may be given more, with their levels.
+    /// Returns the brokers that may receive load, with their current load.
     fn takers(&self, resource: Resource) -> impl Iterator<Item = (i32, u64)> {
         self.hosts.iter().filter(|(_, host)| !host.is_full).map(move |(id, host)| (*id, host.level(resource)))
     }
 
-    /// As many moves as may be under way, off the brokers that are `due`. The scales show what they will lead to.
+    /// Selects moves off the brokers in `due`, up to the concurrency limit, and applies their effect to
+    /// `self`.
     pub(super) fn choose(
         &mut self,
         due: &[(Resource, i32)],
@@ -205,7 +207,8 @@ impl<'a> Scales<'a> {
         let most = usize::try_from(self.balance.moves_at_a_time).unwrap_or(1);
         let mut choices: Vec<Choice> = Vec::new();
         for way in [Way::Replica, Way::Leader, Way::LeaderOnNewReplica] {
-            // Logs are copied for traffic only once it is measured that everything else was not enough.
+            // Copy logs for the sake of traffic only after measurements show that the other moves were not
+            // enough.
             if way == Way::LeaderOnNewReplica && !choices.is_empty() {
                 break;
             }
@@ -221,7 +224,7 @@ impl<'a> Scales<'a> {
         choices
     }
 
-    /// The move that helps most, of the broker that has most among those for which there is one.
+    /// Returns the most effective move for the most loaded broker that has a possible move.
     fn best(
         &self,
         way: Way,
@@ -247,7 +250,8 @@ impl<'a> Scales<'a> {
         })
     }
 
-    /// How much a partition evens out between two brokers; none where it is too heavy or too light for their gap.
+    /// Returns how much moving a partition reduces an imbalance, or `None` if the partition is too heavy or
+    /// too light for the gap.
     fn gain(&self, Difference { resource, high, low }: Difference, weight: Weight) -> Option<u128> {
         let step = |id: i32| self.hosts.get(&id).map(|host| u128::from(host.step(resource, weight)));
         let (fall, rise, gap) = (step(high.0)?, step(low.0)?, u128::from(high.1.saturating_sub(low.1)));
@@ -256,7 +260,7 @@ impl<'a> Scales<'a> {
         (fits && self.exceeds(resource, high.1, low.1, 2)).then(|| fall.saturating_mul(2 * gap - fall - rise))
     }
 
-    /// The move of a partition between two brokers in that way, if it is allowed.
+    /// Builds a move of the given kind between two brokers, if it is allowed.
     fn arrange(&self, way: Way, candidate: &Candidate, why: Difference, brokers: &Brokers) -> Option<Choice> {
         let Candidate { key, weight, state, .. } = candidate;
         let (from, to, replicas) = (why.high.0, why.low.0, &state.replicas);
@@ -272,7 +276,7 @@ impl<'a> Scales<'a> {
         let gone = match way {
             Way::Leader => None,
             Way::Replica => Some(Some(from).filter(may_replace)?),
-            // Where the new replica is in the rack of a follower, it is that one which goes.
+            // If the new replica shares a rack with a follower, it replaces that follower.
             Way::LeaderOnNewReplica => {
                 let mut all = std::iter::once(from).chain(replicas.iter().copied());
                 Some(all.find(|gone| may_replace(gone) && self.keeps_disks_even(*gone, to, weight.size))?)
@@ -287,8 +291,8 @@ impl<'a> Scales<'a> {
         Some(Choice { key: *key, weight: *weight, from, gone, target, leads, why })
     }
 
-    /// The move that has a partition led in its producers' zone: by a replica there, or with `may_copy` by a new one. The scales
-    /// show what it will lead to.
+    /// Selects a move that puts a partition's leader in its producers' zone, and applies its effect to
+    /// `self`. The leader is an existing replica or, if `may_copy` is set, a new replica.
     pub(super) fn choose_in_zone(
         &mut self,
         candidate: &Candidate,
@@ -303,7 +307,8 @@ impl<'a> Scales<'a> {
         let arrange = |way: Way, low: &(i32, u64)| {
             self.arrange(way, candidate, Difference { resource: Resource::Traffic, high, low: *low }, brokers)
         };
-        // Producers come back to a zone, and leaders with them. Logs are not copied to and fro for that.
+        // Leadership may follow producers back to a zone that it left, but logs are not copied back and
+        // forth.
         let mut new = takers.iter().filter(|(id, _)| may_copy && !candidate.left.contains(id));
         let choice = takers.iter().find_map(|low| arrange(Way::Leader, low));
         let choice = choice.or_else(|| new.find_map(|low| arrange(Way::LeaderOnNewReplica, low)))?;
@@ -315,7 +320,7 @@ impl<'a> Scales<'a> {
         size <= self.hosts.get(&broker).map_or(0, |host| host.room)
     }
 
-    /// Whether a log can move for its traffic without giving disks a reason to move others.
+    /// Returns whether a log can move for its traffic without creating a disk imbalance.
     fn keeps_disks_even(&self, from: i32, to: i32, size: u64) -> bool {
         let (Some(from), Some(to)) = (self.hosts.get(&from), self.hosts.get(&to)) else { return false };
         let levels = || self.hosts.values().map(|host| host.level(Resource::Disk));
@@ -328,7 +333,7 @@ impl<'a> Scales<'a> {
     fn count_in(&mut self, choice: &Choice) {
         let size = if choice.gone.is_some() { choice.weight.size } else { 0 };
         let traffic = if choice.leads { choice.weight.traffic } else { 0 };
-        // What a broker loses is no room yet: the log goes only after the move.
+        // The source gains no free space yet, because its log is deleted only after the move.
         if let Some(host) = choice.gone.and_then(|id| self.hosts.get_mut(&id)) {
             (host.used, host.logs) = (host.used.saturating_sub(size), host.logs.saturating_sub(size));
         }
@@ -347,7 +352,7 @@ fn is_in(zone: &str, broker: i32, brokers: &Brokers) -> bool {
     brokers.get(&broker).is_some_and(|broker| broker.rack.as_deref() == Some(zone))
 }
 
-/// Whether `to` shares its rack and its node with no more of the other replicas than `gone` does.
+/// Returns whether `to` shares a rack or node with no more of the other replicas than `gone` does.
 fn stays_apart(replicas: &[i32], gone: i32, to: i32, brokers: &Brokers) -> bool {
     let sharing = |id: i32, least: SharedSite| {
         let site = Site::of(brokers, id);

@@ -1,4 +1,4 @@
-//! What people are told of the balance by load: how it stands, and why each partition moves.
+//! The condition and Event messages of load-based balancing.
 
 use milena_crds::balance::Balance;
 use milena_crds::names;
@@ -9,24 +9,24 @@ use crate::plan::Note;
 
 const LEADER_MOVES: &str = "LeaderMoves";
 const REPLICA_MOVES: &str = "ReplicaMoves";
-/// Reasons of the notes that tell of one move each.
+/// Reasons of the Events that each describe one move.
 pub const MOVE_REASONS: [&str; 2] = [LEADER_MOVES, REPLICA_MOVES];
 const MEASURING: &str = "Measuring";
 
-/// How the balance by load stands, for a condition of the KafkaCluster.
+/// The status of load-based balancing, for a KafkaCluster condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalanceStanding {
-    /// Whether brokers differ by no more than is tolerated; none while that is not measured.
+    /// Whether the brokers' load is within the tolerance, or `None` while it is not being measured.
     pub is_even: Option<bool>,
-    /// One word.
+    /// The condition's reason.
     pub reason: &'static str,
-    /// What differs or stands in the way, and what to do.
+    /// The condition's message: the imbalance or the blocker, and what to do.
     pub message: String,
-    /// What the figures in the message are about, where it has some.
+    /// The resource and broker that the numbers in the message refer to, if any.
     about: Option<(Resource, i32)>,
 }
 
-/// Why nothing is measured or moved, with the brokers that it is due to.
+/// The reason why nothing is measured or moved, with the brokers that cause it.
 pub(super) enum Hindrance {
     Off,
     Paused,
@@ -47,13 +47,13 @@ impl BalanceStanding {
         Self { is_even, reason, message, about: None }
     }
 
-    /// Whether more is known in a moment: brokers are about to be heard of, or to answer.
+    /// Returns whether this status is transient because the first broker reports are about to arrive.
     #[must_use]
     pub fn is_passing(&self) -> bool {
         self.reason == MEASURING
     }
 
-    /// Whether the two differ in nothing but figures.
+    /// Returns whether two statuses differ at most in their numbers.
     pub(super) fn says_the_same(&self, other: &Self) -> bool {
         self == other || self.about.is_some() && (self.reason, self.about) == (other.reason, other.about)
     }
@@ -69,48 +69,49 @@ impl From<Hindrance> for BalanceStanding {
         let (reason, why) = match hindrance {
             Hindrance::Off => ("Off", "spec.balance.enabled is false".to_owned()),
             Hindrance::Paused => ("Paused", format!("the KafkaCluster has the annotation {}", names::PAUSED)),
-            Hindrance::Measuring => (MEASURING, "brokers have not said yet what they have".to_owned()),
-            Hindrance::Restored => (PARTITIONS, "partitions wait for their newest state".to_owned()),
-            Hindrance::OtherMoves => (PARTITIONS, "other moves are under way".to_owned()),
+            Hindrance::Measuring => (MEASURING, "brokers have not reported their load yet".to_owned()),
+            Hindrance::Restored => (PARTITIONS, "partition states are being recovered after a restore".to_owned()),
+            Hindrance::OtherMoves => (PARTITIONS, "other reassignments are in progress".to_owned()),
             Hindrance::Offline => (PARTITIONS, "partitions have no leader".to_owned()),
-            Hindrance::Down(ids) => (BROKERS, broker(ids, "is not up")),
+            Hindrance::Down(ids) => (BROKERS, broker(ids, "is down")),
             Hindrance::Old(ids) => {
-                ("OlderBrokers", broker(ids, "runs a release that cannot say what it has"))
+                ("OlderBrokers", broker(ids, "runs a release that cannot report its load"))
             }
-            Hindrance::Silent(ids) => (BROKERS, broker(ids, "does not tell the operator what it has")),
-            Hindrance::Behind(ids) => (BROKERS, broker(ids, "catches up, or hands its leadership over")),
-            Hindrance::Leaving(ids) => (BROKERS, broker(ids, "is being emptied")),
-            Hindrance::Joining(ids) => (BROKERS, broker(ids, "takes its share of the partitions")),
+            Hindrance::Silent(ids) => (BROKERS, broker(ids, "does not report its load to the operator")),
+            Hindrance::Behind(ids) => (BROKERS, broker(ids, "is catching up or handing over its leadership")),
+            Hindrance::Leaving(ids) => (BROKERS, broker(ids, "is being drained")),
+            Hindrance::Joining(ids) => (BROKERS, broker(ids, "is receiving its share of the partitions")),
         };
-        Self::new(None, reason, format!("nothing moves for load while {why}"))
+        Self::new(None, reason, format!("load balancing is inactive because {why}"))
     }
 }
 
-/// How it stands where no difference has lasted long enough.
+/// Returns the status for a cluster in which no imbalance has persisted long enough.
 pub(super) fn before_moves(widest: Option<Difference>, balance: &Balance) -> BalanceStanding {
     let Some(difference) = widest else {
-        let message = "disks and traffic of brokers differ by too little for anything to move".to_owned();
+        let message = "the brokers' disk usage and traffic are balanced within the tolerances".to_owned();
         return BalanceStanding::new(Some(true), "Balanced", message);
     };
     let after = balance.after_seconds;
-    differing(difference, "Uneven", &format!("partitions move once that has lasted for {after} s"))
+    differing(difference, "Uneven", &format!("partitions will move once this imbalance has lasted for {after} s"))
 }
 
-/// How it stands from the first move until it is measured that the last one was enough.
+/// Returns the status that applies from the first move until measurements show that the cluster is balanced.
 pub(super) fn moving() -> BalanceStanding {
     let message = format!(
-        "disks or traffic of brokers have differed for long, and partitions move a few at a time: the Events \
-         {LEADER_MOVES} and {REPLICA_MOVES} name each"
+        "moving partitions, a few at a time, to correct a persistent imbalance in disk usage or traffic; see the \
+         {LEADER_MOVES} and {REPLICA_MOVES} Events for each move"
     );
     BalanceStanding::new(Some(false), "Balancing", message)
 }
 
-/// How it stands where a difference has lasted and nothing can be done.
+/// Returns the status for a persistent imbalance that no move can reduce.
 pub(super) fn stuck(difference: Difference) -> BalanceStanding {
     let why = format!(
-        "no move helps. Its heaviest partitions are too heavy to even that out, pinned ({}), paused, internal or led near their \
-         producers; or other brokers have them already, had them within a week, would share a rack or node with their replicas, or lack room \
-         below {CEILING} %. More partitions, more brokers or larger disks may help",
+        "no move can reduce this imbalance. The overloaded broker's heaviest partitions are too heavy, pinned ({}), paused, \
+         internal or kept near their producers. Or the other brokers already host them, hosted them within the last week, \
+         share a rack or node with their replicas, or would exceed {CEILING}% disk usage. More partitions, more brokers or \
+         larger disks may help",
         names::PINNED
     );
     differing(difference, "NoMoveHelps", &why)
@@ -121,21 +122,21 @@ fn differing(difference: Difference, reason: &'static str, more: &str) -> Balanc
     BalanceStanding { about: Some((difference.resource, difference.high.0)), ..standing }
 }
 
-/// The Event of one move: to the zone of that `origin`, or else for load.
+/// Returns the Event for one move. `origin` is set if the move follows the producers' zone.
 pub(super) fn note(topic: &str, choice: &Choice, origin: Option<&Origin>) -> Note {
     let Choice { key, weight, from, gone, why, .. } = choice;
     let (partition, to) = (format!("{topic}-{}", key.partition), why.low.0);
     let (size, traffic) = (bytes(weight.size), bytes(weight.traffic));
     let (reason, what) = match (gone, why.resource) {
         (None, _) => {
-            (LEADER_MOVES, format!("{partition} ({traffic}/s) is led by broker {to} instead of {from}"))
+            (LEADER_MOVES, format!("{partition} ({traffic}/s) changes leader from broker {from} to {to}"))
         }
         (Some(gone), Resource::Disk) => {
             (REPLICA_MOVES, format!("{partition} ({size}) moves from broker {gone} to {to}"))
         }
         (Some(gone), Resource::Traffic) => {
             let moves = format!("{partition} ({size}, {traffic}/s) moves from broker {gone} to {to}");
-            (REPLICA_MOVES, format!("{moves}, which leads it instead of {from}"))
+            (REPLICA_MOVES, format!("{moves}, which replaces broker {from} as leader"))
         }
     };
     let cause = origin.map_or_else(
@@ -143,7 +144,7 @@ pub(super) fn note(topic: &str, choice: &Choice, origin: Option<&Origin>) -> Not
         |Origin { zone, from_zone, from_here, .. }| {
             let (there, here) = (bytes(*from_zone), bytes(*from_here));
             format!(
-                "producers in zone {zone} write {there}/s to it, those in the zone of broker {from} {here}/s"
+                "producers in zone {zone} write {there}/s to it, and producers in broker {from}'s zone write {here}/s"
             )
         },
     );
@@ -154,18 +155,18 @@ fn figures(Difference { resource, high: (high, more), low: (low, less) }: Differ
     match resource {
         Resource::Disk => {
             format!(
-                "the disks of broker {high} are {} % full, those of broker {low} {} %",
+                "disk usage is {}% on broker {high} and {}% on broker {low}",
                 more / PERCENT,
                 less / PERCENT
             )
         }
         Resource::Traffic => {
-            format!("broker {high} has {}/s of traffic, broker {low} {}/s", bytes(more), bytes(less))
+            format!("broker {high} has {}/s of traffic and broker {low} has {}/s", bytes(more), bytes(less))
         }
     }
 }
 
-/// `1.5 GiB`.
+/// Formats a size, such as `1.5 GiB`.
 fn bytes(bytes: u64) -> String {
     let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
     let Some((shift, unit)) = units.into_iter().find(|(shift, _)| bytes >> shift > 0) else {

@@ -1,4 +1,4 @@
-//! Whether a KafkaMirror may begin, and what of its spec reaches the brokers.
+//! Validates a KafkaMirror and copies its spec into the plan that brokers receive.
 
 use milena_crds::mirror::{MirrorPlan, MirrorRecord, MirrorRecords, Patterns, Phase};
 use milena_crds::names;
@@ -6,7 +6,8 @@ use milena_crds::names;
 use super::scene::Scene;
 use super::{Obstacle, WantedMirror, name_of};
 
-/// The mirror's record with what its spec says now, and why that is refused. One that has begun goes on as it was then.
+/// Returns the mirror's record updated from its spec, and the reason if the spec is rejected. A running
+/// mirror with a rejected spec keeps its previous record.
 pub(super) fn admit(
     mirror: &WantedMirror,
     scene: &Scene<'_>,
@@ -15,11 +16,11 @@ pub(super) fn admit(
     let (spec, name) = (&mirror.object.spec, name_of(&mirror.object));
     let known = records.get(name);
     let refuse = |reason, message: String| {
-        let goes_on = if known.is_some() { ". The mirror goes on as it was" } else { "" };
+        let goes_on = if known.is_some() { ". The mirror keeps running with its previous spec" } else { "" };
         (known.cloned(), Some(Obstacle::new(reason, message + goes_on)))
     };
     if !scene.has_cluster {
-        let message = format!("there is no KafkaCluster {} in this namespace: create it", spec.cluster);
+        let message = format!("KafkaCluster {} does not exist in this namespace; create it", spec.cluster);
         return (known.cloned(), Some(Obstacle::new("ClusterNotFound", message)));
     }
     let client = match &mirror.client {
@@ -28,19 +29,19 @@ pub(super) fn admit(
     };
     if let Some(id) = scene.too_old.first() {
         let message =
-            format!("broker {id} runs a release that cannot serve mirrored partitions: upgrade the brokers");
+            format!("broker {id} runs a release that cannot serve mirrored partitions; upgrade the brokers");
         return refuse("BrokersTooOld", message);
     }
     if known.is_none() && !scene.has_brokers() {
-        return refuse("WaitingForBrokers", "no broker runs".to_owned());
+        return refuse("WaitingForBrokers", "no broker is running".to_owned());
     }
     if known.is_none_or(|known| known.plan.topics != spec.topics) {
         let claims = |other: &MirrorPlan| Some((other.name.clone(), other.topics.common_name(&spec.topics)?));
         if let Some((other, topic)) = others_before_their_cut(name, records).find_map(claims) {
             let topic = topic.replace('~', "*");
             let message = format!(
-                "the KafkaMirror {other} takes the topics \"{topic}\" already: change spec.topics so that no topic fits both. A \
-                 leading ! leaves names out"
+                "the KafkaMirror {other} already mirrors the topics \"{topic}\"; change spec.topics so that no topic matches both \
+                 mirrors. A leading ! excludes names"
             );
             return refuse("TopicsClaimedTwice", message);
         }
@@ -68,14 +69,15 @@ pub(super) fn admit(
     (Some(record), None)
 }
 
-/// The record may have been lost, or the KafkaMirror made again: topics that were cut never follow for that.
+/// Creates a mirror's record. The previous record may have been lost or the KafkaMirror re-created, and that
+/// must not make topics that were cut over follow the source again.
 fn first_record(mirror: &WantedMirror, scene: &Scene<'_>) -> MirrorRecord {
     let status = mirror.object.status.as_ref();
     let was_cut = match scene.partitions.is_empty() {
         true => status.is_some_and(|status| status.phase == Phase::Here),
         false => scene.following().next().is_none(),
     };
-    // Above the rounds in which brokers may still be.
+    // Start above any round that brokers may still be in.
     let round = scene.reports().map(|report| report.round.saturating_add(1)).max().unwrap_or_default();
     let may_be_missing =
         status.filter(|_| was_cut).map(|status| status.may_be_missing.clone()).unwrap_or_default();
@@ -85,7 +87,8 @@ fn first_record(mirror: &WantedMirror, scene: &Scene<'_>) -> MirrorRecord {
     MirrorRecord { plan, has_stale_spec: was_cut, may_be_missing, ..MirrorRecord::default() }
 }
 
-/// Where another mirror takes the same groups or transactional ids. That is only told: most have `*` for both.
+/// Returns a warning if another mirror matches the same groups or transactional ids. This is not an error,
+/// because most mirrors use `*` for both.
 pub(super) fn shared_groups(name: &str, records: &MirrorRecords) -> Option<Obstacle> {
     let own = &records.get(name).filter(|record| record.plan.phase != Phase::Here)?.plan;
     let shares = |other: &&MirrorPlan| {
@@ -94,8 +97,8 @@ pub(super) fn shared_groups(name: &str, records: &MirrorRecords) -> Option<Obsta
     };
     let other = &others_before_their_cut(name, records).find(shares)?.name;
     let message = format!(
-        "the KafkaMirror {other} takes some of the same groups or transactional ids, and each can follow one source only: \
-         tell them apart in spec.groups and spec.transactionalIds"
+        "the KafkaMirror {other} matches some of the same groups or transactional ids, but each can be mirrored from only one \
+         source; make spec.groups and spec.transactionalIds of the two mirrors disjoint"
     );
     Some(Obstacle::new("GroupsClaimedTwice", message))
 }

@@ -1,4 +1,4 @@
-//! Claims topics that exist here for a mirror (rule 15).
+//! Lets a mirror claim topics that already exist in this cluster (rule 15).
 //!
 //! 1. The plan lists the topics, and brokers block writes to them.
 //! 2. Each leader compares its log with the source's.
@@ -36,7 +36,7 @@ pub(super) struct Claimer {
 }
 
 impl Claimer {
-    /// Advances the claims in the plan, and returns the partitions that are to get `mirror=`.
+    /// Advances the claims in the plan, and returns the partitions that should get `mirror=`.
     pub(super) fn advance(&mut self, plan: &mut MirrorPlan, scene: &Scene<'_>, now: Duration) -> Vec<Switch> {
         let claims = &mut plan.claims;
         if plan.phase != Phase::Following {
@@ -63,7 +63,7 @@ impl Claimer {
             .collect()
     }
 
-    /// Returns when brokers should be asked again, or `None` if no claim is in progress.
+    /// Returns the delay until the next broker poll, or `None` if no claim is in progress.
     pub(super) fn next_look(&mut self, claims: &Claims, now: Duration) -> Option<Duration> {
         let is_active = !claims.topics.is_empty();
         is_active.then(|| (self.age(claims, now) / 10).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1))

@@ -1,4 +1,4 @@
-//! Which records a cut without the source may leave there.
+//! Lists the records that a forced cutover may leave behind on the source.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,10 +9,10 @@ use milena_crds::mirror::MissingRecords;
 use super::scene::Scene;
 use super::status::furthest_behind;
 
-/// Most bytes of offsets in all: the list lies in a Secret, and in the status.
+/// Maximum total size of the offset lists, in bytes. They are stored in a Secret and in the status.
 const MAX_OFFSETS_TEXT: usize = 64 * 1024;
 
-/// The topics that are furthest behind, with the offsets that their leaders have reported in this round.
+/// Returns the topics with the highest lag, with the end offsets that their leaders reported in this round.
 pub(super) fn list(scene: &Scene<'_>, round: i64, now: Timestamp) -> Vec<MissingRecords> {
     let reported = scene.reports().filter(|report| report.round == round).flat_map(|report| &report.ends);
     let ends: HashMap<_, _> = reported.map(|(id, partition, end)| ((*id, *partition), *end)).collect();
@@ -31,7 +31,7 @@ pub(super) fn list(scene: &Scene<'_>, round: i64, now: Timestamp) -> Vec<Missing
         let offsets = by_topic.get(topic).into_iter().flatten().map(offset).collect::<Vec<_>>().join(",");
         let from_offsets = if offsets.len() <= room { offsets } else { String::new() };
         room = room.saturating_sub(from_offsets.len());
-        // Seconds are rounded down, and the report is a moment old.
+        // Subtract 2 s, because the lag is rounded down and the report is slightly out of date.
         let since = lag.and_then(|lag| {
             Timestamp::from_second(now.as_second().saturating_sub(lag.seconds).saturating_sub(2))
                 .ok()
@@ -43,13 +43,13 @@ pub(super) fn list(scene: &Scene<'_>, round: i64, now: Timestamp) -> Vec<Missing
     all
 }
 
-/// The same in a sentence.
+/// Summarizes the missing records in one message.
 pub(super) fn summary(all: &[MissingRecords]) -> String {
     let known = all.iter().fold(0_i64, |sum, topic| sum.saturating_add(topic.records));
     let since = all.iter().map(|topic| topic.since.as_ref().map(|time| time.0)).min().flatten();
-    let later = since.map_or_else(|| "more".to_owned(), |since| format!("whatever it took after {since}"));
+    let later = since.map_or_else(|| "more".to_owned(), |since| format!("records that the source accepted after {since}"));
     format!(
-        "the cut was made without the source: {known} records are known to be missing, and {later} may be. \
-         status.mayBeMissing has the offsets"
+        "cut over without the source cluster: {known} records are known to be missing, and {later} may be missing. See \
+         status.mayBeMissing for the offsets"
     )
 }

@@ -1,5 +1,5 @@
-//! Corrects a mirror's record from what its partitions say. After a restore of etcd the partitions are newer than the record
-//! (rule 13), so they decide which cluster serves (rule 15).
+//! Corrects a mirror's record from the states of its partitions. After an etcd restore, the partition states
+//! are newer than the record (rule 13), so they determine which cluster serves (rule 15).
 
 use milena_crds::KafkaMirrorSpec;
 use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
@@ -19,7 +19,7 @@ pub(super) fn reconcile(
     let note = detect_cutover(record, scene);
     resume_failback(record, scene);
     track_diverged(record, scene);
-    // Any spec that does not start a failback proves that a later one that does is a new request.
+    // Once a spec that requests no failback has been seen, a later failback request is known to be new.
     record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
     note
 }
@@ -40,7 +40,8 @@ fn detect_cutover(record: &mut MirrorRecord, scene: &Scene<'_>) -> Option<Mirror
     Some(MirrorNote { mirror, warning: true, reason, message: message.to_owned() })
 }
 
-/// A topic may have joined the mirror in the last moment of a failback. Brokers stay in that phase until it follows too.
+/// Returns to the failback phase if a topic joined the mirror just before the failback ended. Brokers stay in
+/// that phase until the topic follows the source too.
 fn resume_failback(record: &mut MirrorRecord, scene: &Scene<'_>) {
     let round = record.plan.round;
     if record.plan.phase == Phase::Following
@@ -52,8 +53,9 @@ fn resume_failback(record: &mut MirrorRecord, scene: &Scene<'_>) {
     }
 }
 
-/// Once the source has expired the offsets that differ, no comparison shows the divergence any more. Without this list, a
-/// new leader would mistake it for retention and empty the log.
+/// Records diverged partitions in the plan. Once the source has expired the offsets that differ, no
+/// comparison shows the divergence. Without this list, a new leader would mistake it for retention and empty
+/// the log.
 fn track_diverged(record: &mut MirrorRecord, scene: &Scene<'_>) {
     let plan = &mut record.plan;
     // A change of the plan would restart the brokers' work on a round.

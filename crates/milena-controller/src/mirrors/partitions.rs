@@ -1,4 +1,4 @@
-//! `mirror=` in the states of partitions: which new ones have it, and how it is set and taken off.
+//! Sets and clears the `mirror=` mark in partition states, and decides which new partitions get it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,21 +13,22 @@ use crate::controller::Controller;
 use crate::status::Standing;
 use crate::writes::Writes;
 
-/// A partition that is to change sides.
+/// A partition to switch between mirrored and local.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Switch {
     /// The partition.
     pub key: PartitionKey,
-    /// The state that this was decided on. No later one is changed by it: another operator may have gone on (rule 15).
+    /// The partition epoch that the decision is based on. A later state is left unchanged, because another
+    /// operator may have moved on (rule 15).
     pub partition_epoch: i32,
-    /// The mirror that it is to follow; none for the cut.
+    /// The mirror that the partition should follow, or `None` for a cutover.
     pub mirror: Option<Arc<str>>,
 }
 
-/// What plans have to know of mirrors.
+/// The mirror state that [`Controller::plan`] needs.
 #[derive(Debug, Default)]
 pub(crate) struct Mirrored {
-    /// By name of the mirror, whether its source serves; none before the records were read.
+    /// By mirror name: whether the source cluster serves. `None` until the records have been read.
     source_serves: Option<BTreeMap<String, bool>>,
     switches: Vec<Switch>,
 }
@@ -39,7 +40,8 @@ impl Mirrored {
 }
 
 impl Controller {
-    /// The records of mirrors, and the names of all KafkaMirrors: brokers may see a first plan before its writer has the answer.
+    /// Applies the mirrors' records and the names of all KafkaMirrors. The names are needed because brokers
+    /// may see a mirror's first plan before the operator gets the response to its write.
     pub fn apply_mirrors<'a>(&mut self, records: &MirrorRecords, objects: impl Iterator<Item = &'a str>) {
         let mut all: BTreeMap<String, bool> = objects.map(|name| (name.to_owned(), true)).collect();
         for (name, record) in records {
@@ -52,19 +54,20 @@ impl Controller {
             all.insert(name.clone(), source_serves);
         }
         if self.mirrored.source_serves.as_ref().is_none_or(|known| !known.keys().eq(all.keys())) {
-            // The status of a topic says that its mirror is missing.
+            // A topic's status reports whether its mirror is missing.
             let mirrored = self.topics.iter().filter(|(_, entry)| entry.object.mirror().is_some());
             self.dirty.extend(mirrored.map(|(name, _)| name.clone()));
         }
         self.mirrored.source_serves = Some(all);
     }
 
-    /// Has the next plan change the sides of partitions.
+    /// Sets the partitions that the next plan switches.
     pub fn permit_switches(&mut self, switches: Vec<Switch>) {
         self.mirrored.switches = switches;
     }
 
-    /// What an election has changed in this plan is left out: the next step of its mirror asks again.
+    /// Writes the permitted switches. Skips partitions that an election has changed in this plan; the
+    /// mirror's next step requests them again.
     pub(crate) fn switch_partitions(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
         for Switch { key, partition_epoch, mirror } in std::mem::take(&mut self.mirrored.switches) {
             let Some((chunk, state)) = chunks.find(key) else { continue };
@@ -78,23 +81,23 @@ impl Controller {
         }
     }
 
-    /// The mirror that the partitions follow which a topic lacks.
+    /// Returns the mirror that a topic's new partitions follow.
     pub(crate) fn mirror_of_new_partitions(&self, object: &KafkaTopic, found: &[Found]) -> Option<Arc<str>> {
         if !found.is_empty() {
             return followed(found).cloned();
         }
         let name = object.mirror()?;
-        // In doubt it takes no records, which can be put right.
+        // If in doubt, mark the partition. It then rejects writes, which can be corrected later.
         let source_serves =
             self.mirrored.source_serves.as_ref().is_none_or(|all| all.get(name) == Some(&true));
         source_serves.then(|| name.into()).filter(|_| !name.contains([' ', '=']))
     }
 
-    /// How a topic stands that follows a mirror which is gone.
+    /// Returns the not-ready status of a topic whose KafkaMirror was deleted.
     pub(crate) fn without_its_mirror(&self, found: &[Found]) -> Option<Standing> {
         let name = followed(found)?;
         let is_missing = !self.mirrored.source_serves.as_ref()?.contains_key(name.as_ref());
-        let message = || format!("the topic takes no records: {}", advice_without_mirror(name));
+        let message = || format!("the topic rejects writes because {}", advice_without_mirror(name));
         is_missing.then(|| Standing::not_ready("MirrorMissing", message()))
     }
 }

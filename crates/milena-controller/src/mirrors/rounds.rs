@@ -1,10 +1,10 @@
-//! The phases of one mirror.
+//! The state machine for one mirror's cutover and failback. Each attempt is called a round.
 //!
 //! ```text
-//! Following → Draining → Holding → decided: `mirror=` goes → Here → Returning → decided: `mirror=` comes → Following
+//! Following → Draining → Holding → decided: clear `mirror=` → Here → Returning → decided: set `mirror=` → Following
 //! ```
 //!
-//! Until it is decided, a round may be given up. Clocks decide only that.
+//! A round can be aborted until it is decided. Timeouts only ever cause an abort.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,41 +15,43 @@ use milena_crds::{KafkaMirror, names};
 use super::scene::Scene;
 use super::{CALM_LOOK, MirrorNote, Now, Obstacle, Switch, blockers, missing};
 
-/// Brokers are asked so often while clients wait; in a phase that lasts, a tenth of its age apart.
+/// Shortest poll interval while clients are waiting. In a longer phase, the interval is a tenth of the
+/// phase's age.
 pub(super) const QUICK_LOOK: Duration = Duration::from_millis(10);
-/// And so often while a round waits to begin, which is the longest within one, too.
+/// Poll interval while a round is waiting to start, and the longest interval during a round.
 const WAITING_LOOK: Duration = Duration::from_millis(200);
-/// Statuses are not written in a round that is younger.
+/// Time after the start of a round during which statuses are not written.
 const HURRY: Duration = Duration::from_secs(1);
-/// A phase of the first round may take so long, and one of each further round so much longer.
+/// Timeout of a phase in the first round. It grows by the same amount with each further round.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Clients give a request up after 30 s, and a broker may hold one for a whole phase.
+/// Maximum timeout of a phase. Clients time out after 30 s, and a broker may hold a request for a whole
+/// phase.
 const LONGEST_PHASE: Duration = Duration::from_secs(25);
-/// The pause after the first round that is given up; it doubles up to the longest.
+/// Backoff after the first aborted round. It doubles up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// A cut without the source waits so long for brokers to say what they have.
+/// Time that a forced cutover waits for the brokers' reports.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// So many records are fetched in a moment.
+/// Lag in records that always counts as caught up.
 const FEW_RECORDS: i64 = 1_000;
-/// So are many more, by a mirror that had them all a moment ago.
+/// Lag in records that counts as caught up if the lag in time is at most [`FEW_SECONDS`].
 const MANY_RECORDS: i64 = 1_000_000;
 const FEW_SECONDS: i64 = 2;
 
-/// The waits of one mirror.
+/// The timers of one mirror.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Phase, round and wish as they were seen last, and since when they are so.
+    /// The last seen phase, round and `spec.serving`. `since` is the time at which they last changed.
     seen: Option<(Phase, i64, Serving)>,
     since: Duration,
     round_begun: Duration,
-    /// Rounds that were given up for this wish.
+    /// Number of rounds aborted since `spec.serving` last changed.
     failures: u32,
-    /// Why the last one was, and when the next may begin.
+    /// The reason why the last round was aborted, and the earliest start of the next round.
     given_up: Option<(Obstacle, Duration)>,
 }
 
-/// What a step has found for one mirror.
+/// The result of one step of one mirror.
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(super) switches: Vec<Switch>,
@@ -58,7 +60,7 @@ pub(super) struct Outcome {
     pub(super) is_hurried: bool,
 }
 
-/// One step of one mirror.
+/// The inputs and the mutable state of one step of one mirror.
 pub(super) struct Round<'a> {
     pub(super) object: &'a KafkaMirror,
     pub(super) scene: &'a Scene<'a>,
@@ -68,13 +70,13 @@ pub(super) struct Round<'a> {
     pub(super) notes: &'a mut Vec<MirrorNote>,
 }
 
-/// Whether the rest would be fetched in a moment.
+/// Returns whether the lag is small enough to fetch the rest almost immediately.
 pub(super) fn is_caught_up(lag: Lag) -> bool {
     lag.records <= FEW_RECORDS || lag.records <= MANY_RECORDS && lag.seconds <= FEW_SECONDS
 }
 
 impl Round<'_> {
-    /// Changes the record where the next phase is due.
+    /// Advances the record to the next phase if that phase is due.
     pub(super) fn advance(mut self) -> Outcome {
         self.start_waits();
         let obstacle = match (self.record.plan.phase, self.record.decided, self.object.spec.serving) {
@@ -105,7 +107,7 @@ impl Round<'_> {
         !matches!(self.record.plan.phase, Phase::Following | Phase::Here)
     }
 
-    /// Notes when a phase, a round or a wish is first seen.
+    /// Restarts the timers if the phase, the round or `spec.serving` has changed.
     fn start_waits(&mut self) {
         let (plan, wish, now) = (&self.record.plan, self.object.spec.serving, self.now.monotonic);
         let before = self.progress.seen.replace((plan.phase, plan.round, wish));
@@ -124,7 +126,7 @@ impl Round<'_> {
         self.now.monotonic.saturating_sub(self.progress.since)
     }
 
-    /// The partitions that are not on the side on which the record wants them.
+    /// Returns the switches for the partitions whose `mirror=` mark does not match the record.
     fn switches(&self) -> Vec<Switch> {
         let (plan, scene) = (&self.record.plan, self.scene);
         let name = Arc::from(plan.name.as_str());
@@ -132,9 +134,9 @@ impl Round<'_> {
             (Phase::Holding, true) | (Phase::Here, _) => {
                 scene.following().map(|one| one.switch(None)).collect()
             }
-            // A broker of an earlier release could not read the state.
+            // A broker from an older release could not parse the state.
             _ if !scene.too_old.is_empty() => Vec::new(),
-            // A leader that is new since the decision may have taken records before it saw the plan.
+            // A leader that was elected after the decision may have accepted records before it saw the plan.
             (Phase::Returning, true) => {
                 let ready = scene.ready(plan);
                 scene
@@ -156,12 +158,12 @@ impl Round<'_> {
             .or_else(|| scene.offline_partition(false))
     }
 
-    /// Why a round would only make clients wait.
+    /// Returns the reason why a round cannot succeed now and would only block clients.
     fn why_no_round(&self, with_coordinators: bool) -> Option<Obstacle> {
         let pause = self.progress.given_up.as_ref().filter(|(_, until)| self.now.monotonic < *until);
         let awaited = || {
             let behind = (!is_caught_up(self.scene.lag()))
-                .then_some("the change begins once the mirror has nearly caught up");
+                .then_some("the switchover starts once the mirror has nearly caught up");
             let message = behind.or_else(|| self.scene.awaited())?;
             let cause = self.scene.troubles(&self.record.plan).find(|trouble| trouble.message == message);
             Some(Obstacle::new(cause.map_or("CatchingUp", |trouble| trouble.reason.as_str()), message))
@@ -184,7 +186,8 @@ impl Round<'_> {
         all.into_iter().next().filter(|_| !is_forced)
     }
 
-    /// An ordinary round is tried first where it may succeed: an annotation that was forgotten loses nothing then.
+    /// Starts a cutover. A normal round is tried first if it can succeed, so that a leftover annotation for a
+    /// forced cutover loses no records.
     fn begin_cut(&mut self) -> Option<Obstacle> {
         let Some(obstacle) = self.why_no_round(true) else {
             return self.blocker().or_else(|| self.begin_round(Phase::Draining));
@@ -210,7 +213,7 @@ impl Round<'_> {
         match (self.why_give_up(unfinished.as_deref()), unfinished) {
             (Some(_), _) if self.may_do_without_source() => self.begin_cut_without_source(),
             (Some(why), _) => {
-                self.give_up(Phase::Following, "CutGivenUp", &format!("{why}. The source serves on"))
+                self.give_up(Phase::Following, "CutGivenUp", &format!("{why}. The source cluster continues to serve clients"))
             }
             (None, Some(unfinished)) => Some(Obstacle::new("Cutting", unfinished)),
             (None, None) if plan.phase == Phase::Draining => self.enter(Phase::Holding),
@@ -236,7 +239,7 @@ impl Round<'_> {
         if self.record.plan.without_source {
             self.note(true, "CutWithoutSource", missing::summary(&self.record.may_be_missing));
         } else {
-            self.note(false, "CutDone", format!("this cluster serves {}", self.extent()));
+            self.note(false, "CutDone", format!("cutover completed: this cluster serves {}", self.extent()));
         }
         self.enter(Phase::Here)
     }
@@ -247,8 +250,8 @@ impl Round<'_> {
             return self.enter(Phase::Following);
         }
         if !keeps_source_in_step {
-            let message = "this cluster serves the mirror's topics, and the source lacks what was written here: set \
-                           keepSourceInStep: true to bring it there first. To mirror anew, delete the topics here";
+            let message = "cannot fail back, because the source cluster lacks the records that were written here. Set \
+                spec.keepSourceInStep: true to copy them to the source first, or delete the topics here to mirror them again";
             return Some(Obstacle::new("SourceNotInStep", message));
         }
         if self.record.has_stale_spec {
@@ -263,7 +266,7 @@ impl Round<'_> {
         let unfinished = self.scene.unfinished(&self.record.plan);
         match (self.why_give_up(unfinished.as_deref()), unfinished) {
             (Some(why), _) => {
-                self.give_up(Phase::Here, "ReturnGivenUp", &format!("{why}. This cluster serves on"))
+                self.give_up(Phase::Here, "ReturnGivenUp", &format!("{why}. This cluster continues to serve clients"))
             }
             (None, Some(unfinished)) => Some(Obstacle::new("Returning", unfinished)),
             (None, None) => self.decide(),
@@ -272,10 +275,10 @@ impl Round<'_> {
 
     fn finish_return(&mut self) -> Option<Obstacle> {
         if self.scene.not_following().next().is_none() {
-            self.note(false, "ReturnDone", format!("the source serves {}", self.extent()));
+            self.note(false, "ReturnDone", format!("failback completed: the source cluster serves {}", self.extent()));
             return self.enter(Phase::Following);
         }
-        // The source went away half way.
+        // The source may have become unavailable during the failback.
         if self.object.spec.serving == Serving::Here && self.may_do_without_source() {
             return self.begin_cut_without_source();
         }
@@ -295,7 +298,7 @@ impl Round<'_> {
         let pause =
             FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.progress.failures)).min(LONGEST_PAUSE);
         let obstacle =
-            Obstacle::new(reason, format!("{why}, and another attempt follows in {} s", pause.as_secs()));
+            Obstacle::new(reason, format!("{why}; retrying in {} s", pause.as_secs()));
         self.note(true, reason, obstacle.message.clone());
         self.enter(back_to);
         self.progress.failures = self.progress.failures.saturating_add(1);
@@ -322,14 +325,14 @@ impl Round<'_> {
         self.under_way()
     }
 
-    /// Says that the wish is not met yet, unless it is.
+    /// Returns the in-progress status, or `None` if the phase already matches `spec.serving`.
     fn under_way(&self) -> Option<Obstacle> {
         match (self.record.plan.phase, self.object.spec.serving) {
             (Phase::Following, Serving::Source) | (Phase::Here, Serving::Here) => None,
             (Phase::Here | Phase::Returning, _) => {
-                Some(Obstacle::new("Returning", "the source is about to serve"))
+                Some(Obstacle::new("Returning", "failback to the source cluster is in progress"))
             }
-            _ => Some(Obstacle::new("Cutting", "this cluster is about to serve")),
+            _ => Some(Obstacle::new("Cutting", "cutover to this cluster is in progress")),
         }
     }
 

@@ -1,4 +1,4 @@
-//! What one step sees of one mirror: its partitions, the brokers, and what they report.
+//! A snapshot of one mirror for one step: its partitions, the brokers and their reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use crate::controller::Controller;
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// A partition, as far as a round depends on it.
+/// The parts of a partition's state that a round needs.
 #[derive(Clone, Copy)]
 pub(super) struct Partition<'a> {
     pub(super) key: PartitionKey,
     pub(super) topic: &'a str,
-    /// None also where it is held after a restore.
+    /// The leader. Also `None` while the partition is on hold after a restore.
     leader: Option<i32>,
     leader_epoch: i32,
     partition_epoch: i32,
-    /// Whether its state names this mirror.
+    /// Whether the partition's state has this mirror's mark.
     pub(super) follows: bool,
 }
 
@@ -44,28 +44,28 @@ impl Partition<'_> {
     }
 }
 
-/// One mirror at one moment.
+/// A snapshot of one mirror.
 pub(super) struct Scene<'a> {
-    /// Those of the mirror's topics.
+    /// Partitions of the mirror's topics.
     pub(super) partitions: Vec<Partition<'a>>,
     /// Partitions of the topics that the mirror is claiming.
     pub(super) claimed: Vec<Partition<'a>>,
     /// Topics with a partition that does not follow the mirror.
     local_topics: BTreeSet<Uuid>,
-    /// Those of the coordinators' topics.
+    /// Partitions of `__consumer_offsets` and `__transaction_state`.
     coordinators: Vec<Partition<'a>>,
-    /// Brokers that are not known to be dead, with what they report.
+    /// Brokers that are not known to be dead, with their reports.
     brokers: BTreeMap<i32, Option<&'a MirrorReport>>,
-    /// Brokers of an earlier release.
+    /// Brokers whose release does not support mirrors.
     pub(super) too_old: Vec<i32>,
     pub(super) has_cluster: bool,
 }
 
-/// What is ready in one phase of one round, by the broker that says so.
+/// The partitions that are reported ready in one phase of one round, each with the reporting broker.
 pub(super) struct Ready(BTreeSet<(i32, ReadyPartition)>);
 
 impl Ready {
-    /// Whether the partition's leader says so, in the leader epoch of now.
+    /// Returns whether the partition's leader reports it ready in the current leader epoch.
     pub(super) fn has(&self, partition: &Partition<'_>) -> bool {
         let ready = ReadyPartition(partition.key.topic_id, partition.key.partition, partition.leader_epoch);
         partition.leader.is_some_and(|leader| self.0.contains(&(leader, ready)))
@@ -81,7 +81,7 @@ impl<'a> Scene<'a> {
     ) -> Self {
         let live = controller.brokers.iter().filter(|(_, broker)| broker.liveness != Liveness::Dead);
         let report = |id: &i32| reports.get(id)?.iter().find(|report| report.name == name);
-        // One that is down comes back as it was.
+        // A desired broker that is down still counts, because it will return with the same release.
         let counts =
             |id: i32| controller.is_alive(id) || controller.cluster.iter().any(|cluster| cluster.wants(id));
         let too_old =
@@ -99,8 +99,9 @@ impl<'a> Scene<'a> {
         scene
     }
 
-    /// A partition is the mirror's where its state says so, or its topic does and no other mirror has it. So a KafkaTopic that
-    /// loses its annotation stays in the cut.
+    /// Collects the mirror's partitions. A partition belongs to the mirror if its state has the mark, or if
+    /// its KafkaTopic names the mirror and no other mirror has the partition. A KafkaTopic that loses its
+    /// annotation is therefore still included in the cutover.
     fn find_partitions(&mut self, controller: &'a Controller, name: &str, records: &MirrorRecords) {
         let flag = format!(" mirror={name}");
         let claims = records.get(name).map(|record| &record.plan.claims.topics);
@@ -137,12 +138,12 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// The partitions for which the source decides.
+    /// Returns the partitions that follow the source.
     pub(super) fn following(&self) -> impl Iterator<Item = &Partition<'a>> {
         self.partitions.iter().filter(|partition| partition.follows)
     }
 
-    /// The others.
+    /// Returns the mirror's partitions that are local.
     pub(super) fn not_following(&self) -> impl Iterator<Item = &Partition<'a>> {
         self.partitions.iter().filter(|partition| !partition.follows)
     }
@@ -164,12 +165,12 @@ impl<'a> Scene<'a> {
         self.brokers.values().flatten().copied()
     }
 
-    /// Whether every broker has the plan of this round, although its tasks may be stuck.
+    /// Returns whether every broker has received this round's plan, even if its tasks are stuck.
     pub(super) fn have_all_seen(&self, plan: &MirrorPlan) -> bool {
         self.brokers.values().all(|report| report.is_some_and(|report| report.round == plan.round))
     }
 
-    /// What is wrong. Once this cluster serves, what a broker found before is over.
+    /// Returns the problems that brokers report. After the cutover, reports from earlier phases are ignored.
     pub(super) fn troubles(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a Trouble> {
         let counts = move |report: &&MirrorReport| plan.phase != Phase::Here || is_current(report, plan);
         self.reports().filter(counts).flat_map(|report| &report.found.troubles)
@@ -181,35 +182,36 @@ impl<'a> Scene<'a> {
         self.reports().filter(counts).flat_map(|report| &report.found.blockers)
     }
 
-    /// The first trouble by which a round would lose or falsify something.
+    /// Returns the first problem that would make a round lose or corrupt data.
     pub(super) fn stopping_trouble(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let trouble = self.troubles(plan).find(|trouble| trouble.stops_cut)?;
         Some(Obstacle::new(&trouble.reason, trouble.message.as_str()))
     }
 
-    /// A broker that has not acted on this plan yet. Every one counts: it may lead in a moment (rule 15).
+    /// Returns an obstacle if a broker has not applied this plan yet. Every broker counts, because any broker
+    /// may become a leader (rule 15).
     pub(super) fn unheard_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let mut brokers = self.brokers.iter();
         let message = match brokers.find(|(_, report)| !report.is_some_and(|report| is_current(report, plan)))
         {
             Some((id, _)) => format!("broker {id} has not reported on the mirror yet"),
-            None if self.brokers.is_empty() => "no broker runs".to_owned(),
+            None if self.brokers.is_empty() => "no broker is running".to_owned(),
             None => return None,
         };
         Some(Obstacle::new("WaitingForBrokers", message))
     }
 
-    /// What a broker says that the next phase has to wait for.
+    /// Returns what the next phase has to wait for, according to the brokers.
     pub(super) fn awaited(&self) -> Option<&'a str> {
         let claims = (!self.claimed.is_empty()).then_some("existing topics are being claimed");
         self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str).or(claims)
     }
 
-    /// A partition that no broker could report ready.
+    /// Returns an obstacle if a partition has no leader, because no broker could report it ready.
     pub(super) fn offline_partition(&self, with_coordinators: bool) -> Option<Obstacle> {
         let mut all = self.partitions.iter().chain(self.coordinators.iter().filter(|_| with_coordinators));
         let offline = all.find(|partition| partition.leader.is_none())?;
-        let message = format!("partition {} has no leader: its KafkaTopic says why", offline.name());
+        let message = format!("partition {} has no leader; see its KafkaTopic's status for the reason", offline.name());
         Some(Obstacle::new("PartitionsOffline", message))
     }
 
@@ -225,7 +227,7 @@ impl<'a> Scene<'a> {
         )
     }
 
-    /// What the end of the plan's phase waits for, in words.
+    /// Returns a message that describes what the current phase is still waiting for.
     pub(super) fn unfinished(&self, plan: &MirrorPlan) -> Option<String> {
         if let Some(unheard) = self.unheard_broker(plan) {
             return Some(unheard.message);
@@ -248,10 +250,10 @@ impl<'a> Scene<'a> {
         let first = waiting.next()?;
         let what = match (plan.phase, first.topic) {
             (Phase::Draining, _) => "has a transaction that is still open",
-            (_, OFFSETS_TOPIC) => "has not taken over its groups",
-            (_, TRANSACTIONS_TOPIC) => "has not taken over its transactional ids",
+            (_, OFFSETS_TOPIC) => "has not taken over its groups from the source yet",
+            (_, TRANSACTIONS_TOPIC) => "has not taken over its transactional ids from the source yet",
             (Phase::Returning, _) => "has records that the source lacks, or an open transaction",
-            _ => "lacks records of the source, or has an open transaction",
+            _ => "lacks records from the source or has an open transaction",
         };
         Some(match waiting.count() {
             0 => format!("partition {} {what}", first.name()),
@@ -259,7 +261,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// How far each of the mirror's topics is behind; none where no broker says.
+    /// Returns the lag of each of the mirror's topics, or `None` for a topic that no broker reports on.
     pub(super) fn lag_by_topic(&self) -> BTreeMap<&'a str, Option<Lag>> {
         let mut all: BTreeMap<&str, Option<Lag>> =
             self.partitions.iter().map(|one| (one.topic, None)).collect();

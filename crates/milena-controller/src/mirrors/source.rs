@@ -1,13 +1,13 @@
-//! From `spec.source` and the Secrets that it names to the settings of a Kafka client.
+//! Builds the Kafka client configuration for a mirror from `spec.source` and its Secrets.
 
 use std::collections::BTreeMap;
 
 use milena_crds::mirror::{ClientProperties, MirrorSource};
 
-/// What a Secret holds, by key.
+/// The data of a Secret, by key.
 pub type SecretData = BTreeMap<String, Vec<u8>>;
 
-/// Keys of a Secret that are a setting each.
+/// The Secret keys that each map to one config key.
 const SETTINGS: [(&str, &str); 8] = [
     ("ca.crt", "ssl.truststore.certificates"),
     ("tls.crt", "ssl.keystore.certificate.chain"),
@@ -18,66 +18,67 @@ const SETTINGS: [(&str, &str); 8] = [
     ("username", "sasl.username"),
     ("password", "sasl.password"),
 ];
-/// The key that holds many.
+/// The Secret key that holds a whole properties file.
 const PROPERTIES: &str = "client.properties";
-/// Most bytes of all settings: the plans of a cluster share a Secret.
+/// Maximum total size of the configuration, in bytes. All mirror plans of a cluster share one Secret.
 const MAX_BYTES: usize = 400 * 1024;
 
-/// The settings by which a source is reached.
+/// Returns the client configuration for connecting to the source cluster.
 ///
 /// # Errors
-/// What is missing or wrong, without any value of a Secret.
+/// Returns a message that says what is missing or invalid. It never contains a value from a Secret.
 pub fn client_properties(
     source: &MirrorSource,
     secrets: &BTreeMap<String, SecretData>,
 ) -> Result<ClientProperties, String> {
     let mut all = BTreeMap::new();
     for name in &source.secrets {
-        let data = secrets.get(name).ok_or_else(|| format!("there is no Secret {name}: create it"))?;
+        let data = secrets.get(name).ok_or_else(|| format!("the Secret {name} does not exist; create it"))?;
         overlay(&mut all, settings_of(data).map_err(|why| format!("the Secret {name} {why}"))?);
     }
     overlay(&mut all, source.config.iter().map(|(name, value)| (name.clone(), value.to_string())).collect());
     if source.bootstrap_servers.split(',').all(|address| address.trim().is_empty()) {
-        return Err("spec.source.bootstrapServers names no broker: give HOST:PORT".to_owned());
+        return Err("spec.source.bootstrapServers is empty; set it to HOST:PORT".to_owned());
     }
     all.remove("metadata.broker.list");
     all.insert("bootstrap.servers".to_owned(), source.bootstrap_servers.clone());
     if all.contains_key("ssl.keystore.key") != all.contains_key("ssl.keystore.certificate.chain") {
         return Err(
-            "a client's certificate takes its key beside it: tls.crt and tls.key, or user.crt and user.key"
+            "a client certificate and its key must be set together: tls.crt and tls.key, or user.crt and user.key"
                 .to_owned(),
         );
     }
     add_what_goes_without_saying(&mut all);
     if all.iter().map(|(name, value)| name.len().saturating_add(value.len())).sum::<usize>() > MAX_BYTES {
         return Err(format!(
-            "settings and certificates take more than {MAX_BYTES} bytes: give only the source's authority"
+            "the source's configuration and certificates exceed {MAX_BYTES} bytes; include only the source cluster's CA certificate"
         ));
     }
     Ok(ClientProperties(all))
 }
 
-/// Refuses settings that name a file. In Kubernetes it would be one of a broker's, whose token the source would get.
+/// Rejects config keys that can refer to a file. In Kubernetes, the file would be read on a broker, so the
+/// broker's service account token could be sent to the source.
 ///
 /// # Errors
-/// The first of them.
+/// Returns a message that names the first such key.
 pub fn refuse_files(client: ClientProperties) -> Result<ClientProperties, String> {
     let names_file = |(name, value): &(&String, &String)| {
         name.ends_with(".location")
             || name.ends_with(".endpoint.url")
-            // By the option's name: its value can be escaped.
+            // Match the option's name, because its value can be obscured by escapes.
             || *name == "sasl.jaas.config" && value.contains("oauth.token.endpoint.uri")
     };
     match client.0.iter().find(names_file).map(|(name, _)| name) {
         Some(name) => Err(format!(
-            "{name} names a file, and brokers read none for a mirror: put it into a Secret as ca.crt, tls.crt and tls.key, or \
-             a token as sasl.oauthbearer.token into its {PROPERTIES}"
+            "{name} refers to a file, but brokers do not read files for a mirror. Put certificates in a Secret as ca.crt, \
+             tls.crt and tls.key, or a token as sasl.oauthbearer.token in the Secret's {PROPERTIES}"
         )),
         None => Ok(client),
     }
 }
 
-/// Lays later settings over earlier ones. A login as JAAS takes the place of an earlier name and password.
+/// Merges `later` over the existing configuration. A JAAS config replaces an earlier username and password.
 fn overlay(all: &mut BTreeMap<String, String>, later: BTreeMap<String, String>) {
     if later.contains_key("sasl.jaas.config") {
         all.retain(|name, _| name != "sasl.username" && name != "sasl.password");
@@ -88,8 +89,8 @@ fn overlay(all: &mut BTreeMap<String, String>, later: BTreeMap<String, String>) 
 fn settings_of(data: &SecretData) -> Result<BTreeMap<String, String>, String> {
     let text = |key: &str| {
         let text =
-            data.get(key).map(|bytes| str::from_utf8(bytes).map_err(|_| format!("has no text under {key}")));
-        // Editors leave a mark at the beginning, and the end of a line.
+            data.get(key).map(|bytes| str::from_utf8(bytes).map_err(|_| format!("has invalid UTF-8 in the key {key}")));
+        // Strip the byte order mark and the trailing newline that editors may add.
         Ok::<_, String>(
             text.transpose()?.map(|text| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])),
         )
@@ -102,12 +103,13 @@ fn settings_of(data: &SecretData) -> Result<BTreeMap<String, String>, String> {
     }
     if settings.is_empty() {
         let keys = SETTINGS.map(|(key, _)| key).join(", ");
-        return Err(format!("has none of the keys that are read: {keys}, {PROPERTIES}"));
+        return Err(format!("has none of the supported keys: {keys}, {PROPERTIES}"));
     }
     Ok(settings)
 }
 
-/// A password is never sent in plain text unless the settings say so.
+/// Adds defaults for `security.protocol` and `sasl.mechanism`. A password is never sent in plaintext unless
+/// the configuration requests it.
 fn add_what_goes_without_saying(all: &mut BTreeMap<String, String>) {
     let has = |prefix: &str| all.keys().any(|name| name.starts_with(prefix));
     let protocol = if has("sasl.") { Some("SASL_SSL") } else { has("ssl.").then_some("SSL") };
@@ -120,7 +122,7 @@ fn add_what_goes_without_saying(all: &mut BTreeMap<String, String>) {
     }
 }
 
-/// Settings in Java's format of properties.
+/// Parses the Java properties format.
 fn read_properties(text: &str) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     let mut lines = text.lines().map(str::trim_start);

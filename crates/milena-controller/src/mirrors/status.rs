@@ -1,4 +1,4 @@
-//! What people see of a mirror.
+//! Builds the status and Events of a KafkaMirror.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,15 +13,17 @@ use super::rounds::is_caught_up;
 use super::scene::Scene;
 use super::{MirrorNote, Obstacle, blockers, missing};
 
-/// Most topics that a status names.
+/// Maximum number of topics listed in a status.
 const MAX_TOPICS: usize = 200;
-/// Most kinds of troubles that it names, and most characters of each message.
+/// Maximum number of problem conditions in a status.
 const MAX_TROUBLES: usize = 16;
+/// Maximum length of a condition message, in characters.
 const MAX_MESSAGE: usize = 2048;
-/// A status in which only figures and words have changed is written so often at most.
+/// Minimum interval between status writes that change only numbers and messages.
 const FIGURES_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The whole status. `obstacle`: why the mirror is not ready. `warning`: what is only told.
+/// Builds a mirror's status. `obstacle` is the reason why the mirror is not ready, and `warning` is a problem
+/// that does not affect readiness.
 pub(super) fn of_mirror(
     object: &KafkaMirror,
     record: Option<&MirrorRecord>,
@@ -41,9 +43,9 @@ pub(super) fn of_mirror(
     let mut conditions = vec![match (&obstacle, serving) {
         (Some(obstacle), _) => condition("Ready", false, &obstacle.reason, &obstacle.message),
         (None, Serving::Source) => {
-            condition("Ready", true, "Following", "the source serves, and this cluster follows")
+            condition("Ready", true, "Following", "the source cluster serves clients, and this cluster mirrors it")
         }
-        (None, Serving::Here) => condition("Ready", true, "Here", "this cluster serves"),
+        (None, Serving::Here) => condition("Ready", true, "Here", "this cluster serves clients"),
     }];
     let lag = scene.lag();
     let blocked =
@@ -56,9 +58,9 @@ pub(super) fn of_mirror(
                 && (scene.unheard_broker(plan).is_none() || !matches!(phase, Phase::Following | Phase::Here));
             let is_behind = !is_caught_up(lag) || phase == Phase::Following && scene.awaited().is_some();
             conditions.push(match (is_known, is_behind) {
-                (false, _) => condition("CaughtUp", false, "NotKnown", "the condition Ready says why"),
+                (false, _) => condition("CaughtUp", false, "NotKnown", "the lag is unknown; see the Ready condition"),
                 (true, true) => {
-                    condition("CaughtUp", false, "CatchingUp", "a change of spec.serving would wait")
+                    condition("CaughtUp", false, "CatchingUp", "a change of spec.serving would wait for the mirror to catch up")
                 }
                 (true, false) if !blocked.is_empty() => condition(
                     "CaughtUp",
@@ -67,7 +69,7 @@ pub(super) fn of_mirror(
                     "the lag is low, but a failed check blocks a change of spec.serving",
                 ),
                 (true, false) => {
-                    condition("CaughtUp", true, "CaughtUp", "a change of spec.serving begins at once")
+                    condition("CaughtUp", true, "CaughtUp", "a change of spec.serving would start immediately")
                 }
             });
         }
@@ -99,7 +101,7 @@ pub(super) fn of_mirror(
     }
 }
 
-/// As many topics as a status has room for, by name where they are equally far behind.
+/// Returns up to [`MAX_TOPICS`] topics, sorted by descending lag and then by name.
 pub(super) fn furthest_behind<'a>(scene: &Scene<'a>) -> Vec<(&'a str, Option<Lag>)> {
     let mut topics: Vec<_> = scene.lag_by_topic().into_iter().collect();
     topics.sort_by_key(|(_, lag)| Reverse(lag.map_or((0, 0), |lag| (lag.seconds, lag.records))));
@@ -107,7 +109,7 @@ pub(super) fn furthest_behind<'a>(scene: &Scene<'a>) -> Vec<(&'a str, Option<Lag
     topics
 }
 
-/// The time of the transition stays while the status does.
+/// Builds a condition. Keeps the previous transition time if the condition's status is unchanged.
 fn condition(
     object: &KafkaMirror,
     type_: &str,
@@ -119,7 +121,7 @@ fn condition(
     let status = if is_true { "True" } else { "False" };
     let mut before = object.status.iter().flat_map(|status| &status.conditions);
     let before = before.find(|before| before.type_ == type_ && before.status == status);
-    // To the second, as the API server keeps times.
+    // Truncate to seconds, as the API server does.
     let now = Time(Timestamp::from_second(now.as_second()).unwrap_or(now));
     Condition {
         type_: type_.to_owned(),
@@ -131,7 +133,8 @@ fn condition(
     }
 }
 
-/// What a new status says is wrong and the old one did not, for Events. What passes by itself is left out, and what rounds tell.
+/// Returns Events for the problems that are new in a status. Skips transient reasons, and reasons for which
+/// rounds publish their own Events.
 #[must_use]
 pub fn new_troubles(
     mirror: &str,
@@ -165,7 +168,7 @@ pub fn new_troubles(
     notes
 }
 
-/// Whether `new` is to be written in the place of a status that was written so long ago.
+/// Returns whether `new` should be written, given the previous status and its age.
 #[must_use]
 pub fn is_status_due(old: Option<&KafkaMirrorStatus>, new: &KafkaMirrorStatus, age: Duration) -> bool {
     let gist = |status: &KafkaMirrorStatus| {

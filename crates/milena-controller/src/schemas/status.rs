@@ -1,4 +1,4 @@
-//! What people see of a KafkaSchema.
+//! Builds the status of a KafkaSchema.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use milena_crds::schema::Compatibility;
@@ -8,12 +8,14 @@ use super::Outcome;
 
 const READY: &str = "Ready";
 const WAITING: &str = "WaitingForRegistry";
-/// Reasons that are the registry's verdict on a spec: they hold while it is away.
+/// Reasons that reflect the registry's decision on a spec. They remain valid while the registry is
+/// unavailable.
 const VERDICTS: [&str; 3] = [READY, "Incompatible", "InvalidSchema"];
-/// Most characters of a message: the registry may quote whole schemas.
+/// Maximum length of a message, in characters. The registry may quote whole schemas.
 const MAX_MESSAGE: usize = 4000;
 
-/// The status after an outcome; `compatibility` is what the object has set for its subject.
+/// Returns the status for an outcome. `compatibility` is the level that the KafkaSchema has set on its
+/// subject.
 #[must_use]
 pub fn status(
     object: &KafkaSchema,
@@ -36,7 +38,7 @@ pub fn status(
             (
                 "True",
                 READY,
-                format!("the schema is version {version} of the subject {subject}, with the id {id}"),
+                format!("registered as version {version} of subject {subject} with schema id {id}"),
             )
         }
         Outcome::Refused { reason, message } => ("False", *reason, shorten(message)),

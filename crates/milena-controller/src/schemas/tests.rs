@@ -14,11 +14,11 @@ fn at(second: i64) -> Time {
     Time(Timestamp::from_second(second).unwrap())
 }
 
-/// Checks each request against the script, answers it, and writes the status.
+/// Checks each request against the script, sends the scripted response, and then updates the status.
 fn play(object: &mut KafkaSchema, script: &[(&str, u16, Value)]) -> Outcome {
     let (mut registration, mut outcome) = (Registration::new(object), None);
     for (request, status, body) in script {
-        assert_eq!(outcome, None, "it ended before {request}");
+        assert_eq!(outcome, None, "the registration ended before {request}");
         let Question { method, target, .. } = registration.question();
         assert_eq!(format!("{method} {target}"), *request);
         outcome = registration.on_answer(&Answer { status: *status, body: body.to_string() });

@@ -1,4 +1,4 @@
-//! Partitions on the brokers that are named for them, and partitions with a number of replicas of their own.
+//! Manual replica assignments, and partitions whose replica count differs from their topic's.
 
 use milena_crds::names;
 
@@ -12,7 +12,7 @@ fn annotate(world: &mut World, topic: &str, all: &[(&str, &str)]) {
     });
 }
 
-/// A topic that comes with an annotation, as brokers make it.
+/// Creates a topic with an assignment annotation, as a broker does.
 fn create(world: &mut World, partitions: i32, replicas: i32, assignment: &str) {
     let spec = milena_crds::KafkaTopicSpec { replicas: Some(replicas), ..World::spec(partitions) };
     world.create_with("a", spec, None);
@@ -23,7 +23,7 @@ fn replicas(world: &World) -> Vec<Vec<i32>> {
     world.states("a").into_iter().map(|state| state.replicas).collect()
 }
 
-/// How many there are beside the one that pins what was placed.
+/// Returns the number of annotations other than the pin annotation.
 fn annotations(world: &World) -> usize {
     world.topics["a"].metadata.annotations.iter().flatten().filter(|(name, _)| *name != names::PINNED).count()
 }
@@ -33,14 +33,14 @@ fn new_partitions_go_where_the_annotation_says() {
     let mut world = World::new(3);
     create(&mut world, 3, 2, "0=2,1;2=1,0");
     world.settle();
-    // The one that is not named evens out the others.
+    // The partition without a manual assignment balances the other two.
     assert_eq!(replicas(&world), [vec![2, 1], vec![0, 2], vec![1, 0]]);
     assert_eq!((world.reason("a").as_str(), annotations(&world)), ("Ready", 0));
     assert!(world.states("a").iter().all(|state| state.leader == state.replicas.first().copied()));
     world.change("a", |topic| topic.spec.partitions = 5);
     annotate(&mut world, "a", &[(names::ASSIGN, "0=0,1;3=2,1;4=2,1")]);
     world.settle();
-    // What is there already stays.
+    // Existing partitions are not reassigned.
     assert_eq!(replicas(&world)[0], [2, 1]);
     assert_eq!(replicas(&world)[3..], [vec![2, 1], vec![2, 1]]);
     assert_eq!((annotations(&world), world.notes.len()), (0, 0));
@@ -68,7 +68,7 @@ fn a_wrong_annotation_is_a_condition_until_it_is_right() {
     annotate(&mut world, "a", &[(names::ASSIGN, "0=2,0")]);
     world.settle();
     assert_eq!((replicas(&world), world.reason("a").as_str()), (vec![vec![2, 0]], "Ready"));
-    // Where nothing is to be made it is told, and forgotten.
+    // If there are no partitions to create, the annotation is reported and removed.
     world.notes.clear();
     for late in ["all of it", "1=0,1"] {
         annotate(&mut world, "a", &[(names::ASSIGN, late)]);

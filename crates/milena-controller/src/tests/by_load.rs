@@ -1,4 +1,4 @@
-//! The balance by load: what moves, when, and what never does.
+//! Load-based balancing: which partitions move, when they move, and which never move.
 
 mod random;
 mod scene;
@@ -15,7 +15,7 @@ fn times(count: usize, replicas: &[i32], size: u64, traffic: u64) -> Vec<Partiti
     vec![(replicas.to_vec(), size, traffic); count]
 }
 
-/// Broker 0 leads everything.
+/// Returns a cluster in which broker 0 leads every partition.
 fn one_leads() -> Scene {
     Scene::new(&[100; 3], &times(6, &[0, 1, 2], GIB, 4 * MIB))
 }
@@ -25,19 +25,19 @@ fn leaders_move_once_traffic_has_differed_for_long_and_stay_there() {
     let mut scene = one_leads();
     scene.pass(LONG);
     assert_eq!((scene.reason(), scene.moves().len()), ("Uneven", 0));
-    assert!(scene.message().starts_with("broker 0 has 24.0 MiB/s of traffic, broker 1 0 B/s"));
+    assert!(scene.message().starts_with("broker 0 has 24.0 MiB/s of traffic and broker 1 has 0 B/s"));
     scene.pass(1);
     assert_eq!(
         (scene.reason(), scene.moves()[0].as_str()),
         (
             "Balancing",
-            "LeaderMoves: a-5 (4.0 MiB/s) is led by broker 1 instead of 0: broker 0 has 24.0 MiB/s of traffic, \
-             broker 1 0 B/s"
+            "LeaderMoves: a-5 (4.0 MiB/s) changes leader from broker 0 to 1: broker 0 has 24.0 MiB/s of traffic and \
+             broker 1 has 0 B/s"
         )
     );
     scene.pass(10);
     assert_eq!((scene.reason(), scene.traffic(), scene.moves().len()), ("Balanced", vec![8, 8, 8], 4));
-    // Through many rounds of auto.leader.rebalance.enable.
+    // The leaders stay through many automatic preferred leader elections.
     let writes = scene.world.writes;
     scene.pass(60);
     assert_eq!(scene.world.writes, writes);
@@ -60,7 +60,7 @@ fn disks_are_compared_by_the_share_that_is_used() {
     scene.pass(LONG + 1);
     assert_eq!(
         scene.moves()[0],
-        "ReplicaMoves: a-29 (2.0 GiB) moves from broker 0 to 1: the disks of broker 0 are 60 % full, those of broker 1 15 %"
+        "ReplicaMoves: a-29 (2.0 GiB) moves from broker 0 to 1: disk usage is 60% on broker 0 and 15% on broker 1"
     );
     scene.pass(60);
     assert_eq!((scene.reason(), scene.percentages()), ("Balanced", vec![30, 22]));
@@ -79,16 +79,16 @@ fn nothing_moves_where_that_would_not_help() {
     let hot = [times(1, &[0, 1], GIB, 100 * MIB), times(20, &[0, 1], GIB, 1000)].concat();
     for (what, mut scene, reason) in [
         ("little traffic", Scene::new(&[100; 2], &times(6, &[0, 1], GIB, MIB / 8)), "Balanced"),
-        ("little on disks", Scene::new(&[100; 2], &times(12, &[0], 2 * GIB, 0)), "Balanced"),
+        ("low disk usage", Scene::new(&[100; 2], &times(12, &[0], 2 * GIB, 0)), "Balanced"),
         (
-            "a disk that others fill",
+            "a disk filled by other data",
             beside(Scene::new(&[100; 2], &times(6, &[0], MIB, 0)), 0, 80 * GIB),
             "Balanced",
         ),
         ("one hot partition", Scene::new(&[100; 2], &hot), "NoMoveHelps"),
         ("one large partition", Scene::new(&[100; 2], &times(1, &[0], 70 * GIB, 0)), "NoMoveHelps"),
         (
-            "no room",
+            "no free space",
             beside(Scene::new(&[100; 2], &times(16, &[0], 6 * GIB, MIB)), 1, 80 * GIB),
             "NoMoveHelps",
         ),
@@ -134,10 +134,10 @@ fn nothing_moves_while_something_stands_in_the_way() {
             scene.change_brokers(|id, it| it.tells_usage = id != 2 || !is)
         }),
         ("WaitingForBrokers", "broker 2 does not", |scene, is| scene.silent = is.then_some(2)),
-        ("WaitingForBrokers", "broker 2 catches", |scene, is| {
+        ("WaitingForBrokers", "broker 2 is catching up", |scene, is| {
             scene.change_brokers(|id, it| it.draining = id == 2 && is);
         }),
-        ("WaitingForBrokers", "broker 2 is not up", |scene, is| {
+        ("WaitingForBrokers", "broker 2 is down", |scene, is| {
             scene.world.start(2, true);
             scene.change_brokers(|_, it| it.tells_usage = true);
             is.then(|| scene.world.kill(2));
@@ -148,8 +148,8 @@ fn nothing_moves_while_something_stands_in_the_way() {
         ("NoMoveHelps", "pinned", |scene, is| {
             annotate(&mut scene.world, "a", names::PINNED, &is.to_string())
         }),
-        // It keeps its replicas: there are no others to take them.
-        ("WaitingForBrokers", "broker 2 is being emptied", |scene, is| {
+        // Broker 2 keeps its replicas, because no other broker can take them.
+        ("WaitingForBrokers", "broker 2 is being drained", |scene, is| {
             set_brokers(&mut scene.world, 3, if is { &[2] } else { &[] });
         }),
     ];
@@ -189,7 +189,7 @@ fn a_broker_that_joins_takes_its_share_first() {
     scene.change_brokers(|_, broker| broker.tells_usage = true);
     set_brokers(&mut scene.world, 4, &[]);
     scene.ask();
-    assert!(scene.message().contains("broker 3 takes its share"), "{}", scene.message());
+    assert!(scene.message().contains("broker 3 is receiving its share"), "{}", scene.message());
     scene.pass(LONG - 1);
     assert_eq!(scene.moves().len(), 0);
 }

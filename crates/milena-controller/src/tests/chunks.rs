@@ -6,7 +6,8 @@ use proptest::prelude::*;
 use crate::chunks::{Chunks, Room};
 
 proptest! {
-    /// Topics that appear and grow in any order: every partition gets a place once, and objects stay in their bounds.
+    /// However topics are created and grown, every partition is assigned exactly once and no object exceeds
+    /// its limit.
     #[test]
     fn objects_stay_in_their_bounds(steps in prop::collection::vec((0..8usize, 1..150i32), 1..60)) {
         let mut room = Room::new(&Chunks::default());

@@ -1,4 +1,4 @@
-//! Topics that leave the number of replicas to the cluster.
+//! Topics that use the cluster's default replication factor.
 
 use milena_crds::settings::usual;
 use milena_crds::{ConfigValue, KafkaTopicSpec};
@@ -6,7 +6,7 @@ use milena_crds::{ConfigValue, KafkaTopicSpec};
 use super::World;
 use crate::Cluster;
 
-/// Brokers in Kubernetes, and what their KafkaCluster sets.
+/// Returns a cluster with the Kubernetes defaults and an optional `default.replication.factor`.
 fn world(brokers: i32, replicas: Option<&str>) -> World {
     let mut world = World::new(brokers);
     set_default(&mut world, replicas);
@@ -54,7 +54,7 @@ fn what_exists_stays_as_it_is() {
     world.settle();
     assert_eq!(counts(&world, "a"), [1; 4]);
     assert_eq!(create(&mut world, "b"), [3; 2]);
-    // The manifest says a number from now on, then none again.
+    // Set `spec.replicas`, then unset it again.
     world.change("a", |topic| topic.spec.replicas = Some(2));
     world.settle();
     world.change("a", |topic| topic.spec.replicas = None);

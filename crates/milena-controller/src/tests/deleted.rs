@@ -1,4 +1,4 @@
-//! Topics that were deleted and are brought back, or go for good.
+//! Soft deletion, restoration and permanent deletion of topics.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,8 @@ use uuid::Uuid;
 use super::World;
 use crate::{Broker, Cluster, Liveness, Removal};
 
-/// A cluster that keeps deleted topics for a day, with the topic `a` of two partitions with three replicas each.
+/// Returns a cluster that keeps soft-deleted topics for a day. Its topic `a` has two partitions with three
+/// replicas each.
 fn keeping() -> World {
     let mut world = World::new(3);
     let cluster = world.cluster.clone().unwrap();
@@ -56,7 +57,7 @@ fn a_deleted_topic_comes_back_in_epochs_that_no_broker_knows() {
     assert!(
         world.notes.iter().any(|note| note.reason == "TopicsDeleted" && note.message.contains("restore a"))
     );
-    // What happens to brokers meanwhile causes no write.
+    // Broker changes cause no writes while the topic is soft-deleted.
     world.kill(0);
     world.settle();
     let writes = world.writes;
@@ -73,7 +74,7 @@ fn a_deleted_topic_comes_back_in_epochs_that_no_broker_knows() {
         assert_eq!((&after.replicas, after.isr.len()), (&before.replicas, 3));
     }
     assert_eq!((records(&world).len(), world.controller.summary().deleted), (0, 0));
-    // It can be deleted and brought back again.
+    // The restored topic can be soft-deleted again.
     delete(&mut world, "b");
     assert_eq!(records(&world).len(), 1);
 }
@@ -103,7 +104,7 @@ fn large_topics_keep_their_places() {
     let (before, objects) = (world.states("large"), world.objects_of("large"));
     let id = delete(&mut world, "large");
     assert!(records(&world).iter().all(|record| record.count == 2 || record.count == 300));
-    // Others leave it the room.
+    // Other topics do not take its space in the objects.
     world.create("other", 300);
     world.settle();
     world.create_with("large", World::spec(300), Some(id));
@@ -175,7 +176,7 @@ fn it_goes_for_good_when_its_time_is_up_or_somebody_says_so() {
     assert_eq!(world.controller.next_deadline(), None);
     world.create_with("late", World::spec(1), Some(id));
     world.settle();
-    assert_ne!(world.id("late"), id, "what went is gone");
+    assert_ne!(world.id("late"), id, "a permanently deleted id is not reused");
 
     let mut world = keeping();
     let id = delete(&mut world, "a");
@@ -185,7 +186,7 @@ fn it_goes_for_good_when_its_time_is_up_or_somebody_says_so() {
     assert!(is_recorded(&world, id));
 }
 
-/// A broker says that a client has deleted a topic, by deleting that KafkaTopic.
+/// Makes a broker report that it deleted the KafkaTopic with this `uid` on behalf of a Kafka client.
 fn deletes_for_a_client(world: &mut World, topic: Uuid, uid: Uuid) {
     let broker = world.brokers[&1].clone();
     world.set_broker(1, Broker { deleted_for_good: ForGood([(topic, uid)].into()), ..broker });
@@ -213,7 +214,7 @@ fn a_deletion_by_kubectl_is_not_taken_for_an_earlier_one_by_a_client() {
     let id = delete(&mut world, "a");
     world.create_with("a", three_replicas(2), Some(id));
     world.settle();
-    // What is said is about the KafkaTopic that went before.
+    // The report refers to the uid of the previous KafkaTopic.
     deletes_for_a_client(&mut world, id, id);
     world.settle();
     assert_eq!(world.states("a").len(), 2);

@@ -1,4 +1,4 @@
-//! A KafkaTopic that is made under the name of a topic that lies on disks gets its id and its records.
+//! A new KafkaTopic adopts the id and records of a topic with the same name on the brokers' disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,8 @@ use crate::{Broker, Cluster, Liveness, Removal};
 const OLD: Uuid = Uuid::from_u128(0xada);
 const OTHER: Uuid = Uuid::from_u128(0xbeb);
 
-/// A new cluster in Kubernetes of `wanted` brokers, of which `there` have started, on disks that were moved to it.
+/// Returns a new Kubernetes cluster on volumes from another cluster. `there` of its `wanted` brokers have
+/// started.
 fn moved(wanted: i32, there: i32) -> World {
     let mut world = World::new(there);
     let cluster = world.cluster.clone().unwrap();
@@ -23,13 +24,13 @@ fn moved(wanted: i32, there: i32) -> World {
     world
 }
 
-/// The broker is of a release that can say what its disks hold.
+/// Enables a broker's support for listing the topics on its disks.
 fn speaks(world: &mut World, id: i32) {
     let broker = Broker { lists_topics: true, ..world.brokers[&id].clone() };
     world.set_broker(id, broker);
 }
 
-/// What each broker has of topic `a`: two partitions, in sync with those that are `in_sync`.
+/// Returns a broker's listing of topic `a`, which has two partitions and the ISR `in_sync`.
 fn records(world: &World, logs: &[i32], in_sync: &[i32]) -> DiskTopic {
     let disk = |id: &i32| (*id, world.brokers[id].generation.disk);
     DiskTopic {
@@ -47,7 +48,7 @@ fn lists(world: &mut World, id: i32, topics: impl IntoIterator<Item = (Uuid, Dis
     world.settle();
 }
 
-/// Every broker that is asked says that it remembers this state of each partition.
+/// Responds to every request for a last known state with `state`.
 fn remember(world: &mut World, state: Option<&PartitionState>) {
     for (broker, asked) in world.controller.wanted_known_states() {
         let generation = world.brokers[&broker].generation;
@@ -65,7 +66,7 @@ fn remember(world: &mut World, state: Option<&PartitionState>) {
     world.settle();
 }
 
-/// A state of the earlier life, in which all of `replicas` were in sync.
+/// Returns a state from the previous cluster in which all `replicas` were in sync.
 fn state(world: &World, replicas: &[i32]) -> PartitionState {
     let member = |id: &i32| format!("{id}.{}", world.brokers[id].generation);
     let (ids, isr): (Vec<String>, Vec<String>) =
@@ -89,9 +90,9 @@ fn a_topic_gets_the_records_that_its_name_has_on_disks() {
     assert_eq!(world.controller.wanted_disk_topics(), [0, 1].into());
     let found = DiskTopic { partitions: 3, ..records(&world, &[0, 1], &[0, 1]) };
     lists(&mut world, 0, [(OLD, found.clone())]);
-    assert!(world.states("a").is_empty(), "one is not heard");
+    assert!(world.states("a").is_empty(), "broker 1 has not responded");
     lists(&mut world, 1, [(OLD, found)]);
-    assert_eq!((world.id("a"), world.states("a").len()), (OLD, 3), "as many as there were");
+    assert_eq!((world.id("a"), world.states("a").len()), (OLD, 3), "the earlier partition count is kept");
     assert_eq!(world.topics["a"].metadata.annotations.as_ref().unwrap()[names::TOPIC_ID], OLD.to_string());
     assert!(world.notes.iter().any(|note| note.reason == "RecordsFound"));
     let before = state(&world, &[1, 0]);
@@ -160,14 +161,14 @@ fn a_broker_that_runs_and_does_not_answer_is_not_waited_for_for_ever() {
 fn a_broker_that_is_not_there_yet_is_waited_for_where_others_know_of_records() {
     let mut world = moved(2, 1);
     make(&mut world);
-    // Broker 0 has none of it, and remembers that there was such a topic.
+    // Broker 0 has no logs of the topic but knows that it existed.
     let remembered = DiskTopic { in_sync: BTreeMap::new(), ..records(&world, &[], &[]) };
     lists(&mut world, 0, [(OLD, remembered)]);
     world.now += SignedDuration::from_hours(1);
     world.settle();
     assert_eq!(world.reason("a"), "WaitingForRecords");
     let message = world.condition("a").message;
-    assert!(message.contains("broker 1 has not said") && message.contains(names::TOPIC_ID), "{message}");
+    assert!(message.contains("broker 1 has not reported") && message.contains(names::TOPIC_ID), "{message}");
     world.start(1, true);
     speaks(&mut world, 1);
     let found = records(&world, &[0, 1], &[1]);
@@ -214,7 +215,7 @@ fn of_several_topics_of_one_name_a_person_chooses() {
     assert_eq!((world.id("a"), world.states("a")[0].leader), (OTHER, Some(1)));
 }
 
-/// Broker 1 was away when the topic was deleted, and made anew; then the cluster was moved.
+/// Broker 1 was down while the topic was deleted and re-created. The volumes then moved to this cluster.
 #[test]
 fn what_one_broker_kept_of_a_deleted_topic_is_not_its_records() {
     let mut world = moved(2, 2);
@@ -268,14 +269,14 @@ fn where_no_broker_remembers_a_state_the_log_that_goes_furthest_leads() {
     lists(&mut world, 1, [(OLD, found.clone())]);
     remember(&mut world, None);
     assert_eq!(world.reason("a"), "Restoring");
-    assert!(world.condition("a").message.contains("waits for broker 2"), "{:?}", world.condition("a"));
+    assert!(world.condition("a").message.contains("waiting for broker 2"), "{:?}", world.condition("a"));
     world.start(2, true);
     speaks(&mut world, 2);
     lists(&mut world, 2, [(OLD, found)]);
     remember(&mut world, None);
     let states = world.states("a");
     assert!(states.iter().all(|state| state.leader.is_none() && state.replicas.len() == 3), "{states:?}");
-    assert!(states.iter().all(|state| state.leader_epoch > 4), "above what is in the logs");
+    assert!(states.iter().all(|state| state.leader_epoch > 4), "the epoch is higher than any in the logs");
     for (broker, asked) in world.controller.wanted_log_ends() {
         let generation = world.brokers[&broker].generation;
         for (key, epoch) in asked {
@@ -297,7 +298,7 @@ fn a_manifest_that_takes_an_objects_place_while_no_operator_runs_says_whose_reco
     lists(&mut world, 0, []);
     let id = world.id("a");
     assert!(!world.condition("a").message.contains(&id.to_string()));
-    // Exported with its annotation, deleted, and applied again.
+    // The KafkaTopic is exported with its annotation, deleted, and applied again.
     world.create_with("a", World::spec(2), Some(id));
     world.restart_controller();
     world.settle();

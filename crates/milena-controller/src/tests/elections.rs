@@ -1,4 +1,4 @@
-//! Elections beyond the ordinary: asked for by a person or a client, allowed by a setting, back to the first replicas.
+//! Requested, unclean and automatic preferred leader elections.
 
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::elections::{ElectionType, Wish};
@@ -8,7 +8,7 @@ use milena_crds::partition::{Offline, PartitionKey, PartitionState};
 use super::World;
 use crate::{Broker, Liveness};
 
-/// Three brokers and a topic `a` of as many replicas, all in sync.
+/// Returns three brokers and a topic `a` with three in-sync replicas.
 fn world(partitions: i32) -> World {
     let mut world = World::new(3);
     world.create_with(
@@ -25,7 +25,7 @@ fn annotate(world: &mut World, text: &str) {
     world.change("a", |topic| topic.metadata.annotations = Some(all.into()));
     world.settle();
     let left = world.topics["a"].metadata.annotations.as_ref().unwrap();
-    assert!(left.is_empty(), "the annotation goes: {left:?}");
+    assert!(left.is_empty(), "the annotation is removed: {left:?}");
 }
 
 fn told(world: &World, reason: &str) -> Vec<String> {
@@ -50,7 +50,7 @@ fn the_first_replica_leads_where_a_person_asks() {
     fail_over(&mut world, first);
     let before = world.states("a");
     assert!(!is_led_by_first(&before[0]) && is_led_by_first(&before[1]));
-    // Only the one that is named moves, and the others stay.
+    // Only the partition that is not on its preferred leader changes.
     annotate(&mut world, "preferred:0,preferred:1");
     let after = world.states("a");
     assert!(is_led_by_first(&after[0]));
@@ -86,8 +86,8 @@ fn what_cannot_be_held_is_told() {
     world.settle();
     let before = world.states("a");
     for (text, says) in [
-        ("preferred:0", "not in sync, or is down"),
-        ("unclean:7", "no such partition"),
+        ("preferred:0", "out of sync or down"),
+        ("unclean:7", "partition does not exist"),
         ("clean:0", "'clean:0' is no election"),
     ] {
         world.notes.clear();
@@ -102,7 +102,7 @@ fn what_cannot_be_held_is_told() {
     assert_eq!((told(&world, "ElectionNotHeld").len(), world.states("a")), (0, before));
 }
 
-/// A partition whose only in-sync replica is gone, with one that was not in sync alive.
+/// Kills the only in-sync replica of a partition. Returns that broker and a live out-of-sync replica.
 fn lost(world: &mut World) -> (i32, i32) {
     let state = world.states("a").remove(0);
     let (leader, other) = (state.leader.unwrap(), state.replicas[1]);
@@ -130,7 +130,7 @@ fn an_unclean_election_is_held_only_by_name_and_told_as_loss() {
     assert_eq!(world.unclean, 1);
     let told = told(&world, "UncleanElection");
     assert!(told.len() == 1 && told[0].contains("lost"), "{told:?}");
-    // A replica that was in sync before is a follower now.
+    // The previous leader returns as a follower.
     world.start(leader, true);
     world.settle();
     assert_eq!(world.states("a")[0].leader, Some(other));
@@ -140,14 +140,14 @@ fn an_unclean_election_is_held_only_by_name_and_told_as_loss() {
 fn an_unclean_election_prefers_who_lacks_least() {
     let mut world = world(1);
     let (leader, _) = lost(&mut world);
-    // Its machine lost power: it has its disk, and can be elected no more by the ordinary rules.
+    // Its machine lost power. It still has its disk but is no longer eligible for a clean election.
     let broker = world.brokers[&leader].clone();
     let mut generation = broker.generation;
     generation.unclean_starts += 1;
     let offline = Offline::named([PartitionKey { topic_id: world.id("a"), partition: 0 }].into());
     world.set_broker(leader, Broker { generation, offline, liveness: Liveness::Alive, ..broker.clone() });
     world.settle();
-    assert_eq!(world.states("a")[0].leader, None, "its log directory is out of service");
+    assert_eq!(world.states("a")[0].leader, None, "its log directory is offline");
     annotate(&mut world, "unclean:0");
     assert_ne!(world.states("a")[0].leader, Some(leader));
 }
@@ -169,7 +169,7 @@ fn unclean_elections_by_setting() {
         let expected = if allowed { (Some(other), 1) } else { (None, 0) };
         assert_eq!((world.states("a")[0].leader, world.unclean), expected, "{topic:?} {cluster:?}");
         if !allowed {
-            // It counts from the moment when it is allowed.
+            // Enabling the config takes effect immediately.
             world.change("a", |object| drop(object.spec.config.insert(name, "true".into())));
             world.settle();
             assert_eq!((world.states("a")[0].leader, world.unclean), (Some(other), 1));
@@ -205,14 +205,14 @@ fn leadership_goes_back_after_a_while() {
     assert!(due > world.now && due.duration_since(world.now) <= SignedDuration::from_secs(300));
     world.now = due - SignedDuration::from_secs(1);
     world.settle();
-    assert!(!world.states("a").iter().all(is_led_by_first), "not before its time");
+    assert!(!world.states("a").iter().all(is_led_by_first), "the election is not due yet");
     world.now = due;
     world.settle();
     assert!(world.states("a").iter().all(is_led_by_first));
     let writes = world.writes;
     world.now += SignedDuration::from_secs(3000);
     world.settle();
-    assert_eq!(world.writes, writes, "nothing to do, nothing written");
+    assert_eq!(world.writes, writes, "a balanced cluster causes no writes");
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn a_restarted_leader_leads_again_in_a_new_epoch() {
     for state in world.states("a") {
         assert_eq!((state.leader, state.leader_epoch, state.partition_epoch), (Some(0), 1, 1));
     }
-    // Also while no operator ran.
+    // The same applies if the broker restarts while no operator is running.
     world.start(0, true);
     world.restart_controller();
     world.settle();
@@ -80,7 +80,7 @@ fn another_disk_stays_offline_until_a_person_decides() {
     world.set_broker(0, Broker { generation, epoch: broker.epoch + 1, ..broker });
     world.settle();
     assert_eq!(world.states("a")[0].leader, None);
-    assert!(world.condition("a").message.contains("another disk"));
+    assert!(world.condition("a").message.contains("a different disk"));
     assert!(world.condition("a").message.contains("delete the topic"));
 }
 
@@ -118,8 +118,8 @@ fn what_a_broker_cannot_serve_is_led_by_nobody_until_it_can() {
     world.set_broker(0, Broker { offline: Offline::named([key].into()), ..broker.clone() });
     world.settle();
     let leaders: Vec<Option<i32>> = world.states("a").iter().map(|state| state.leader).collect();
-    assert_eq!(leaders, [Some(0), None], "the other one goes on");
-    assert!(world.condition("a").message.contains("out of service"), "{}", world.condition("a").message);
+    assert_eq!(leaders, [Some(0), None], "partition 0 stays online");
+    assert!(world.condition("a").message.contains("is offline"), "{}", world.condition("a").message);
     world.set_broker(0, broker);
     world.settle();
     assert!(world.states("a").iter().all(|state| state.leader == Some(0)));

@@ -1,4 +1,5 @@
-//! A topic's id goes with its object, through backups and manifests, and never to another topic.
+//! A topic id stays with its KafkaTopic through backups and exported manifests, and never passes to another
+//! topic.
 
 use milena_crds::partition::{PartitionState, Recollection};
 use milena_crds::{KafkaTopicSpec, names};
@@ -6,7 +7,8 @@ use milena_crds::{KafkaTopicSpec, names};
 use super::World;
 use crate::{Cluster, Removal};
 
-/// Three brokers in Kubernetes, where objects may be restored without anything else, and a topic `a` on all of them.
+/// Returns three brokers and a topic `a` on all of them. As in Kubernetes, topic ids are written to
+/// annotations.
 fn world() -> World {
     let mut world = World::new(3);
     let cluster = world.cluster.clone().unwrap();
@@ -48,7 +50,8 @@ fn a_topic_of_an_older_release_is_given_the_annotation() {
 fn a_restored_object_has_its_partitions() {
     let mut world = world();
     let (id, states) = (world.id("a"), world.states("a"));
-    // With the KafkaPartitions: an operator that begins finds all of it, under other uids and without a status.
+    // The KafkaPartitions are restored too. A new operator finds the KafkaTopic with a new uid and without a
+    // status.
     world.create_with("a", wide(), Some(id));
     world.restart_controller();
     world.settle();
@@ -56,7 +59,7 @@ fn a_restored_object_has_its_partitions() {
         (world.id("a"), world.states("a"), world.reason("a")),
         (id, states.clone(), "Ready".to_owned())
     );
-    // A manifest without annotations takes the place of the object: it is still the same topic.
+    // Replacing the resource with a manifest without annotations keeps the same topic.
     world.change("a", |topic| topic.metadata.annotations = None);
     world.settle();
     assert_eq!((noted(&world, "a"), world.states("a")), (Some(id.to_string()), states));
@@ -91,7 +94,7 @@ fn a_restored_object_without_partitions_has_what_brokers_remember() {
     }
 }
 
-/// A leader's change of a partition, which comes in between.
+/// Applies a concurrent ISR change by a partition's leader.
 fn change_in_sync(world: &mut World) {
     let Some((chunk, mut spec)) = world.chunks.iter().next().map(|(chunk, spec)| (*chunk, spec.clone()))
     else {
@@ -105,7 +108,8 @@ fn change_in_sync(world: &mut World) {
     world.controller.apply_chunk(chunk, spec);
 }
 
-/// `kubectl get -o yaml`, then `kubectl replace --force`: the object names the id of the topic that was deleted.
+/// Simulates `kubectl get -o yaml` and `kubectl replace --force`, so the new resource has the deleted topic's
+/// id.
 #[test]
 fn a_topic_that_is_deleted_and_made_anew_is_empty() {
     for is_seen_to_go in [false, true] {

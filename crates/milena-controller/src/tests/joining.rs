@@ -1,4 +1,4 @@
-//! Brokers that join take their share, and nothing else moves by itself.
+//! New brokers receive their share of partitions, and nothing else is reassigned automatically.
 
 use super::World;
 use super::moves::{ask, counts, create, lead, replicas, set_brokers, settle};
@@ -8,7 +8,7 @@ fn spread(counts: &[usize]) -> usize {
     counts.iter().max().unwrap() - counts.iter().min().unwrap()
 }
 
-/// By broker: of how many partitions it is the first replica.
+/// Returns the number of partitions for which each broker is the preferred leader.
 fn leaders(world: &World, topics: &[&str]) -> Vec<usize> {
     let firsts: Vec<i32> =
         topics.iter().flat_map(|topic| replicas(world, topic)).map(|replicas| replicas[0]).collect();
@@ -59,7 +59,7 @@ fn partitions_stay_where_people_put_them() {
     world.start(0, true);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12]);
-    // A new broker takes its own share, and no more.
+    // A new broker receives only its own share.
     set_brokers(&mut world, 4, &[]);
     world.start(3, true);
     settle(&mut world);
@@ -73,7 +73,7 @@ fn partitions_stay_where_people_put_them() {
 fn the_next_operator_goes_on() {
     let mut world = World::new(3);
     create(&mut world, "a", 40, 2);
-    // No operator runs when the number of brokers rises.
+    // No operator is running when the broker count increases.
     set_brokers(&mut world, 5, &[]);
     world.start(3, true);
     world.start(4, true);
@@ -167,7 +167,7 @@ fn replicas_stay_in_different_racks() {
         assert_eq!(racks.len(), 3, "{replicas:?}");
     }
     assert_eq!((counts(&world, &["a"]), leaders(&world, &["a"])), (vec![12; 6], vec![4; 6]));
-    // The only new one in a rack that has two already can take no more than half of what is there.
+    // A new third broker in a rack can take only its share of that rack's replicas.
     set_brokers(&mut world, 7, &[]);
     world.start(6, true);
     set_racks(&mut world, &["a", "b", "c", "a", "b", "c", "a"]);
@@ -236,5 +236,5 @@ fn a_topic_that_is_to_be_left_alone_keeps_a_broker_from_being_emptied() {
     settle(&mut world);
     let summary = world.controller.summary();
     assert_eq!((summary.left_alone, summary.emptying[&1]), (vec!["a".to_owned()], 2));
-    assert_eq!(settled(&world), [0, 1], "it has lost nothing");
+    assert_eq!(settled(&world), [0, 1], "broker 1 has lost no replicas");
 }

@@ -24,7 +24,7 @@ fn a_listed_lease_says_nothing_until_it_changes() {
     leases.observe(0, &sight(1, "a"), false, at(0));
     assert_eq!(leases.judge(at(1000)), believed([(0, Unknown)]));
     leases.observe(0, &sight(1, "a"), true, at(1500));
-    assert_eq!(leases.judge(at(1500)), believed([(0, Unknown)]), "the same Lease again is no change");
+    assert_eq!(leases.judge(at(1500)), believed([(0, Unknown)]), "an unchanged Lease is not a renewal");
     leases.observe(0, &sight(1, "b"), true, at(2000));
     assert_eq!(leases.judge(at(2000)), believed([(0, Alive)]));
     assert_eq!(leases.next_expiry(at(2000)), Some(at(5000)));
@@ -57,11 +57,11 @@ fn a_process_that_is_gone_is_dead_at_once_and_stays_so_through_a_late_renewal() 
     leases.observe(0, &sight(1, "b"), true, at(20));
     assert_eq!(leases.judge(at(20)), believed([(0, Dead)]));
     leases.observe(0, &sight(1, "c"), true, at(1020));
-    assert_eq!(leases.judge(at(1020)), believed([(0, Alive)]), "it renews: the signal was wrong");
+    assert_eq!(leases.judge(at(1020)), believed([(0, Alive)]), "two renewals overrule the signal");
     leases.gone(0, 1);
     leases.observe(0, &sight(2, "d"), true, at(1100));
     leases.gone(0, 1);
-    assert_eq!(leases.judge(at(1100)), believed([(0, Alive)]), "a new process, and an old signal");
+    assert_eq!(leases.judge(at(1100)), believed([(0, Alive)]), "a signal for an old broker epoch is ignored");
 }
 
 #[test]
@@ -88,8 +88,8 @@ fn one_of_two_is_a_single_fault() {
     assert_eq!(leases.judge(at(3000)), believed([(0, Dead), (1, Alive)]));
 }
 
-/// Three brokers over two minutes, in steps of 100 ms: when each is first believed dead. `renews` and `answers` say what a broker does
-/// at a time.
+/// Simulates three brokers for two minutes in 100 ms steps, and returns when each is first considered dead.
+/// `renews` and `answers` say whether a broker renews its Lease or responds to a probe at a given time.
 fn deaths(renews: impl Fn(i32, u64) -> bool, answers: impl Fn(i32, u64) -> bool) -> BTreeMap<i32, u64> {
     let (mut leases, mut deaths) = (Leases::default(), BTreeMap::new());
     for now in (0..120_000).step_by(100) {
@@ -108,7 +108,7 @@ fn deaths(renews: impl Fn(i32, u64) -> bool, answers: impl Fn(i32, u64) -> bool)
     deaths
 }
 
-/// Each broker at a moment of its own.
+/// Returns true once every `millis`, with a different offset for each broker.
 fn every(millis: u64, id: i32, now: u64) -> bool {
     (now + u64::from(id.unsigned_abs()) * (millis / 300) * 100).is_multiple_of(millis)
 }
@@ -155,7 +155,7 @@ fn a_broker_is_asked_before_its_expired_lease_is_believed() {
     let mut leases = Leases::default();
     leases.observe(0, &sight(1, "a"), true, at(0));
     assert_eq!((leases.begin_asking(at(1_000)), leases.next_overdue(at(1_000))), (vec![], Some(at(1_500))));
-    assert!(leases.has_expired_unasked(0, at(5_000)), "the operator has slept");
+    assert!(leases.has_expired_unasked(0, at(5_000)), "the operator was stalled");
     leases.gone(0, 1);
     assert!(!leases.has_expired_unasked(0, at(5_000)), "no election waits for a process that is gone");
 }

@@ -1,4 +1,4 @@
-//! The cut and the way back, step by step.
+//! Cutover and failback, step by step.
 
 mod blockers;
 mod ownership;
@@ -144,7 +144,7 @@ fn a_cut_that_is_decided_is_carried_out_whatever_happens() {
         let mut scene = Scene::new();
         scene.wish(Serving::Here, false);
         scene.steps(2, &[]);
-        // The operator ends between the decision and the partitions.
+        // The operator stops after the decision is stored but before the partitions are switched.
         let reports = scene.reports(&[]);
         let step = Mirrors::default().step(
             &scene.world.controller,

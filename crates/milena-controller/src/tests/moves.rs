@@ -1,4 +1,4 @@
-//! Partitions that move: because that is asked for, because a topic gets more or fewer replicas, because brokers come and go.
+//! Reassignments caused by annotations, replication factor changes, and adding or removing brokers.
 
 use milena_crds::moves::Moves;
 use milena_crds::names;
@@ -7,7 +7,8 @@ use milena_crds::partition::{Member, PartitionState};
 use super::World;
 use crate::{Cluster, Liveness};
 
-/// What leaders do: every live replica joins, and moves that have arrived end.
+/// Simulates the leaders: adds every live replica to the ISR and completes reassignments. Returns whether
+/// anything changed.
 pub(super) fn lead(world: &mut World) -> bool {
     let mut changed = false;
     for (chunk, mut spec) in world.chunks.clone() {
@@ -30,7 +31,8 @@ pub(super) fn lead(world: &mut World) -> bool {
     changed
 }
 
-/// Operator and leaders in turn, until nothing happens any more; the most partitions that moved at a time.
+/// Alternates between the operator and the leaders until nothing changes. Returns the peak number of
+/// concurrent reassignments.
 pub(super) fn settle(world: &mut World) -> usize {
     let mut most = 0;
     for _ in 0..500 {
@@ -40,7 +42,7 @@ pub(super) fn settle(world: &mut World) -> usize {
             return most;
         }
     }
-    panic!("it moves for ever");
+    panic!("the reassignments do not converge");
 }
 
 pub(super) fn ask(world: &mut World, topic: &str, moves: &[(i32, &[i32])]) {
@@ -67,7 +69,7 @@ pub(super) fn set_brokers(world: &mut World, brokers: i32, leaving: &[i32]) {
     world.set_cluster(Some(Cluster { brokers, leaving, ..cluster }));
 }
 
-/// By broker: how many replicas it has.
+/// Returns each broker's replica count.
 pub(super) fn counts(world: &World, topics: &[&str]) -> Vec<usize> {
     let all: Vec<i32> = topics.iter().flat_map(|topic| replicas(world, topic)).flatten().collect();
     world.brokers.keys().map(|id| all.iter().filter(|other| *other == id).count()).collect()
@@ -85,7 +87,7 @@ fn what_an_annotation_asks_for_is_begun_and_the_annotation_taken_out() {
     assert_eq!((state.target(), state.removing.as_slice()), (target.clone(), &before[0][..1]));
     assert!(!world.topics["a"].metadata.annotations.as_ref().unwrap().contains_key(names::REASSIGN));
     assert_eq!(world.topics["a"].status.as_ref().unwrap().reassigning_partitions, 1);
-    // The leader is among those that leave: it hands over before the move ends.
+    // The leader is being removed, so it hands over before the reassignment completes.
     assert_eq!(state.leader, Some(before[0][0]));
     settle(&mut world);
     let state = world.states("a").remove(0);
@@ -119,7 +121,7 @@ fn what_cannot_be_asked_for_is_told_and_forgotten() {
     ask(&mut world, "a", &[(0, &[9]), (5, &[1])]);
     settle(&mut world);
     let told: Vec<_> = world.notes.iter().filter(|note| note.reason == "ReassignmentRefused").collect();
-    assert!(told.iter().any(|note| note.message.contains("no broker 9")), "{told:?}");
+    assert!(told.iter().any(|note| note.message.contains("broker 9 does not exist")), "{told:?}");
     assert!(told.iter().any(|note| note.message.contains("partition 5")), "{told:?}");
     world.change("a", |topic| {
         let annotations = topic.metadata.annotations.as_mut().unwrap();
@@ -179,7 +181,7 @@ fn too_many_replicas_are_refused_until_there_are_brokers() {
     world.change("a", |topic| topic.spec.replicas = Some(3));
     settle(&mut world);
     assert_eq!(world.reason("a"), "TooFewBrokers");
-    assert!(world.condition("a").message.contains("3 brokers are needed and 2 are there"));
+    assert!(world.condition("a").message.contains("3 brokers are needed but only 2 are available"));
     set_brokers(&mut world, 3, &[]);
     world.start(2, true);
     settle(&mut world);
@@ -197,7 +199,7 @@ fn partitions_leave_brokers_that_are_to_go() {
     let summary = world.controller.summary();
     assert_eq!((summary.brokers_in_use.len(), summary.moving, summary.to_move), (3, 0, 0));
     assert!(replicas(&world, "a").iter().all(|replicas| replicas[0] != replicas[1]));
-    // One in the middle, for its replacement.
+    // Drain a broker in the middle of the id range, as for a replacement.
     set_brokers(&mut world, 3, &[1]);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"])[..3], [20, 0, 20]);

@@ -1,4 +1,4 @@
-//! A pause leaves objects alone, and partitions available.
+//! A pause defers changes but keeps partitions available.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::SignedDuration;
@@ -48,7 +48,7 @@ fn leaders_are_elected_and_statuses_written_during_a_pause() {
         settle(&mut world);
         assert_eq!(world.reason("a"), "Ready");
         assert_eq!(condition(&world, "a", "Paused").is_some(), kind == "KafkaTopic");
-        assert_eq!(condition(&world, "a", "SpecApplied"), None, "nothing waits");
+        assert_eq!(condition(&world, "a", "SpecApplied"), None, "no change is deferred");
     }
 }
 
@@ -100,7 +100,7 @@ fn brokers_of_a_paused_cluster_are_neither_emptied_nor_given_their_share() {
     set_brokers(&mut world, 3, &[0]);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [3, 3, 0]);
-    // A consumer group needs its topic, paused or not.
+    // Topics are still created during a pause, because consumer groups need their internal topic.
     create(&mut world, "b", 1, 1);
     assert_eq!(world.reason("b"), "Ready");
     pause_cluster(&mut world, false);

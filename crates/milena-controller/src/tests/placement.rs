@@ -41,7 +41,7 @@ fn a_new_broker_takes_what_is_new() {
 
 #[test]
 fn replicas_lie_on_different_nodes_where_there_are_enough() {
-    // Brokers 0 and 1 share a node, and so do 2 and 3; the zones say nothing about that.
+    // Brokers 0 and 1 share a node, and so do 2 and 3. The racks do not reveal that.
     for racks in [None, Some(1), Some(2)] {
         let mut brokers = brokers(5, racks);
         brokers.iter_mut().for_each(|(id, broker)| broker.node = Some(format!("node-{}", id / 2)));
@@ -56,7 +56,7 @@ fn replicas_lie_on_different_nodes_where_there_are_enough() {
         assert_eq!(
             nodes(&place(1, 4, &brokers, 5, &mut load).unwrap()[0]),
             3,
-            "too few nodes refuse nothing"
+            "placement succeeds even with too few nodes"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Random events. The store checks each write against the rules; here is checked what holds once all is written.
+//! Applies random events. The store validates each write, and this test checks the final state.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +84,7 @@ proptest! {
         }
         world.settle();
         one_leader_an_epoch(&world, &mut led)?;
-        // Then all is well: every topic has what it asks for.
+        // After all brokers recover, every topic matches its spec.
         (0..BROKERS).for_each(|broker| world.start(broker, true));
         world.settle();
         one_leader_an_epoch(&world, &mut led)?;
@@ -95,8 +95,8 @@ proptest! {
             prop_assert_eq!(world.reason(name), "Ready");
         }
         prop_assert_eq!(world.controller.summary().offline, 0);
-        prop_assert_eq!(world.unclean, 0, "none was asked for");
-        // And nothing is left to do, for this controller and for the next one.
+        prop_assert_eq!(world.unclean, 0, "no unclean election was requested");
+        // A restarted controller finds nothing left to do.
         let writes = world.writes;
         world.restart_controller();
         world.settle();

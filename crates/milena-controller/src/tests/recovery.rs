@@ -1,11 +1,11 @@
-//! Rule 8: a power cut of all members, and which replica leads with what is left.
+//! Recovery elections after all replicas lost power (rule 8).
 
 use milena_crds::partition::{Generation, PartitionState, Report};
 
 use super::World;
 use crate::Broker;
 
-/// A topic on three brokers whose machines have all lost power; there is no leader.
+/// Returns a leaderless topic on three brokers that have all lost power.
 fn cut() -> (World, PartitionState) {
     let mut world = World::new(3);
     world.create_with("a", milena_crds::KafkaTopicSpec { replicas: Some(3), ..World::spec(1) }, None);
@@ -21,7 +21,7 @@ fn report(world: &World, id: i32, last_epoch: i32, log_end: i64, refuses: i32) -
     Report { generation: world.brokers[&id].generation, last_epoch, log_start: 0, log_end, refuses }
 }
 
-/// A broker answers all that it is asked.
+/// Responds to all log end requests for a broker.
 fn answer(world: &mut World, id: i32, last_epoch: i32, log_end: i64) {
     for (key, epoch) in world.controller.wanted_log_ends().remove(&id).unwrap_or_default() {
         let report = report(world, id, last_epoch, log_end, epoch);
@@ -40,7 +40,7 @@ fn the_log_that_goes_furthest_leads_once_all_have_answered() {
     for id in 0..2 {
         world.start(id, false);
         world.settle();
-        assert!(asked(&world).is_empty(), "the third may still have all of it");
+        assert!(asked(&world).is_empty(), "the third broker may still have all records");
     }
     world.start(2, false);
     world.settle();
@@ -82,7 +82,8 @@ fn an_empty_disk_is_an_answer_and_no_leader() {
     let broker = world.brokers[&0].clone();
     world.set_broker(0, Broker { generation: Generation { disk: 7, unclean_starts: 0 }, ..broker });
     world.settle();
-    // However far it goes, it may have got there from anywhere.
+    // A replaced disk is never elected, however long its log is, because the origin of its records is
+    // unknown.
     answer(&mut world, 0, 9, 90);
     answer(&mut world, 1, 1, 1);
     answer(&mut world, 2, 1, 2);
@@ -99,7 +100,7 @@ fn no_replica_leads_while_a_member_stays_away() {
     world.kill(2);
     world.settle();
     assert_eq!((asked(&world), &world.states("a")[0]), (vec![], &before));
-    // It is asked in its next life, and so is one that was restarted since it answered.
+    // Broker 2 is asked after it restarts. So is broker 1, which has restarted since it responded.
     world.start(1, false);
     world.start(2, false);
     world.settle();
@@ -116,7 +117,7 @@ fn who_has_lost_nothing_is_elected_in_the_ordinary_way() {
     world.settle();
     answer(&mut world, 0, 1, 1);
     answer(&mut world, 1, 1, 1);
-    // Its Lease was old: the entry names the generation that it has.
+    // Broker 2's Lease was stale. It still has the generation that its ISR entry names.
     for (key, epoch) in world.controller.wanted_log_ends().remove(&2).unwrap() {
         let kept = Report { generation: before.in_isr(2).unwrap(), ..report(&world, 2, 1, 1, epoch) };
         world.controller.apply_log_end(2, key, kept);
@@ -136,7 +137,7 @@ fn a_recovery_goes_before_an_unclean_election_that_is_allowed() {
     world.change("a", |object| {
         object.spec.config.insert("unclean.leader.election.enable".to_owned(), "true".into());
     });
-    // In one moment, as after a power cut.
+    // All brokers restart at once, as after a power outage.
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
     assert_eq!((world.states("a")[0].leader, world.unclean), (None, 0));
@@ -149,7 +150,7 @@ fn who_ends_before_another_begins_goes_less_far() {
     let (mut world, _) = cut();
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
-    // Retention took everything that broker 1 had: it knows no epoch, and that all below 9 was committed.
+    // Retention has emptied broker 1's log. It has no last epoch, but all offsets below 9 were committed.
     for (id, last_epoch, log_start, log_end) in [(0, 3, 0, 8), (1, -1, 9, 9), (2, 4, 2, 7)] {
         for (key, epoch) in world.controller.wanted_log_ends().remove(&id).unwrap() {
             let report = Report { log_start, ..report(&world, id, last_epoch, log_end, epoch) };

@@ -1,10 +1,10 @@
-//! A dead broker leaves the in-sync replicas with the election, where the leader has said that it runs.
+//! An election also removes a dead broker from the ISR if the leader has confirmed that it is running.
 
 use milena_crds::partition::PartitionState;
 
 use super::World;
 
-/// Three brokers and a topic `a` of three replicas, all in sync, with that `min.insync.replicas`.
+/// Returns three brokers and a topic `a` with three in-sync replicas and the given `min.insync.replicas`.
 fn world(partitions: i32, min_in_sync: i64) -> World {
     let mut world = World::new(3);
     let config = [("min.insync.replicas".to_owned(), min_in_sync.to_string().into())].into();

@@ -1,4 +1,4 @@
-//! Disks of a broker are replaced.
+//! Replacing a broker's disks.
 
 use milena_crds::KafkaTopicSpec;
 use milena_crds::cluster::Replacing;
@@ -24,7 +24,7 @@ fn why_not(world: &World) -> String {
     }
 }
 
-/// The broker starts on an empty disk; members of its former disk leave the ISR.
+/// Starts broker 1 on an empty disk, which invalidates its ISR entries.
 fn start_anew(world: &mut World) {
     let known = world.brokers[&1].clone();
     let generation = Generation { disk: 0xe, unclean_starts: 0 };
@@ -39,13 +39,13 @@ fn disks_go_after_they_are_remembered_and_it_ends_when_all_is_in_sync() {
     let Step::Remember(known) = step(&world, None, "old") else { panic!() };
     assert_eq!((known.broker, known.claims.as_slice()), (1, &["old".to_owned()][..]));
     assert_eq!(step(&world, Some(&known), "old"), Step::Delete(claims("old")));
-    // The next operator asks again, until the old ones are gone.
+    // A new operator repeats the step until the old claims are gone.
     world.restart_controller();
     world.settle();
     assert_eq!(step(&world, Some(&known), "old"), Step::Delete(claims("old")));
     world.kill(1);
     world.settle();
-    // The Lease of the former process speaks of the former disk.
+    // The old process's Lease still names the old disk.
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
     world.set_liveness(1, crate::Liveness::Alive);
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
@@ -54,7 +54,7 @@ fn disks_go_after_they_are_remembered_and_it_ends_when_all_is_in_sync() {
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
     settle(&mut world);
     assert_eq!(step(&world, Some(&known), "new"), Step::Done);
-    // What is remembered of another broker does not count.
+    // A record for another broker is ignored.
     let other = Replacing { broker: 2, ..known };
     assert!(matches!(step(&world, Some(&other), "new"), Step::Remember(_)));
 }
@@ -89,7 +89,7 @@ fn enough_others_have_to_be_in_sync_and_up() {
         assert!(matches!(step(&world, None, "old"), Step::Remember(_)));
         world.kill(2);
         world.settle();
-        // What was decided before does not count when it comes to it.
+        // The safety check is repeated just before the deletion.
         let known = Replacing {
             broker: 1,
             generation: String::new(),
@@ -114,7 +114,7 @@ fn disks_of_a_lost_node_go_while_another_broker_leads() {
     assert!(matches!(lost(&world), Step::Remember(Replacing { lost_node: Some(_), .. })));
     world.kill(0);
     settle(&mut world);
-    assert!(matches!(lost(&world), Step::Blocked(_)), "the disks may be found again, with the only copy");
+    assert!(matches!(lost(&world), Step::Blocked(_)), "the lost disks may return, and may hold the only copy");
 }
 
 #[test]

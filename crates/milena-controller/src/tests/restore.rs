@@ -1,4 +1,4 @@
-//! Rule 13: etcd was restored from a backup.
+//! Recovering partition states after an etcd restore (rule 13).
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use uuid::Uuid;
 use super::World;
 use crate::{Broker, Cluster, Removal};
 
-/// A topic on three brokers, led by broker 0 in the ISR of all, and the state that brokers remember: broker 1 leads
-/// alone. `memory`: what each of them remembers.
+/// Returns a topic on three brokers, its stored state (broker 0 leads, all in sync), and a newer state in
+/// which broker 1 is the leader and the only ISR member.
 fn restored() -> (World, PartitionState, PartitionState) {
     let mut world = World::new(3);
     world.create_with("a", KafkaTopicSpec { replicas: Some(3), ..World::spec(1) }, None);
@@ -33,7 +33,7 @@ fn declare(world: &mut World, without: impl IntoIterator<Item = i32>) {
     world.settle();
 }
 
-/// A broker answers all that it is asked.
+/// Responds to all of a broker's requests for last known states.
 fn answer(world: &mut World, id: i32, state: Option<&PartitionState>) {
     let generation = world.brokers[&id].generation;
     for (key, asked) in world.controller.wanted_known_states().remove(&id).unwrap_or_default() {
@@ -67,14 +67,14 @@ fn the_newest_state_that_a_broker_remembers_is_put_back_once_all_are_heard() {
     declare(&mut world, []);
     assert_eq!((asked(&world), &world.states("a")[0]), (vec![0, 1, 2], &stored));
     assert_eq!((world.reason("a").as_str(), &world.restored), ("Restoring", &None));
-    // Nothing is decided on what is stored.
+    // No election is based on the stored state.
     world.kill(0);
     world.settle();
     assert_eq!(world.states("a")[0], stored);
     world.start(0, true);
     answer(&mut world, 0, Some(&stored));
     answer(&mut world, newest.replicas[1], Some(&newest));
-    assert_eq!(world.states("a")[0], stored, "one is not heard");
+    assert_eq!(world.states("a")[0], stored, "one replica has not responded");
     answer(&mut world, newest.replicas[2], None);
     let back = world.states("a").remove(0);
     assert_eq!((back.leader, &back.isr), (newest.leader, &newest.isr));
@@ -98,7 +98,7 @@ fn a_broker_that_stays_away_is_waited_for_until_a_person_gives_it_up() {
     answer(&mut world, newest.replicas[1], Some(&newest));
     assert_eq!((world.states("a")[0].clone(), asked(&world)), (stored, vec![]));
     let message = world.condition("a").message;
-    assert!(message.contains(&format!("waits for broker {away}: start it")), "{message}");
+    assert!(message.contains(&format!("waiting for broker {away}. Start it")), "{message}");
     assert_eq!(world.controller.summary().awaited, [away].into());
     declare(&mut world, [away]);
     assert_eq!(world.states("a")[0].leader, newest.leader);
@@ -125,19 +125,19 @@ fn what_a_broker_reports_is_looked_at_before_it_is_believed() {
     let (mut world, stored, newest) = restored();
     report(&mut world, 2, true);
     let wanted = world.controller.wanted_known_states();
-    assert!(wanted.len() == 1 && !wanted[&2][0].1.refuse, "only looked at: {wanted:?}");
-    // In doubt no election is held.
+    assert!(wanted.len() == 1 && !wanted[&2][0].1.refuse, "the request fences no epoch: {wanted:?}");
+    // No election happens until the report is resolved.
     world.kill(0);
     world.settle();
     assert_eq!(world.states("a")[0], stored);
-    // It was shown something old, and knows of nothing newer.
+    // The broker had only seen a stale event and knows no newer state.
     answer(&mut world, 2, Some(&stored));
     assert_ne!(world.states("a")[0], stored);
     assert!(world.chunks.values().all(|object| object.held.is_empty()));
     let stored = world.states("a").remove(0);
     let newer = PartitionState { partition_epoch: stored.partition_epoch + 9, ..newest.clone() };
     answer(&mut world, 2, Some(&newer));
-    assert!(world.chunks.values().any(|object| object.held.len() == 1), "it does know of something newer");
+    assert!(world.chunks.values().any(|object| object.held.len() == 1), "the broker knows a newer state");
     world.start(0, true);
     world.settle();
     report(&mut world, 2, false);
@@ -163,7 +163,7 @@ fn replicas_that_only_the_newest_state_has_are_heard_too() {
     for id in (0..4).filter(|id| *id != there) {
         answer(&mut world, id, (id == here).then_some(&moves));
     }
-    assert_eq!(world.states("a")[0], stored, "it has moved, or was about to");
+    assert_eq!(world.states("a")[0], stored, "the reassignment's target has not responded");
     world.start(there, true);
     world.settle();
     answer(&mut world, there, Some(&moved));
@@ -205,10 +205,10 @@ fn brokers_are_made_even_once_it_is_known_where_replicas_are() {
     assert_eq!(replicas(&world), states.iter().map(|state| state.replicas.clone()).collect::<Vec<_>>());
     world.set_cluster(Some(Cluster { brokers: 3, ..cluster }));
     world.settle();
-    assert!(world.states("a").iter().any(PartitionState::is_reassigning), "now they move");
+    assert!(world.states("a").iter().any(PartitionState::is_reassigning), "reassignments start after the restore");
 }
 
-/// Four brokers, and a partition that moved from one to another: its states before and after.
+/// Returns four brokers and the states of a partition before and after a reassignment.
 fn moved() -> (World, PartitionState, PartitionState) {
     let mut world = World::new(4);
     world.create("a", 1);
@@ -226,7 +226,7 @@ fn moved() -> (World, PartitionState, PartitionState) {
     (world, before, after)
 }
 
-/// The object is made from a copy with that state.
+/// Re-creates the KafkaPartitions object from a backup copy with this state.
 fn bring_copy(world: &mut World, state: &PartitionState) {
     let key = PartitionKey { topic_id: world.id("a"), partition: 0 }.to_string();
     let object = world.chunks.get_mut(&0).unwrap();
@@ -236,7 +236,7 @@ fn bring_copy(world: &mut World, state: &PartitionState) {
     world.settle();
 }
 
-/// The topic of [`restored`] is deleted, and can be brought back for a day.
+/// Soft-deletes the topic of [`restored`], with a retention period of one day.
 fn put_away(world: &mut World) -> Uuid {
     let (id, cluster) = (world.id("a"), world.cluster.clone().unwrap());
     world.set_cluster(Some(Cluster {
@@ -254,7 +254,7 @@ fn bring_back(world: &mut World, id: Uuid) {
     world.settle();
 }
 
-/// The operator starts on a backup of etcd that is two days old, and the restore is declared and comes to its end.
+/// Starts the operator on a two-day-old etcd backup, and declares and completes the restore.
 fn restore_old_backup(world: &mut World) {
     world.now += SignedDuration::from_hours(48);
     world.cluster.as_mut().unwrap().restored =
@@ -271,7 +271,7 @@ fn a_topic_that_an_old_backup_has_as_deleted_is_kept_and_comes_back_in_its_newes
     let id = put_away(&mut world);
     restore_old_backup(&mut world);
     assert_eq!(world.controller.summary().deleted, 1);
-    // However often it is put away and brought back before brokers have answered.
+    // The hold survives repeated soft deletions and restorations before the brokers respond.
     for _ in 0..3 {
         bring_back(&mut world, id);
         assert_eq!(world.reason("a"), "Restoring");

@@ -1,4 +1,4 @@
-//! Which broker restarts next, and what evictions may take.
+//! The order of rolling restarts, and which brokers may be evicted.
 
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState};
 use milena_crds::{KafkaPartitionsSpec, KafkaTopicSpec};
@@ -27,7 +27,7 @@ fn old(stage: Stage) -> Pod {
     Pod { stage, ..OLD }
 }
 
-/// As many brokers as that, and a topic that asks for `least` of its replicas.
+/// Returns a cluster with one topic whose `min.insync.replicas` is `least`.
 fn world(brokers: i32, replicas: i32, least: i32) -> World {
     let mut world = World::new(brokers);
     let config = [("min.insync.replicas".to_owned(), least.to_string().into())].into();
@@ -47,7 +47,7 @@ fn why_not(next: Next) -> String {
     }
 }
 
-/// Only these brokers are in sync with the topic; all go on running.
+/// Shrinks every ISR to the brokers in `stay`. All brokers keep running.
 fn leave_in_sync(world: &mut World, stay: &[i32]) {
     for (chunk, mut spec) in world.chunks.clone() {
         for text in spec.partitions.values_mut() {
@@ -68,14 +68,14 @@ fn the_next_one_goes_when_the_last_one_is_in_sync_again() {
     let mut world = world(3, 3, 2);
     assert_eq!(next(&world, &[NEW; 3]), Next::Nothing);
     assert_eq!(next(&world, &[OLD; 3]), Next::Restart(2));
-    assert!(why_not(next(&world, &[OLD, OLD, old(Stage::Ending)])).contains("demo-2 restarts"));
+    assert!(why_not(next(&world, &[OLD, OLD, old(Stage::Ending)])).contains("demo-2 is restarting"));
     world.kill(2);
     settle(&mut world);
     let gone = Pods { wanted: pods(&[OLD; 3]).wanted, ..pods(&[OLD; 2]) };
-    assert!(why_not(world.controller.next_restart(&gone)).contains("demo-2 is about to be made"));
+    assert!(why_not(world.controller.next_restart(&gone)).contains("pod demo-2 to be created"));
     let unready = Pod { stage: Stage::Unready, ..NEW };
     assert!(why_not(next(&world, &[OLD, OLD, unready])).contains("kubectl logs demo-2"));
-    // Its pod is ready, and the others have not taken it in yet.
+    // The pod is ready, but the broker has not rejoined the ISR yet.
     world.start(2, true);
     assert!(why_not(next(&world, &[OLD, OLD, NEW])).contains("broker 2 is not in sync"));
     settle(&mut world);
@@ -90,10 +90,10 @@ fn with_a_broker_lost_the_others_restart_only_where_partitions_can_spare_them() 
         let mut world = world(3, 3, least);
         world.kill(2);
         settle(&mut world);
-        // It costs nothing, and may be all that it needs.
+        // Restarting a broker that is down costs nothing and may fix it.
         assert_eq!(next(&world, &[OLD, OLD, old(Stage::Unready)]), Next::Restart(2));
-        assert!(why_not(next(&world, &[OLD, OLD, old(Stage::Ending)])).contains("demo-2 restarts"));
-        // Its node does not answer, or it was made anew before that.
+        assert!(why_not(next(&world, &[OLD, OLD, old(Stage::Ending)])).contains("demo-2 is restarting"));
+        // The node is unreachable, whether or not the pod was already re-created.
         for lost in [old(Stage::Lost), Pod { stage: Stage::Lost, ..NEW }] {
             let found = next(&world, &[OLD, OLD, lost]);
             if goes_on {
@@ -102,11 +102,11 @@ fn with_a_broker_lost_the_others_restart_only_where_partitions_can_spare_them() 
             }
             let why = why_not(found);
             for part in
-                ["KafkaTopic a", "cannot spare broker 1", "broker 2 is down", "milena.dev/empty-brokers=2"]
+                ["KafkaTopic a", "cannot restart broker 1", "broker 2 is down", "milena.dev/empty-brokers=2"]
             {
                 assert!(why.contains(part), "{part} is not in {why}");
             }
-            // However long that takes.
+            // The restart stays blocked no matter how long it waits.
             let later = Pods { stuck: true, ..pods(&[OLD, OLD, lost]) };
             assert!(matches!(world.controller.next_restart(&later), Next::Wait(_)));
         }
@@ -122,9 +122,9 @@ fn who_is_down_with_old_settings_waits_for_nobody() {
     let down = old(Stage::Unready);
     assert_eq!(next(&world, &[down; 3]), Next::Restart(2));
     assert_eq!(next(&world, &[down, down, old(Stage::Ending)]), Next::Restart(1));
-    // One that has paused for a moment is back before it could have restarted.
+    // A broker that only stalled briefly recovers faster than it could restart.
     assert!(matches!(next(&world, &[OLD, OLD, old(Stage::Ending)]), Next::Wait(_)));
-    // It cannot be told yet: the operator has only just begun.
+    // Liveness is unknown because the operator has just started.
     (0..3).for_each(|id| world.set_liveness(id, Liveness::Unknown));
     assert!(matches!(next(&world, &[OLD; 3]), Next::Wait(_)));
 }
@@ -144,10 +144,10 @@ fn what_cannot_be_spared_in_any_restart_holds_up_none() {
 
 #[test]
 fn brokers_that_run_and_get_no_nearer_are_not_waited_for_for_ever() {
-    // The settings that the roll corrects may be why.
+    // The config that the rolling restart corrects may be the reason why brokers do not catch up.
     let mut world = world(3, 3, 2);
     leave_in_sync(&mut world, &[0]);
-    assert_eq!(next(&world, &[OLD, OLD, OLD]), Next::Restart(2), "it is in sync with nothing");
+    assert_eq!(next(&world, &[OLD, OLD, OLD]), Next::Restart(2), "broker 2 is in no ISR");
     let rest = [OLD, NEW, NEW];
     assert!(why_not(next(&world, &rest)).contains("broker 1,2 is not in sync"));
     assert_eq!(world.controller.next_restart(&Pods { stuck: true, ..pods(&rest) }), Next::Restart(0));
@@ -160,9 +160,9 @@ fn nobody_restarts_while_a_restore_of_etcd_is_under_way() {
     let key = spec.partitions.keys().next().unwrap().clone();
     spec.held.insert(key, "broker 1".to_owned());
     world.controller.apply_chunk(chunk, spec);
-    assert!(why_not(next(&world, &[OLD; 3])).contains("etcd was restored"));
+    assert!(why_not(next(&world, &[OLD; 3])).contains("etcd restore"));
     world.kill(1);
-    assert_eq!(next(&world, &[OLD, old(Stage::Unready), OLD]), Next::Restart(1), "it has to come up");
+    assert_eq!(next(&world, &[OLD, old(Stage::Unready), OLD]), Next::Restart(1), "the restore needs this broker");
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn evictions_take_whom_partitions_can_spare() {
     world.start(3, true);
     settle(&mut world);
     assert_eq!(evictable(&world), Evictable::Any);
-    // Broker 1 is catching up with one partition, and another one needs it.
+    // Broker 1 is catching up on one partition while another partition depends on it.
     let states = [state(&[0, 1, 2], &[0, 2]), state(&[0, 1, 3], &[0, 1])];
     let mut controller = controller(4, &[], &states, 2);
     controller.plan(world.now);
@@ -201,7 +201,7 @@ fn state(replicas: &[i32], isr: &[i32]) -> PartitionState {
     }
 }
 
-/// What is known of brokers, of which some are down, and of partitions that ask for `least` replicas in sync.
+/// Returns a controller with the given brokers and partitions. `least` is `min.insync.replicas`.
 fn controller(brokers: i32, down: &[i32], states: &[PartitionState], least: usize) -> Controller {
     let mut controller = Controller::new("demo");
     let config = [("min.insync.replicas".to_owned(), least.to_string().into())].into();
@@ -253,7 +253,7 @@ fn case() -> impl Strategy<Value = Case> {
         let all = ids.len();
         let replicas = prop::sample::subsequence(ids.clone(), 1..=all).prop_shuffle();
         let partition = (replicas, any::<u8>()).prop_map(|(replicas, behind)| {
-            // Most are in sync.
+            // Most replicas are in sync.
             let isr: Vec<i32> = replicas
                 .iter()
                 .copied()
@@ -261,7 +261,7 @@ fn case() -> impl Strategy<Value = Case> {
                 .collect();
             state(&replicas, &isr)
         });
-        // Most are up.
+        // Most brokers are up.
         let down =
             ids.into_iter().filter(|id| down & 1 == 1 && down >> (id + 1) & 1 == 1).collect::<Vec<i32>>();
         (prop::collection::vec(partition, 1..6), prop::collection::vec(pod.clone(), all))
@@ -269,7 +269,7 @@ fn case() -> impl Strategy<Value = Case> {
     })
 }
 
-/// Whether a partition takes acks=all when only these of its replicas are in sync and up.
+/// Returns whether a partition accepts `acks=all` with `there` replicas in sync and running.
 fn is_writable(state: &PartitionState, least: usize, there: usize) -> bool {
     there >= least.min(state.replicas.len())
 }
@@ -294,7 +294,7 @@ proptest! {
         }
     }
 
-    /// With brokers that die and come back at any time.
+    /// A rolling restart completes even if brokers crash and recover at any time.
     #[test]
     fn a_roll_comes_to_its_end(faults in prop::collection::vec((0..3i32, any::<bool>()), 0..12)) {
         let mut world = world(3, 3, 2);
@@ -311,14 +311,14 @@ proptest! {
             if let Next::Restart(broker) = next {
                 let up = world.brokers.values().filter(|broker| broker.liveness == Liveness::Alive).count();
                 let serves = world.brokers[&broker].liveness == Liveness::Alive;
-                prop_assert!(!serves || up == 3, "of three, two have to stay");
+                prop_assert!(!serves || up == 3, "two of three brokers must stay up");
                 all.by_broker.insert(broker, old(Stage::Ending));
                 world.kill(broker);
             }
             if next == Next::Nothing && fault.is_none() {
                 return Ok(());
             }
-            // One of those that are away gets on by one step.
+            // One unavailable broker advances by one step.
             let away = all.by_broker.iter().find(|(_, pod)| pod.stage != Stage::Ready).map(|(id, pod)| (*id, *pod));
             if let Some((broker, pod)) = away {
                 if pod.stage == Stage::Unready {
@@ -330,6 +330,6 @@ proptest! {
                 }
             }
         }
-        prop_assert!(false, "it goes on for ever: {:?}", all);
+        prop_assert!(false, "the rolling restart does not complete: {:?}", all);
     }
 }

@@ -81,7 +81,7 @@ fn topics_wait_for_their_cluster_and_its_brokers() {
     assert_eq!(world.reason("a"), "Ready");
 }
 
-/// A cluster that wants three brokers, of which `there` are up.
+/// Returns a cluster with three desired brokers, of which `there` are up.
 fn coming_up(there: i32) -> World {
     let mut world = World::new(there);
     let cluster = world.cluster.clone().unwrap();
@@ -144,7 +144,7 @@ fn the_first_topics_do_not_wait_for_ever() {
     world.now = deadline;
     world.settle();
     assert_eq!(world.reason("a"), "Ready");
-    // Only the first: a cluster that scales up, or lost a broker, waits for none.
+    // Only the first topics wait. Later topics do not wait for new or lost brokers.
     world.create("b", 2);
     world.settle();
     assert_eq!((world.reason("b"), world.controller.next_deadline()), ("Ready".to_owned(), None));
@@ -282,7 +282,7 @@ fn a_missing_topic_is_kept_for_a_day_and_reported() {
     assert_eq!((missing.len(), missing[0].partitions), (1, 2));
     assert_eq!(missing[0].topic_id, id.to_string());
     assert!(world.notes.iter().any(|note| note.reason == "TopicMissing"));
-    // A new operator goes on from what the status of the KafkaCluster says.
+    // A new operator continues from the time in the KafkaCluster's status.
     let mut cluster = world.cluster.clone().unwrap();
     cluster.missing.insert(id, missing[0].since.clone());
     world.set_cluster(Some(cluster));
@@ -319,7 +319,7 @@ fn a_missing_topic_can_be_adopted_or_dropped() {
     assert!(world.controller.partitions(b).is_empty());
     world.create_with("late", World::spec(1), Some(b));
     world.settle();
-    assert_ne!(world.id("late"), b, "what was dropped is gone");
+    assert_ne!(world.id("late"), b, "a dropped id is not reused");
     assert_eq!(world.reason("late"), "Ready");
 }
 
@@ -338,7 +338,7 @@ fn an_object_of_ours_that_was_deleted_is_put_back() {
     assert_eq!(plan.chunks[0].spec.partitions.values().next().unwrap(), &state[0].to_string());
     world.controller.chunk_failed(&plan.chunks[0]);
     assert_eq!(world.controller.plan(world.now).chunks, plan.chunks);
-    // The answer was lost, but the object is there.
+    // The response was lost, but the object was created.
     world.controller.apply_chunk(0, plan.chunks[0].spec.clone());
     world.controller.chunk_failed(&plan.chunks[0]);
     assert_eq!(world.controller.plan(world.now).chunks, []);
@@ -371,7 +371,7 @@ fn partitions_whose_state_was_lost_are_not_begun_anew() {
     assert!(world.chunks.is_empty());
     world.restart_controller();
     world.settle();
-    assert_eq!(world.reason("a"), "StateLost", "the status still knows how many there were");
+    assert_eq!(world.reason("a"), "StateLost", "the status keeps the partition count");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A store in memory, a controller, and the loop between them. Every write is checked against the rules.
+//! The test harness: an in-memory store, a controller and the loop between them. Every write is validated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::{Broker, ChunkWrite, Cluster, Controller, Liveness, Note, Plan, Removal};
 
-/// Most rounds of plans until nothing is left to do.
+/// Maximum number of plans until the controller must be idle.
 const ROUNDS: usize = 8;
 
 pub(crate) struct World {
@@ -25,17 +25,17 @@ pub(crate) struct World {
     pub cluster: Option<Cluster>,
     pub notes: Vec<Note>,
     pub now: Timestamp,
-    /// Writes of objects and of statuses.
+    /// Number of KafkaPartitions writes and of status writes.
     pub writes: (usize, usize),
-    /// Unclean elections that were written.
+    /// Number of unclean elections that were written.
     pub unclean: u64,
-    /// The annotation that declares a restore may go.
+    /// The value of the restore annotation, once it may be removed.
     pub restored: Option<String>,
     uids: u128,
 }
 
 impl World {
-    /// A cluster that wants `brokers` brokers, all of which are alive.
+    /// Creates a cluster with `brokers` live brokers.
     pub fn new(brokers: i32) -> Self {
         let mut world = Self {
             controller: Controller::new("demo"),
@@ -50,7 +50,7 @@ impl World {
             restored: None,
             uids: 0,
         };
-        // Nothing is due by the clock that a test does not ask for.
+        // Disable timed elections unless a test enables them.
         let config = [("auto.leader.rebalance.enable".to_owned(), "false".into())].into();
         world.set_cluster(Some(Cluster { brokers, config, ..Cluster::default() }));
         for id in 0..brokers {
@@ -69,7 +69,7 @@ impl World {
         self.controller.apply_broker(id, Some(broker));
     }
 
-    /// A broker starts: on its disk, with the next broker epoch; `clean` if it lost nothing.
+    /// Starts a broker on its disk with the next broker epoch. `clean` is whether it lost no data.
     pub fn start(&mut self, id: i32, clean: bool) {
         let new = Generation { disk: 0xd15c_0000 + u32::try_from(id).unwrap(), unclean_starts: 0 };
         let known = self.brokers.get(&id).map(|broker| (broker.epoch, broker.generation));
@@ -139,7 +139,7 @@ impl World {
         self.controller.remove_topic(name, how);
     }
 
-    /// A new operator, which lists everything.
+    /// Replaces the controller with a new one that lists all resources.
     pub fn restart_controller(&mut self) {
         self.controller = Controller::new("demo");
         self.controller.apply_cluster(self.cluster.clone());
@@ -161,10 +161,10 @@ impl World {
                 return;
             }
         }
-        panic!("no end of writes");
+        panic!("the controller does not stop writing");
     }
 
-    /// One plan, carried out. True if there was nothing to do.
+    /// Executes one plan. Returns true if there was nothing to do.
     pub fn step(&mut self) -> bool {
         let plan = self.controller.plan(self.now);
         let idle = plan.chunks.is_empty()
@@ -173,11 +173,12 @@ impl World {
             && plan.answers.is_empty();
         let unclean = self.unclean + plan.unclean_elections;
         self.carry_out(plan);
-        assert_eq!(self.unclean, unclean, "each one is counted");
+        assert_eq!(self.unclean, unclean, "every unclean election is counted");
         !self.write_cluster_status() && idle
     }
 
-    /// Keeps which brokers have had their share, as the status of the KafkaCluster does. True if that is new.
+    /// Saves the brokers that have received their share, as the KafkaCluster's status does. Returns true if
+    /// they changed.
     fn write_cluster_status(&mut self) -> bool {
         let settled = Some(self.controller.summary().settled);
         let Some(cluster) = self.cluster.clone().filter(|cluster| cluster.settled != settled) else {
@@ -223,10 +224,10 @@ impl World {
         }
     }
 
-    /// Takes an object into the store, as the API server would, if every step in it is legal.
+    /// Stores an object as the API server would, and asserts that every state transition in it is legal.
     pub fn store(&mut self, write: &ChunkWrite) {
         let old = self.chunks.get(&write.chunk).cloned();
-        assert!(old.is_some() || write.create, "a put of an object that is not there");
+        assert!(old.is_some() || write.create, "update of an object that does not exist");
         assert!(write.spec.partitions.len() <= MAX_PARTITIONS_PER_OBJECT);
         let away = |spec: &KafkaPartitionsSpec, key: &PartitionKey| {
             let record = spec.restorable.get(&key.topic_id.to_string());
@@ -279,7 +280,7 @@ impl World {
         self.condition(name).reason
     }
 
-    /// No run of a topic's partitions in one object is longer than [`RUN`] unless runs lie side by side.
+    /// Returns the index of the object for each run of up to [`RUN`] partitions of a topic.
     pub fn objects_of(&self, name: &str) -> Vec<u32> {
         let prefix = self.id(name).to_string();
         let has =

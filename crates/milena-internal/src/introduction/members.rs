@@ -1,9 +1,10 @@
-//! Whose key it is that a process proves to have: annotations of one KafkaPartitions object say so, one a broker and one of the
-//! operator that works. That kind nobody may write but the operator and brokers, whereas `edit`, Kubernetes' own role, includes
-//! Leases.
+//! The registry of the public keys of a cluster's brokers and active operator.
 //!
-//! Each broker writes its own, once a life. The operator writes its own, and those of brokers of earlier releases, which write
-//! none.
+//! Each key is an annotation on one KafkaPartitions object, because only the operator and brokers may write
+//! that kind. Leases would not be safe: Kubernetes' built-in `edit` role can write them.
+//!
+//! Each broker writes its own annotation once per incarnation. The operator writes its own, and those of
+//! brokers from older releases, which write none.
 
 use std::{collections::BTreeMap, fmt, net::IpAddr, str::FromStr};
 
@@ -13,26 +14,27 @@ use crate::endpoint::field;
 use crate::frame::unreadable;
 use crate::{Endpoint, Member, PublicKey, Unreadable};
 
-/// Condition of a KafkaCluster whose members are known: from then on Leases are not asked who belongs to it. An operator of an
-/// earlier release, whose brokers stand in their Leases alone, drops it with its first status.
+/// The KafkaCluster condition that indicates that the member registry is complete. Once it is true, Leases no
+/// longer determine membership. An operator from an older release, whose brokers register only in Leases,
+/// removes the condition with its first status update.
 pub const CONDITION: &str = "Members";
 
-/// What the annotations' names begin with.
+/// Prefix of the annotation names.
 const PREFIX: &str = "milena.dev/";
 
-/// The KafkaPartitions object with the members of a cluster: `demo-members`.
+/// Returns the name of the KafkaPartitions object that holds a cluster's members, such as `demo-members`.
 #[must_use]
 pub fn object_name(cluster: &str) -> String {
     format!("{cluster}-members")
 }
 
-/// The annotation of a member: `milena.dev/operator`, `milena.dev/broker-1`.
+/// Returns the name of a member's annotation, such as `milena.dev/operator` or `milena.dev/broker-1`.
 #[must_use]
 pub fn annotation_of(member: Member) -> String {
     format!("{PREFIX}{member}")
 }
 
-/// Whether the members of that cluster are known.
+/// Returns whether the cluster's [`CONDITION`] is true.
 #[must_use]
 pub fn are_known(cluster: &KafkaCluster) -> bool {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
@@ -42,25 +44,26 @@ pub fn are_known(cluster: &KafkaCluster) -> bool {
 /// The members of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// The key of the operator that works.
+    /// The public key of the active operator.
     pub operator: Option<PublicKey>,
-    /// Each broker, by its id.
+    /// The registration of each broker, by broker id.
     pub brokers: BTreeMap<i32, Registration>,
 }
 
-/// Where a broker is, and by what it is known. As text: `epoch=7 address=10.0.0.5 port=9091 key=…`.
+/// A broker's address and public key. Text form: `epoch=7 address=10.0.0.5 port=9091 key=…`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Registration {
-    /// Its broker epoch.
+    /// The broker epoch.
     pub epoch: i32,
-    /// Address of its pod; none where it has none of its own.
+    /// The pod's IP address, or `None` if the pod has no address of its own.
     pub address: Option<IpAddr>,
-    /// Port and key; none: it runs the first release, and its address stands for it.
+    /// The internal port and public key. `None` for a broker of the first release, which is identified by its
+    /// address.
     pub endpoint: Option<Endpoint>,
 }
 
 impl Members {
-    /// Those that the annotations of the object name. What cannot be read is left out.
+    /// Parses the members from the object's annotations. Malformed annotations are skipped.
     #[must_use]
     pub fn read(annotations: &BTreeMap<String, String>) -> Self {
         let mut members = Self::default();
@@ -78,7 +81,8 @@ impl Members {
 }
 
 impl Registration {
-    /// Whether it is to take the place of that one: a process that runs on in an earlier life than the last takes none.
+    /// Returns whether this registration should replace `other`. A process from an older broker epoch never
+    /// replaces a newer registration.
     #[must_use]
     pub fn replaces(&self, other: Option<&Self>) -> bool {
         other.is_none_or(|other| other != self && other.epoch <= self.epoch)
@@ -102,7 +106,7 @@ impl FromStr for Registration {
         let epoch =
             field(text, "epoch").and_then(|epoch| epoch.parse().ok()).ok_or_else(|| unreadable(text))?;
         let address = field(text, "address").map(str::parse).transpose().map_err(|_| unreadable(text))?;
-        // One whose key cannot be read must not pass for one without.
+        // A malformed key must not be treated as an absent key.
         let endpoint = field(text, "key").map(|_| text.parse()).transpose()?;
         Ok(Self { epoch, address, endpoint })
     }

@@ -1,4 +1,4 @@
-//! Changes of the ISR that a leader proposes, and what is known of their outcome (rules 1, 5, 7, 10 and 14).
+//! ISR changes: when a leader proposes them and how it handles their outcome (rules 1, 5, 7, 10 and 14).
 
 use milena_crds::partition::{Member, PartitionState};
 
@@ -6,61 +6,70 @@ use super::{Leader, Leadership, Position};
 use crate::exchange::FollowerFetch;
 use crate::rules::{Rule, holds};
 
-/// A change of a partition's state, to be made by compare-and-swap: it succeeds only where `old` is what is stored.
+/// A compare-and-swap of a partition's state. It succeeds only if the stored state equals `old`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The state that the change was decided on.
+    /// The state that the change is based on.
     pub old: PartitionState,
-    /// The state that it leads to.
+    /// The state to store.
     pub new: PartitionState,
 }
 
-/// How an attempt to make a change ended.
+/// The outcome of an attempt to write a [`Change`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is in force.
+    /// The change was stored.
     Succeeded,
-    /// Something else is stored. It still counts until the newer state has been seen: hand that to
+    /// A different state is stored. The change stays pending until the caller passes the newer state to
     /// [`crate::Replica::learn`].
     Conflict,
-    /// It is not known: the request or its answer was lost.
+    /// The outcome is unknown because the request or its response was lost.
     Unknown,
 }
 
-/// What a leader believes of another broker: a hint, and never more (rule 9).
+/// A leader's estimate of another broker's health. It is only a hint and may be wrong (rule 9).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Belief {
-    /// Nothing speaks against it.
+    /// There is no sign of a failure.
     #[default]
     Well,
-    /// Nothing was heard from it for some time: where it is behind for so many milliseconds, the leader need not wait for it.
+    /// The broker has been silent for some time, so shorter lag limits apply to it.
     Silent {
-        /// How long it may be behind.
+        /// Maximum lag, in milliseconds.
         patience_ms: i64,
-        /// How long it may be unheard of since this leader began: less where it was heard before and fell silent.
+        /// Maximum time without a first fetch after this leadership began, in milliseconds. Shorter for a
+        /// broker that was connected earlier and then fell silent.
         unheard_ms: i64,
     },
-    /// It is gone, or cannot serve its replica.
+    /// The broker is down, or cannot serve its replica.
     Dead,
 }
 
-/// A change whose outcome is not known.
+/// A proposed change whose outcome is unknown.
 #[derive(Clone, Debug)]
 pub(super) struct Pending {
     pub(super) change: Change,
-    /// It has been handed out, and no answer has come.
+    /// Whether the change was returned to the caller and awaits a response.
     sent: bool,
 }
 
 impl Leader {
-    /// The change of the ISR that is due, if one is: a change whose outcome is unknown again, else removals, else
-    /// members that have caught up, else an ELR that the ISR is large enough to be without, else the end of a move. What
-    /// is handed out counts as proposed until [`Leader::answered`] or [`Leader::committed`] says otherwise; meanwhile
-    /// there is no other.
+    /// Returns the next ISR change to write, if any.
     ///
-    /// Removed are those that are believed dead (by the operator, rule 7, or by the leader itself), and those that have
-    /// been behind for more than `max_lag_ms` (`replica.lag.time.max.ms`). A follower that only holds the others up leaves
-    /// before that where enough of them remain: one that has said that it cannot append, or is silent and behind.
+    /// In order of priority, the change:
+    ///
+    /// 1. retries a pending change whose outcome is unknown,
+    /// 2. removes followers,
+    /// 3. adds followers that have caught up,
+    /// 4. clears the ELR if the ISR is large enough, or
+    /// 5. completes a reassignment.
+    ///
+    /// The change stays pending until [`Leader::answered`] or [`Leader::committed`] resolves it. Only one
+    /// change is pending at a time.
+    ///
+    /// A follower is removed if the operator (rule 7) or the leader considers it dead, or if it has lagged
+    /// for more than `max_lag_ms` (`replica.lag.time.max.ms`). If enough replicas remain in sync, a follower
+    /// is removed sooner when it reports that it cannot append, or when it is both silent and lagging.
     pub fn propose(
         &mut self,
         now_ms: i64,
@@ -108,7 +117,8 @@ impl Leader {
         Some(change)
     }
 
-    /// The state without the replicas that leave, once all that stay are in sync in this epoch (rule 14).
+    /// Returns the state that completes a reassignment, once all target replicas are in sync in this epoch
+    /// (rule 14).
     fn arrived(&self, dead: impl Fn(i32) -> bool) -> Option<PartitionState> {
         let target = self.state.target();
         let here = |member: &&Member| target.contains(&member.broker) && !dead(member.broker);
@@ -119,8 +129,9 @@ impl Leader {
         (count == target.len()).then(|| self.state.complete(self.epoch()).ok())?
     }
 
-    /// A follower says that it cannot append what comes after what it has: its disk is full, or worse. It need not be
-    /// waited for, and does not join before it has come further. Answers whether that is news.
+    /// Records that a follower cannot append, for example because its disk is full. The follower can then be
+    /// removed from the ISR early, and does not rejoin until it makes progress. Returns whether it was newly
+    /// marked as stuck.
     pub fn cannot_append(&mut self, fetch: &FollowerFetch) -> bool {
         let current = fetch.leader_epoch == self.epoch();
         let is_it = |(id, position): &&mut (i32, Position)| {
@@ -133,7 +144,8 @@ impl Leader {
         !std::mem::replace(&mut position.stuck, true)
     }
 
-    /// An attempt to make the change that [`Leader::propose`] gave has ended. Answers whether the high watermark moved.
+    /// Handles the outcome of writing a change from [`Leader::propose`]. Returns whether the high watermark
+    /// advanced.
     pub fn answered(&mut self, change: &Change, outcome: Outcome) -> bool {
         if outcome == Outcome::Succeeded {
             return self.committed(&change.new);
@@ -148,7 +160,7 @@ impl Leader {
         false
     }
 
-    /// The store has newer state of this same epoch. Answers whether the high watermark moved.
+    /// Applies a newer stored state of the same leader epoch. Returns whether the high watermark advanced.
     pub fn committed(&mut self, state: &PartitionState) -> bool {
         if state.leader_epoch != self.epoch() || state.partition_epoch <= self.state.partition_epoch {
             return false;
@@ -162,13 +174,14 @@ impl Leader {
         self.advance()
     }
 
-    /// Whether a change of the ISR is under way.
+    /// Returns whether an ISR change is pending.
     pub fn has_pending_change(&self) -> bool {
         self.pending.is_some()
     }
 
-    /// Whether there may be something for [`Leader::propose`] as time passes: a change has to be repeated, a replica in
-    /// sync is behind, another one may join, or the ELR may go. What is idle need not be checked.
+    /// Returns whether the caller must keep calling [`Leader::propose`] periodically: a change needs a retry,
+    /// an ISR member is lagging, a follower may join, the ELR can be cleared, or a reassignment can complete.
+    /// Idle partitions need no checks.
     pub fn needs_isr_check(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| !pending.sent)
             || self.others().any(|member| self.position(*member).is_none_or(|end| end < self.log_end))
@@ -177,14 +190,15 @@ impl Leader {
             || (self.pending.is_none() && self.state.has_arrived())
     }
 
-    /// Whether a follower whose log ends there has the high watermark and the start of this leader epoch.
+    /// Returns whether `log_end` has reached both the high watermark and the start offset of this leader
+    /// epoch.
     fn has_reached(&self, log_end: i64) -> bool {
         (log_end >= self.high_watermark || !holds(Rule::JoinsAtWatermark))
             && (log_end >= self.start || !holds(Rule::JoinsAtStart))
     }
 
-    /// The entry of a follower that is not in the ISR with its generation, and has reached the high watermark and the
-    /// start of this leader epoch, in this epoch (rule 5).
+    /// Returns the ISR entry to add for a follower, if its log generation is not in the ISR yet and a fetch
+    /// in this epoch has reached the high watermark and the epoch's start offset (rule 5).
     pub(super) fn may_join(&self, broker: i32) -> Option<Member> {
         let position = self.known(broker).filter(|position| position.fresh && !position.stuck)?;
         let reached = self.has_reached(position.log_end);
@@ -193,7 +207,7 @@ impl Leader {
         joins.then_some(Member { broker, generation: position.generation })
     }
 
-    /// Whether the others wait for a member that cannot say when it will have what they have.
+    /// Returns whether a member blocks the high watermark because it cannot append, or is silent and lagging.
     fn holds_up(&self, member: Member, now_ms: i64, belief: Belief) -> bool {
         if member.broker == self.me {
             return false;

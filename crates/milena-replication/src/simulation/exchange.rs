@@ -1,4 +1,4 @@
-//! What replicas do with clients, with each other, and with the state in the API server.
+//! Simulated produce requests, follower fetches and ISR changes.
 
 use super::log::Record;
 use super::network::Message;
@@ -8,7 +8,7 @@ use super::world::World;
 use crate::{Belief, Change, FollowerFetch, FollowerStep, LeaderAnswer, LogView, Outcome, Refusal, Source};
 
 impl World {
-    /// A producer writes to the broker that it takes for the leader.
+    /// Sends a produce request to a broker, which may not be the leader.
     pub fn produce(&mut self, broker: usize, partition: usize, all: bool) {
         let now_ms = self.now + self.nodes[broker].skew;
         let node = &mut self.nodes[broker];
@@ -29,7 +29,7 @@ impl World {
         if all {
             part.waiting.push((offset, record));
         }
-        self.say(|| format!("broker {broker} appends {} at {offset} of {partition}", record.value));
+        self.say(|| format!("broker {broker} appends {} at offset {offset} of partition {partition}", record.value));
         self.ghost.wrote(partition, offset, record);
         if self.broken == Some(Broken::ThisEpoch) {
             self.count_former_positions(broker, partition);
@@ -37,7 +37,7 @@ impl World {
         self.publish(broker, partition);
     }
 
-    /// A follower asks for more of each partition that it follows.
+    /// Sends a fetch for each partition that the broker follows.
     pub fn fetch_all(&mut self, broker: usize) {
         let now = self.now;
         let node = &mut self.nodes[broker];
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// Sends the changes of the ISR that are due, together or one by one.
+    /// Sends the broker's due ISR changes, in one batch or individually.
     pub fn propose(&mut self, broker: usize) {
         let now = self.now;
         let beliefs: Vec<Belief> = (0..self.nodes.len()).map(|other| self.belief(other)).collect();
@@ -79,7 +79,7 @@ impl World {
             if single { changes.into_iter().map(|change| vec![change]).collect() } else { vec![changes] };
         for changes in batches {
             for (partition, change) in &changes {
-                self.say(|| format!("broker {broker} proposes for {partition}: {}", change.new));
+                self.say(|| format!("broker {broker} proposes for partition {partition}: {}", change.new));
             }
             let process = self.nodes[broker].process.as_mut().unwrap();
             process.next_patch += 1;
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// Requests that took too long: it is not known what came of them.
+    /// Times out the broker's overdue ISR changes. Their outcome is unknown.
     pub fn give_up(&mut self, broker: usize) {
         let now = self.now;
         let process = self.process(broker);
@@ -101,8 +101,9 @@ impl World {
 
     fn answered(&mut self, broker: usize, changes: &[(usize, Change)], outcome: Outcome) {
         for (partition, change) in changes {
-            self.say(|| format!("broker {broker}'s change of {partition}: {outcome:?}"));
-            // With a rule of the ELR off, what is stored is not quite what was proposed: the watch tells.
+            self.say(|| format!("broker {broker}'s ISR change for partition {partition} ends with {outcome:?}"));
+            // With these rules disabled, the stored state differs from the proposal, so the broker must learn
+            // it from the watch.
             let rewriting = [Broken::ElrCleared, Broken::LeavesInNewEpoch].map(Some).contains(&self.broken);
             let rewritten = rewriting && outcome == Outcome::Succeeded;
             let outcome = if rewritten { Outcome::Unknown } else { outcome };
@@ -120,7 +121,7 @@ impl World {
         }
     }
 
-    /// Page cache to disk, and the high watermarks to their checkpoint.
+    /// Randomly syncs logs, checkpoints the high watermarks, and applies retention.
     pub fn write_down(&mut self, broker: usize) {
         let node = &mut self.nodes[broker];
         let process = node.process.as_mut().unwrap();
@@ -138,7 +139,7 @@ impl World {
         }
     }
 
-    /// A message arrives at a broker.
+    /// Delivers a message to a broker.
     pub fn receive(&mut self, message: Message) {
         match message {
             Message::Fetch { partition, life, to, fetch } => self.serve(partition, life, to, fetch),
@@ -151,7 +152,7 @@ impl World {
             Message::Replaced { partition, to, epoch, .. } => {
                 let Some(process) = self.nodes[to].process.as_mut() else { return };
                 if process.parts[partition].replica.saw_epoch(epoch) {
-                    self.say(|| format!("broker {to} hears that epoch {epoch} of {partition} has begun"));
+                    self.say(|| format!("broker {to} sees leader epoch {epoch} of partition {partition}"));
                     self.publish(to, partition);
                 }
             }
@@ -180,7 +181,7 @@ impl World {
         self.nodes[broker].process.as_ref().is_some_and(|process| process.life == life)
     }
 
-    /// A leader takes a follower's fetch. What it answers it reads a little later, without a lock.
+    /// Handles a follower's fetch at the leader. The records are read in a later step, without a lock.
     fn serve(&mut self, partition: usize, life: u32, broker: usize, fetch: FollowerFetch) {
         let now_ms = self.now + self.nodes[broker].skew;
         let node = &mut self.nodes[broker];
@@ -198,7 +199,7 @@ impl World {
         self.publish(broker, partition);
     }
 
-    /// A leader reads for a follower, and answers if it still leads in that epoch afterwards.
+    /// Reads records for a follower, and responds only if the broker still leads in the same epoch.
     fn tell(&mut self, partition: usize, life: u32, broker: usize, fetch: FollowerFetch) {
         let node = &self.nodes[broker];
         let log = &node.disk.logs[partition];
@@ -227,15 +228,15 @@ impl World {
             let FollowerFetch { leader_epoch, offset, last_epoch, .. } = fetch;
             let values: Vec<u32> = records.iter().map(|record| record.value).collect();
             format!(
-                "broker {to} has asked {broker} in {partition} from {offset} on (last epoch {last_epoch}) in epoch \
-                 {leader_epoch}: {answer:?} {values:?}"
+                "broker {to} fetches partition {partition} from broker {broker} at offset {offset} (last epoch \
+                 {last_epoch}, leader epoch {leader_epoch}): {answer:?} {values:?}"
             )
         });
         let message = Message::Fetched { partition, from: broker, to, life, asked: fetch, answer, records };
         self.net.send(message, self.now, &mut self.rng);
     }
 
-    /// A follower takes an answer.
+    /// Handles a fetch response at the follower.
     fn take(
         &mut self,
         partition: usize,

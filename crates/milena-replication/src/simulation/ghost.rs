@@ -1,4 +1,4 @@
-//! What must never happen, judged by an observer that sees everything.
+//! The invariant checker. It sees the state of every broker and of the API server.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -9,7 +9,7 @@ use super::node::Node;
 use super::store::Store;
 use crate::{Leader, LogView};
 
-/// What went wrong.
+/// A violated invariant. The most severe comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Violation {
     AcknowledgedLost,
@@ -32,22 +32,22 @@ impl Violation {
                 "a record that consumers could read is missing from the current leader's log"
             }
             Violation::TwoValues => "two consumers can read different records at one offset",
-            Violation::WatermarkBack => "the high watermark goes back for a consumer",
-            Violation::TwoLeaders => "two leaders have records acknowledged in one epoch",
-            Violation::EpochsDiffer => "two records of one epoch at one offset",
-            Violation::MemberLacks => "a member of ISR or ELR that can be elected lacks a committed record",
+            Violation::WatermarkBack => "the high watermark goes backward for a consumer",
+            Violation::TwoLeaders => "two leaders acknowledge records in the same epoch",
+            Violation::EpochsDiffer => "two different records have the same epoch and offset",
+            Violation::MemberLacks => "an electable ISR or ELR member lacks a committed record",
             Violation::WrongAcknowledged => {
-                "a record is acknowledged that is not the committed one at its offset"
+                "an acknowledged record differs from the committed record at its offset"
             }
-            Violation::Illegal => "a change of a partition's state that the rules do not allow",
+            Violation::Illegal => "a partition state transition is illegal",
             Violation::NeverHeals => {
-                "after all trouble has ended there is no leader, or a replica never catches up, although a copy that \
-                 the promise covers is there"
+                "after all faults have healed, there is no leader or a replica never catches up, although an ISR or \
+                 ELR member still has the data"
             }
         }
     }
 
-    /// The letter in the tables.
+    /// Returns the letter that stands for this violation in the README's table.
     pub fn letter(self) -> char {
         match self {
             Violation::AcknowledgedLost | Violation::WrongAcknowledged => 'L',
@@ -59,51 +59,55 @@ impl Violation {
     }
 }
 
-/// What an observer outside has seen of one partition.
+/// The observed history of one partition.
 #[derive(Debug, Default)]
 struct Seen {
-    /// By offset: the record that some leader's high watermark has passed; a consumer may have it.
+    /// By offset: the record that a leader's high watermark has passed, so that a consumer may have read it.
     records: Vec<Option<Record>>,
-    /// By offset: a producer was told so.
+    /// By offset: whether the record was acknowledged to a producer.
     acknowledged: Vec<bool>,
-    /// By offset: beyond what is promised, for a fault took it from every member of ISR and ELR.
+    /// By offset: whether the record is exempt from the durability guarantee, because faults removed it from
+    /// every ISR and ELR member.
     excused: Vec<bool>,
-    /// Records that were lost so: a leader that does not know yet may still acknowledge one that no client had seen
-    /// committed, and a follower or a deposed leader that does not know yet may show one.
+    /// Records that every ISR and ELR member has lost. A leader that is unaware of the loss may still
+    /// acknowledge such a record if no client had seen it committed, and a follower or deposed leader may
+    /// still serve it.
     doomed: BTreeSet<(i64, Record)>,
-    /// By leader epoch: the highest latest offset that a leader of it has told.
+    /// By leader epoch: the highest latest offset that was reported to clients.
     told: BTreeMap<i32, i64>,
-    /// By leader epoch: the broker that has acknowledged something in it.
+    /// By leader epoch: the broker that acknowledged records in it.
     acknowledgers: BTreeMap<i32, usize>,
-    /// By leader epoch and offset: what was written.
+    /// By leader epoch and offset: the value that was written.
     written: HashMap<(i32, i64), u32>,
-    /// What is below was dropped by retention.
+    /// Offset below which retention has deleted records.
     kept_from: i64,
-    /// By broker: how far its records were looked at in its present leadership.
+    /// By broker: the offset up to which its records were checked during its current leadership.
     looked_at: Vec<i64>,
-    /// Etcd was restored while brokers ran: the latest offset may have gone back.
+    /// Whether etcd was restored while brokers were running. The latest offset may then go backward.
     lenient: bool,
-    /// A broker went on from a restored state before any operator could tell that it was one: nothing is promised any more.
+    /// Whether a broker changed a restored state before any operator could detect the restore. No guarantee
+    /// holds after that.
     void: bool,
 }
 
 #[derive(Debug)]
 pub struct Ghost {
     seen: Vec<Seen>,
-    /// Judge also what only shows later: may a member lack a committed record?
+    /// Whether to report an electable replica that lacks a committed record, even before clients can notice.
     strict: bool,
     found: Option<(Violation, String)>,
     pub acknowledgements: u64,
     pub cuts: u64,
 }
 
-/// A fault or a change is about to happen: what each broker holds.
+/// A snapshot of the records held by each partition's ISR and ELR, taken before a fault or a state change.
 pub struct Before(Vec<Held>);
 
-/// What the members of ISR and ELR have in one partition.
+/// The records that the ISR and ELR members of one partition hold.
 struct Held {
     records: BTreeSet<(i64, Record)>,
-    /// Where the longest of their logs ends: retention may have left no record in it.
+    /// The highest log end offset among the members. Tracked separately because retention may have deleted
+    /// every record.
     end: i64,
 }
 
@@ -118,7 +122,7 @@ impl Ghost {
         Ghost { seen, strict, found: None, acknowledgements: 0, cuts: 0 }
     }
 
-    /// Of what is found in one step the gravest counts.
+    /// Records a violation. If one step finds several, the most severe is kept.
     pub fn find(&mut self, violation: Violation, what: String) {
         if self.found.as_ref().is_none_or(|(known, _)| violation < *known) {
             self.found = Some((violation, what));
@@ -133,17 +137,17 @@ impl Ghost {
         }
     }
 
-    /// Etcd was restored while brokers ran.
+    /// Records that etcd was restored while brokers were running.
     pub fn be_lenient(&mut self, partition: usize) {
         self.seen[partition].lenient = true;
     }
 
-    /// Whether nothing is promised any more.
+    /// Returns whether the guarantees no longer apply to the partition.
     pub fn is_void(&self, partition: usize) -> bool {
         self.seen[partition].void
     }
 
-    /// A broker went on from a restored state.
+    /// Stops checking the partition, because a broker changed a restored state.
     pub fn promise_nothing(&mut self, partition: usize) {
         self.seen[partition].void = true;
     }
@@ -176,7 +180,7 @@ impl Ghost {
         self.seen[partition].looked_at[broker] = 0;
     }
 
-    /// A follower knows that high watermark, and may serve consumers below it.
+    /// Checks the records below a follower's high watermark, which consumers may read from it.
     pub fn follows(&mut self, partition: usize, high_watermark: i64, log: &Log) {
         let seen = &self.seen[partition];
         let differs = (log.log_start().max(seen.kept_from)..high_watermark).find(|offset| {
@@ -192,7 +196,7 @@ impl Ghost {
         }
     }
 
-    /// A leader has looked at its high watermark.
+    /// Checks the records below a leader's high watermark and adds them to the history.
     pub fn serves(&mut self, broker: usize, partition: usize, store: &Store, nodes: &[Node]) {
         let Some(leader) = nodes[broker].leader(partition) else { return };
         let log = &nodes[broker].disk.logs[partition];
@@ -219,7 +223,7 @@ impl Ghost {
                     && !holds(store.true_state(partition), nodes, partition, offset, record);
             } else if known != Some(record) && !(deposed && seen.doomed.contains(&(offset, record))) {
                 differs.get_or_insert(format!(
-                    "partition {partition}, offset {offset}: broker {broker} has {record:?}, known is {known:?}"
+                    "partition {partition}, offset {offset}: broker {broker} has {record:?}, expected {known:?}"
                 ));
             }
         }
@@ -235,7 +239,7 @@ impl Ghost {
         let seen = &mut self.seen[partition];
         let back = seen.told.range(..=epoch).find(|(_, told)| **told > latest);
         let back = back
-            .map(|(e, told)| format!("partition {partition}: {told} told in epoch {e}, {latest} in {epoch}"));
+            .map(|(e, told)| format!("partition {partition}: latest offset {told} in epoch {e}, {latest} in epoch {epoch}"));
         let sure =
             seen.excused.iter().position(|excused| *excused).map_or(latest, |at| i64::try_from(at).unwrap());
         let told = seen.told.entry(epoch).or_default();
@@ -245,7 +249,7 @@ impl Ghost {
         }
     }
 
-    /// A producer is told that its record is safe.
+    /// Checks a record that is acknowledged to a producer.
     pub fn acknowledges(&mut self, broker: usize, partition: usize, offset: i64, record: Record) {
         self.acknowledgements += 1;
         let seen = &mut self.seen[partition];
@@ -258,7 +262,7 @@ impl Ghost {
         if known == Some(record) {
             seen.acknowledged[index] = true;
         } else if offset >= seen.kept_from {
-            let what = format!("partition {partition}, offset {offset}: {record:?}, known is {known:?}");
+            let what = format!("partition {partition}, offset {offset}: {record:?}, expected {known:?}");
             self.find_in(partition, Violation::WrongAcknowledged, what);
         }
         if first != broker {
@@ -267,7 +271,7 @@ impl Ghost {
         }
     }
 
-    /// Whether something was seen that no fault has taken from every member of ISR and ELR.
+    /// Returns whether any committed record is still covered by the durability guarantee.
     pub fn owes(&self, partition: usize) -> bool {
         let seen = &self.seen[partition];
         let kept = at(seen.kept_from.max(0));
@@ -278,7 +282,7 @@ impl Ghost {
             .any(|(record, excused)| record.is_some() && !excused)
     }
 
-    /// What each broker holds, before something happens.
+    /// Takes a snapshot of the records that the ISR and ELR members hold.
     pub fn before(&self, store: &Store, nodes: &[Node]) -> Before {
         let held = |partition: usize| {
             let logs = || members_logs(store.true_state(partition), nodes, partition);
@@ -290,14 +294,15 @@ impl Ghost {
         Before((0..self.seen.len()).map(held).collect())
     }
 
-    /// What faults took from every member of ISR and ELR is beyond the promise.
+    /// Exempts the records that every ISR and ELR member has lost since the snapshot `before`.
     pub fn excuse(&mut self, before: &Before, store: &Store, nodes: &[Node]) {
         for (partition, (seen, before)) in self.seen.iter_mut().zip(&before.0).enumerate() {
             let state = store.true_state(partition);
             let end = logs_end(members_logs(state, nodes, partition));
             if end < before.end {
                 seen.told.values_mut().for_each(|told| *told = (*told).min(end));
-                // What retention had removed there is known, and in no log: other records may come in its place.
+                // Records that retention had deleted in this range are in the history but in no log. New
+                // records may reuse their offsets.
                 let lost = at(end)..at(before.end).min(seen.records.len());
                 for index in lost.filter(|index| seen.records[*index].is_some()) {
                     seen.excused[index] = true;
@@ -316,7 +321,8 @@ impl Ghost {
         }
     }
 
-    /// Judges the world as it is. Where a rule is off, it answers a member that could be elected and lacks something.
+    /// Checks that the leader and every electable replica have all committed records. Returns a broker that
+    /// lacks one, which happens only if a rule is disabled.
     pub fn check(&mut self, store: &Store, nodes: &[Node]) -> Option<usize> {
         let mut lacking = None;
         for partition in 0..self.seen.len() {
@@ -353,7 +359,8 @@ impl Ghost {
 }
 
 impl Seen {
-    /// The first offset at which the log lacks what was seen, and whether it was acknowledged.
+    /// Returns the first offset at which `log` lacks a committed record, and whether that record was
+    /// acknowledged.
     fn lacks(&self, log: &Log) -> Option<(i64, bool)> {
         let from = at(self.kept_from.max(0));
         (from..self.records.len()).find_map(|index| {
@@ -369,12 +376,12 @@ fn has_entry(state: &PartitionState, broker: usize, generation: Generation) -> b
     state.in_isr(id).or(state.in_elr(id)) == Some(generation)
 }
 
-/// Whether a member of ISR or ELR has the record, on the disk that its entry names.
+/// Returns whether an ISR or ELR member has the record on the disk that its entry names.
 fn holds(state: &PartitionState, nodes: &[Node], partition: usize, offset: i64, record: Record) -> bool {
     members_logs(state, nodes, partition).any(|log| log.record(offset) == Some(record))
 }
 
-/// The logs of members of ISR and ELR that still have their disk.
+/// Returns the logs of the ISR and ELR members that still have their disk.
 fn members_logs<'a>(
     state: &'a PartitionState,
     nodes: &'a [Node],

@@ -1,4 +1,4 @@
-//! What happens when the trouble ends: everything is up, messages flow, hints are right.
+//! The last phase of a run: all faults are healed, and the cluster must converge.
 
 use milena_crds::partition::Member;
 
@@ -7,13 +7,13 @@ use super::log::Log;
 use super::world::World;
 use crate::{Leader, LogView};
 
-/// Rounds until all must be well.
+/// Maximum number of rounds for the cluster to converge.
 const ROUNDS: usize = 100;
 
 impl World {
-    /// Ends all trouble, and looks whether all becomes well.
+    /// Heals all faults and checks that the cluster converges.
     pub fn heal(&mut self) {
-        self.say(|| "then all trouble ends".to_owned());
+        self.say(|| "all faults are healed".to_owned());
         self.net.heal();
         self.most_records = 50;
         self.profile.odds = super::profile::Odds::default();
@@ -42,7 +42,7 @@ impl World {
         }
     }
 
-    /// Everybody does everything once, and every message arrives.
+    /// Runs every broker and operator once, and delivers all messages.
     fn round(&mut self, writes: bool) {
         self.now += 100;
         for broker in 0..self.nodes.len() {
@@ -68,7 +68,7 @@ impl World {
         self.unwell().is_none()
     }
 
-    /// What is not as it must be, if anything.
+    /// Returns the reason why the cluster has not converged, if any.
     fn unwell(&self) -> Option<String> {
         (0..self.partitions).find_map(|partition| {
             let why = self.unwell_in(partition)?;
@@ -88,12 +88,12 @@ impl World {
         };
         let log = &self.nodes[leader].disk.logs[partition];
         if state.is_reassigning() {
-            return Some("it moves for ever".to_owned());
+            return Some("the reassignment never completes".to_owned());
         }
         for (broker, node) in self.nodes.iter().enumerate() {
             if !state.replicas.contains(&i32::try_from(broker).unwrap()) {
                 if node.disk.logs[partition] != Log::default() {
-                    return Some(format!("broker {broker} has a log, which has moved"));
+                    return Some(format!("broker {broker} still has the log of a reassigned partition"));
                 }
                 continue;
             }
@@ -104,24 +104,24 @@ impl World {
             let own = &node.disk.logs[partition];
             let from = own.log_start().max(log.log_start());
             let same = (from..log.log_end()).all(|offset| own.record(offset) == log.record(offset));
-            // Two may have led in one epoch where a broker went on from a restored state.
+            // If a broker changed a restored state, two brokers may have led in the same epoch.
             let same = same || self.ghost.is_void(partition);
             if own.log_end() != log.log_end() || !same {
-                return Some(format!("the log of broker {broker} is not that of the leader"));
+                return Some(format!("the log of broker {broker} differs from the leader's log"));
             }
         }
         let process = self.nodes[leader].process.as_ref()?;
         let behind = process.parts[partition].high_watermark < log.log_end();
-        behind.then(|| "the high watermark has not reached the end".to_owned())
+        behind.then(|| "the high watermark has not reached the log end offset".to_owned())
     }
 
-    /// Nothing can happen any more until a person decides.
+    /// Returns whether every partition needs an administrator to make progress.
     pub fn is_over(&self) -> bool {
         let restored = self.store.truth.iter().any(Option::is_some);
         !restored && (0..self.partitions).all(|partition| self.waits_for_a_person(partition))
     }
 
-    /// Every member of ISR and ELR has lost its generation, and its disk is gone.
+    /// Returns whether every ISR and ELR member has lost its disk.
     fn waits_for_a_person(&self, partition: usize) -> bool {
         let state = self.store.state(partition);
         let members: Vec<&Member> = state.isr.iter().chain(&state.elr).collect();

@@ -1,9 +1,9 @@
-//! A log as far as replication is concerned: what the page cache holds of it, and what the disk holds.
+//! A simulated log that distinguishes records in the page cache from records on disk.
 
 use super::rng::Rng;
 use crate::LogView;
 
-/// A record: the leader epoch that wrote it, and a value that no other write has.
+/// A record, with the leader epoch that wrote it and a unique value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Record {
     pub epoch: i32,
@@ -14,9 +14,9 @@ pub struct Record {
 pub struct Log {
     start: i64,
     records: Vec<Record>,
-    /// Where leader epochs began, as `leader-epoch-checkpoint` has it.
+    /// The start offset of each leader epoch, as in `leader-epoch-checkpoint`.
     epochs: Vec<(i32, i64)>,
-    /// What a power cut leaves for certain, from `start` on.
+    /// The records that are certain to survive a power loss, beginning at `start`.
     durable: Vec<Record>,
 }
 
@@ -30,7 +30,7 @@ impl Log {
         self.records.push(record);
     }
 
-    /// That leader epoch writes from the end on.
+    /// Starts a leader epoch at the log end offset.
     pub fn assign_epoch(&mut self, epoch: i32) {
         let end = self.log_end();
         let known = |(last, start): (i32, i64)| last == epoch && start <= end;
@@ -42,12 +42,12 @@ impl Log {
         }
     }
 
-    /// The newest leader epoch that is known here, -1 for none.
+    /// Returns the latest leader epoch in the log, or -1.
     pub fn latest_epoch(&self) -> i32 {
         self.epochs.last().map_or(-1, |(epoch, _)| *epoch)
     }
 
-    /// Cuts the log down to `end`; the cut is on the disk if it is `synced`.
+    /// Truncates the log to `end`. The truncation is durable only if `synced` is set.
     pub fn truncate(&mut self, end: i64, synced: bool) {
         if end < self.start {
             return self.start_at(end);
@@ -60,12 +60,12 @@ impl Log {
         self.epochs.retain(|(_, start)| *start < end);
     }
 
-    /// Drops everything, and begins anew at `offset`.
+    /// Deletes all records and restarts the log at `offset`.
     pub fn start_at(&mut self, offset: i64) {
         *self = Log { start: offset, ..Log::default() };
     }
 
-    /// Retention: what is below `offset` goes.
+    /// Deletes the records below `offset`, as retention does.
     pub fn drop_below(&mut self, offset: i64) {
         let offset = offset.min(self.log_end());
         let Some(gone) = usize::try_from(offset - self.start).ok().filter(|gone| *gone > 0) else { return };
@@ -79,16 +79,16 @@ impl Log {
         }
     }
 
-    /// Everything is on the disk.
+    /// Makes all records durable.
     pub fn sync(&mut self) {
         self.durable.clone_from(&self.records);
     }
 
-    /// The machine loses power: what was written and not synced is there or not, up to some point.
+    /// Simulates a power loss, which keeps a random prefix of the unsynced writes.
     pub fn lose_power(&mut self, rng: &mut Rng) {
         let same = self.durable.iter().zip(&self.records).take_while(|(a, b)| a == b).count();
         if same < self.durable.len() && rng.percent(50) {
-            // A cut that was not synced is undone, as far as what was written since is not on the disk either.
+            // An unsynced truncation is undone where later writes did not reach the disk either.
             let until = same + rng.below(self.durable.len() - same + 1);
             let mut all = self.durable[..until].to_vec();
             all.extend(self.records.get(until..).unwrap_or_default());

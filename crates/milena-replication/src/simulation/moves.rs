@@ -1,5 +1,5 @@
-//! Partitions that move: a user asks for other replicas, operators begin, leaders end it, and a replica that has
-//! left drops its log.
+//! Simulated partition reassignments. A user requests one, an operator starts it, the leader completes it,
+//! and each removed replica deletes its log.
 
 use milena_controller::Answer;
 use milena_crds::moves::Moves;
@@ -11,7 +11,7 @@ use super::rules::Broken;
 use super::world::World;
 use crate::{Change, Replica};
 
-/// What is asked of the topic: by annotation and in its spec.
+/// The assignment that the KafkaTopic's annotation and spec request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Asked {
     pub moves: Moves,
@@ -19,12 +19,12 @@ pub struct Asked {
 }
 
 impl World {
-    /// A person, or a tool, wants a partition elsewhere, or more or fewer replicas of all.
+    /// Requests a random reassignment of one partition, or a new replication factor for the topic.
     pub fn ask_for_a_move(&mut self, _: usize) {
         let brokers = self.nodes.len();
         if self.rng.percent(20) {
             self.asked.replicas = 1 + self.rng.below(brokers);
-            self.say(|| format!("{} replicas are asked for", self.asked.replicas));
+            self.say(|| format!("replication factor {} is requested", self.asked.replicas));
             return;
         }
         let mut ids: Vec<i32> = (0..i32::try_from(brokers).unwrap()).collect();
@@ -33,18 +33,18 @@ impl World {
         }
         ids.truncate(self.asked.replicas);
         let partition = i32::try_from(self.rng.below(self.partitions)).unwrap();
-        self.say(|| format!("partition {partition} is to move to {ids:?}"));
+        self.say(|| format!("reassignment of partition {partition} to {ids:?} is requested"));
         self.asked.moves.0.insert(partition, ids);
     }
 
-    /// An operator has carried out what was asked; what was asked since stays.
+    /// Clears the reassignment request that an operator has handled, unless the request has changed since.
     pub fn take_out(&mut self, answer: &Answer) {
         if self.asked.moves.to_string() == answer.value {
             self.asked.moves.0.clear();
         }
     }
 
-    /// A broker acts on a state that has no replica on it: its log goes.
+    /// Deletes a broker's log if its partition state no longer lists it as a replica.
     pub fn drop_what_moved(&mut self, broker: usize, partition: usize) {
         let node = &mut self.nodes[broker];
         let process = node.process.as_mut().unwrap();
@@ -56,11 +56,11 @@ impl World {
         *part = Part::new(Replica::new(me, -1, false));
         node.disk.logs[partition] = Log::default();
         node.disk.high_watermarks[partition] = 0;
-        self.say(|| format!("broker {broker} drops the log of {partition}, which has moved"));
+        self.say(|| format!("broker {broker} deletes the log of reassigned partition {partition}"));
     }
 
-    /// Breaks a rule of moves, if that is what this run is about: replicas that stay are taken for in sync, and the
-    /// others leave.
+    /// If [`Broken::LeavesInSync`] is set, returns a change that completes a reassignment without waiting for
+    /// the target replicas to catch up.
     pub fn leave_early(&self, broker: usize, partition: usize) -> Option<Change> {
         let leader = self.nodes[broker].leader(partition)?;
         let old = leader.state().clone();
@@ -76,7 +76,7 @@ impl World {
     }
 }
 
-/// The end of a move, whichever replicas are in sync.
+/// Returns the state that completes a reassignment, regardless of which replicas are in sync.
 pub fn ended(old: &PartitionState) -> PartitionState {
     let mut new = old.clone();
     new.replicas = old.target();

@@ -1,4 +1,4 @@
-//! Messages on their way. They are lost, late, repeated, and overtake one another.
+//! The simulated network, which drops, delays, duplicates and reorders messages.
 
 use milena_controller::ChunkWrite;
 use milena_crds::partition::Report;
@@ -17,13 +17,13 @@ pub enum Message {
         to: usize,
         fetch: FollowerFetch,
     },
-    /// A follower cannot append what it got for that fetch.
+    /// A follower reports that it cannot append the response to this fetch.
     Cannot {
         partition: usize,
         to: usize,
         fetch: FollowerFetch,
     },
-    /// A follower leaves, for another broker leads in that epoch.
+    /// A follower tells its previous leader that another broker leads in `epoch`.
     Replaced {
         partition: usize,
         from: usize,
@@ -39,7 +39,7 @@ pub enum Message {
         answer: LeaderAnswer,
         records: Vec<Record>,
     },
-    /// A leader has taken a fetch, and is about to read what it answers.
+    /// The delay between a leader accepting a fetch and reading the records for the response.
     Tell {
         partition: usize,
         leader: usize,
@@ -47,20 +47,21 @@ pub enum Message {
         life: u32,
         fetch: FollowerFetch,
     },
-    /// A leader's changes of some partitions, for the API server; its answer: was it done?
+    /// A leader sends ISR changes to the API server.
     Patch {
         from: usize,
         life: u32,
         id: u32,
         changes: Vec<(usize, Change)>,
     },
+    /// The response to `Patch`. `done` is whether the changes were stored.
     Patched {
         to: usize,
         life: u32,
         id: u32,
         done: bool,
     },
-    /// A broker reads the object past every cache.
+    /// A broker's uncached read of the KafkaPartitions object.
     Read {
         from: usize,
         life: u32,
@@ -70,7 +71,7 @@ pub enum Message {
         life: u32,
         version: usize,
     },
-    /// An operator's write of the object over a version of it; its answer: which version it is now.
+    /// An operator's update of the object, conditional on the version `decided_on`.
     Put {
         from: usize,
         life: u32,
@@ -78,7 +79,7 @@ pub enum Message {
         decided_on: usize,
         write: ChunkWrite,
     },
-    /// An operator asks how far a log goes, for a recovery election in that leader epoch.
+    /// An operator requests a log's position for a recovery election in `epoch`.
     Ask {
         from: usize,
         life: u32,
@@ -93,7 +94,7 @@ pub enum Message {
         partition: usize,
         report: Report,
     },
-    /// An operator asks what a broker remembers of a partition, of which that leader epoch is stored.
+    /// An operator requests a broker's last known state of a partition.
     Recall {
         from: usize,
         life: u32,
@@ -106,6 +107,7 @@ pub enum Message {
         life: u32,
         remembered: Remembered,
     },
+    /// The response to `Put`, with the new version if the update succeeded.
     IsPut {
         to: usize,
         life: u32,
@@ -116,21 +118,21 @@ pub enum Message {
 
 #[derive(Debug, Default)]
 pub struct Network {
-    /// Each with the time before which it does not arrive.
+    /// Messages in flight, each with its earliest arrival time.
     pub on_their_way: Vec<(i64, Message)>,
-    /// Pairs of brokers that do not hear each other.
+    /// Pairs of brokers that cannot reach each other.
     pub cut: Vec<(usize, usize)>,
-    /// Brokers that do not reach the API server.
+    /// Brokers that cannot reach the API server.
     pub cut_off: Vec<usize>,
-    /// The API server is away.
+    /// Whether the API server is down.
     pub api_away: bool,
-    /// In a hundred: messages that are lost, late, repeated.
+    /// Percentages of messages that are dropped, delayed and duplicated.
     pub lost: u32,
     pub late: u32,
     pub repeated: u32,
 }
 
-/// Most messages on their way; more are lost.
+/// Maximum number of messages in flight. Further messages are dropped.
 const MOST: usize = 64;
 
 impl Network {
@@ -147,12 +149,12 @@ impl Network {
         self.on_their_way.push((now + delay, message));
     }
 
-    /// A message waits where it was to arrive.
+    /// Delays the delivery of a message until `until`.
     pub fn put_off(&mut self, message: Message, until: i64) {
         self.on_their_way.push((until, message));
     }
 
-    /// Takes some message that arrives now.
+    /// Removes and returns a random message that is due.
     pub fn arrival(&mut self, now: i64, rng: &mut Rng) -> Option<Message> {
         let ready = |(_, (time, _)): &(usize, &(i64, Message))| *time <= now;
         let count = self.on_their_way.iter().enumerate().filter(ready).count();
@@ -162,12 +164,12 @@ impl Network {
         let nth = rng.below(count);
         let (at, _) = self.on_their_way.iter().enumerate().filter(ready).nth(nth)?;
         let (_, message) = self.on_their_way.swap_remove(at);
-        // What has left its sender arrives.
+        // A write that was already sent reaches the API server even if its sender is cut off now.
         let left = matches!(message, Message::Patch { .. } | Message::Put { .. }) && !self.api_away;
         (left || !self.is_cut(&message)).then_some(message)
     }
 
-    /// All trouble ends: whatever is on its way arrives at once.
+    /// Heals all network faults and makes every message in flight due.
     pub fn heal(&mut self) {
         (self.lost, self.late, self.repeated) = (0, 0, 0);
         self.cut.clear();
@@ -176,7 +178,7 @@ impl Network {
         self.on_their_way.iter_mut().for_each(|(time, _)| *time = 0);
     }
 
-    /// The API server starts anew: what was on its way to it, or from it, is lost.
+    /// Drops all messages to and from the API server, as a restart of the API server does.
     pub fn api_restarts(&mut self) {
         self.on_their_way.retain(|(_, message)| {
             !matches!(

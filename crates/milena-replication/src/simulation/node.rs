@@ -1,5 +1,5 @@
-//! A broker: its machine and disk, its process, and the real [`Replica`]s in it. What drives them here is what the
-//! broker's shell does around them.
+//! A simulated broker: its machine, its disk, and a process with real [`Replica`]s. This module drives the
+//! replicas in the same way as the real broker does.
 
 use std::collections::BTreeSet;
 
@@ -12,20 +12,21 @@ use super::store::key;
 use super::world::{Event, World};
 use crate::{Change, Conditions, Follower, FollowerFetch, Leader, Learned, LogView, Replica, Source};
 
-/// What a machine keeps.
+/// The state that survives a broker restart.
 #[derive(Debug)]
 pub struct Disk {
-    /// With which disk id, and how many unclean starts.
+    /// The disk id and the number of unclean starts.
     pub generation: Generation,
-    /// Boot of the machine in which it was last opened.
+    /// The machine boot in which the disk was last opened.
     pub opened_in: u32,
-    /// It was closed in order.
+    /// Whether the clean shutdown marker exists.
     pub marker: bool,
     pub logs: Vec<Log>,
-    /// The newest state that was seen of each partition, and in which generation (rules 10 and 13).
+    /// The last known state of each partition. `memory_of` is the log generation that saved them (rules 10
+    /// and 13).
     pub memory: Vec<Option<PartitionState>>,
     pub memory_of: Generation,
-    /// High watermarks, as they are written now and then.
+    /// The periodically checkpointed high watermarks.
     pub high_watermarks: Vec<i64>,
 }
 
@@ -36,9 +37,9 @@ pub struct Node {
     pub lives: u32,
     pub process: Option<Process>,
     pub paused: bool,
-    /// Its disk takes no more records.
+    /// Whether the disk is full.
     pub full: bool,
-    /// How far its clock is off.
+    /// Clock skew, in milliseconds.
     pub skew: i64,
 }
 
@@ -47,53 +48,53 @@ pub struct Process {
     pub life: u32,
     pub me: Member,
     pub parts: Vec<Part>,
-    /// It registered in its Lease.
+    /// Whether the process has registered in its Lease.
     pub registered: bool,
-    /// The version of the object that its watch has shown last; none before the first list.
+    /// The last version of the object that the watch delivered, or `None` before the initial list.
     pub seen: Option<usize>,
-    /// The newest version of the object when it started.
+    /// The latest version of the object when the process started.
     pub born: usize,
-    /// It has to read the store itself before anything else (rule 3).
+    /// Whether the process must do an uncached read before it acts on any state (rule 3).
     pub needs_read: bool,
     pub draining: bool,
-    /// `min.insync.replicas` as this broker knows it.
+    /// This broker's view of `min.insync.replicas`.
     pub min_in_sync: usize,
     pub patches: Vec<Patch>,
     pub next_patch: u32,
-    /// Partitions of which it remembers a newer state than it is shown.
+    /// Partitions whose stored state is older than this broker's last known state.
     pub older: BTreeSet<usize>,
-    /// Partitions on which no broker may act, by the version that it was shown last.
+    /// Partitions that are on hold in the last delivered version. No broker may act on them.
     pub held: BTreeSet<usize>,
-    /// Partitions of which it knows by an answer what the watch has not shown yet.
+    /// By partition: whether a write response has delivered a state that the watch has not delivered yet.
     pub ahead: Vec<bool>,
 }
 
-/// Changes under way to the API server.
+/// ISR changes in flight to the API server.
 #[derive(Debug)]
 pub struct Patch {
     pub id: u32,
-    /// When it is given up.
+    /// The request's deadline, in milliseconds.
     pub until: i64,
     pub changes: Vec<(usize, Change)>,
 }
 
-/// One replica, with what the broker's shell keeps beside it.
+/// A replica and the state that the broker keeps with it.
 #[derive(Debug)]
 pub struct Part {
     pub replica: Replica,
-    /// What readers are shown.
+    /// The high watermark that consumers see.
     pub high_watermark: i64,
-    /// Appends with acks=all that wait: offset and record. They end with the leadership.
+    /// Offsets and records of the `acks=all` appends that await acknowledgment. Cleared when leadership ends.
     pub waiting: Vec<(i64, Record)>,
-    /// When the fetch that is under way is given up.
+    /// Deadline of the fetch in flight, in milliseconds.
     pub fetching_until: i64,
-    /// Where followers were in the last epoch that it led (for the rule that this does not count).
+    /// Follower positions in the last epoch that this replica led. Used only with [`Broken::ThisEpoch`].
     pub former: Vec<(Member, i64)>,
 }
 
 /// `replica.lag.time.max.ms`.
 pub const MAX_LAG_MS: i64 = 700;
-/// A request is given up after so long.
+/// Request timeout, in milliseconds.
 pub const TEST_TIMEOUT_MS: i64 = 400;
 
 impl Part {
@@ -103,7 +104,7 @@ impl Part {
 }
 
 impl Node {
-    /// The generation that counts, or would after a start now.
+    /// Returns the current log generation or, if the broker is down, the generation that it would start with.
     pub fn generation(&self) -> Generation {
         match &self.process {
             Some(process) => process.me.generation,
@@ -117,7 +118,7 @@ impl Node {
         Generation { disk, unclean_starts: unclean_starts + u32::from(lost) }
     }
 
-    /// It runs and is not paused.
+    /// Returns whether the process is running and not paused.
     pub fn acts(&self) -> bool {
         self.process.is_some() && !self.paused
     }
@@ -168,13 +169,13 @@ impl World {
         self.say(|| format!("broker {broker} starts as {me}"));
     }
 
-    /// As it is in the beginning: it has its Lease.
+    /// Starts a broker that is already registered in its Lease, as at the start of a run.
     pub fn start_registered(&mut self, broker: usize) {
         self.start(broker);
         self.process(broker).registered = true;
     }
 
-    /// A broker does something.
+    /// Runs a random subset of a broker's periodic tasks.
     pub fn tick(&mut self, broker: usize) {
         if !self.nodes[broker].acts() {
             return;
@@ -197,7 +198,7 @@ impl World {
         }
     }
 
-    /// Everything that a broker does, once.
+    /// Runs each of a broker's periodic tasks once.
     pub fn tick_all(&mut self, broker: usize) {
         self.renew(broker);
         self.give_up(broker);
@@ -215,14 +216,15 @@ impl World {
         self.nodes[broker].process.as_mut().unwrap()
     }
 
-    /// Registers in the Lease, renews it, and stops cleanly once no partition needs this broker any more (rule 11).
+    /// Registers in the Lease or renews it. A draining broker shuts down cleanly once it leads no partition
+    /// (rule 11).
     fn renew(&mut self, broker: usize) {
         if !self.net.reaches_api(broker) || self.rng.percent(40) {
             return;
         }
         let process = self.nodes[broker].process.as_mut().unwrap();
         if process.seen.is_none() {
-            // It says what it remembers before an operator can elect it.
+            // A broker must be able to report outdated stored states before an operator can elect it.
             return;
         }
         let (generation, draining, older) = (process.me.generation, process.draining, process.older.clone());
@@ -238,9 +240,9 @@ impl World {
         }
     }
 
-    /// The end of a clean stop: everything is synced, then the marker written.
+    /// Completes a clean shutdown: syncs all logs, then writes the marker.
     pub fn stop(&mut self, broker: usize) {
-        self.say(|| format!("broker {broker} stops cleanly"));
+        self.say(|| format!("broker {broker} shuts down cleanly"));
         let node = &mut self.nodes[broker];
         let process = node.process.take().unwrap();
         for (at, log) in node.disk.logs.iter_mut().enumerate() {
@@ -251,7 +253,7 @@ impl World {
         self.store.write_lease(broker, |lease| lease.released = true);
     }
 
-    /// Reads what its watch shows: the next version, or a later one.
+    /// Delivers the next version of the object from the broker's watch, possibly skipping versions.
     fn look_at_store(&mut self, broker: usize) {
         if !self.net.reaches_api(broker) {
             return self.resume(broker);
@@ -265,8 +267,9 @@ impl World {
         let version = match process.seen {
             Some(seen) if seen == newest => newest,
             Some(seen) => seen + 1 + self.rng.below(newest - seen),
-            // A list may come from an old cache: harder than it is, for brokers list past every cache. After a restore
-            // none is older than this start: it would show as held what is put back, and late questions be answered.
+            // The initial list may be stale. This is harsher than reality, where brokers bypass caches for
+            // lists. After a restore, the list is never older than this process. Otherwise it could show a
+            // recovered partition as still on hold, and the broker would respond to late requests.
             None => {
                 let floor = self.store.floor;
                 let oldest = if floor > 0 { floor.max(process.born) } else { floor };
@@ -279,7 +282,7 @@ impl World {
         }
     }
 
-    /// The broker learns of the topic's `min.insync.replicas`.
+    /// Delivers the topic's current `min.insync.replicas` to the broker.
     pub fn set_min(&mut self, broker: usize) {
         let min = self.min_in_sync;
         let process = self.process(broker);
@@ -294,7 +297,8 @@ impl World {
         }
     }
 
-    /// The API server is away: a start goes by what the last life saw, if the generation has not changed (rule 10).
+    /// Starts from the last known states while the API server is unreachable, if the log generation is
+    /// unchanged (rule 10).
     fn resume(&mut self, broker: usize) {
         let node = &self.nodes[broker];
         let process = node.process.as_ref().unwrap();
@@ -303,13 +307,14 @@ impl World {
         }
         for partition in 0..node.disk.memory.len() {
             if let Some(state) = self.nodes[broker].disk.memory[partition].clone() {
-                self.say(|| format!("broker {broker} goes by what it remembers of {partition}: {state}"));
+                self.say(|| format!("broker {broker} uses its last known state of partition {partition}: {state}"));
                 self.act_on(broker, partition, &state, Source::Memory);
             }
         }
     }
 
-    /// A version of the object is shown: it is remembered on disk, and what is not older than that is acted on.
+    /// Delivers a version of the object. The broker saves and applies each state that is not older than its
+    /// last known state.
     pub fn see(&mut self, broker: usize, version: usize, source: Source) {
         let shown = self.store.version(version);
         let process = self.nodes[broker].process.as_mut().unwrap();
@@ -350,7 +355,7 @@ impl World {
         process.needs_read = process.parts.iter().any(|part| part.replica.needs_fresh());
     }
 
-    /// Leads, follows or does neither, as the state says.
+    /// Applies a partition state to the replica and handles the role change.
     fn act_on(&mut self, broker: usize, partition: usize, state: &PartitionState, source: Source) {
         let now_ms = self.now + self.nodes[broker].skew;
         let node = &mut self.nodes[broker];
@@ -383,7 +388,7 @@ impl World {
                 if self.broken == Some(Broken::ThisEpoch) {
                     self.count_former_positions(broker, partition);
                 }
-                self.say(|| format!("broker {broker} leads {partition} from {start} on: {state}"));
+                self.say(|| format!("broker {broker} leads partition {partition} from offset {start}: {state}"));
                 self.ghost.begins_to_lead(broker, partition);
             }
             Learned::Follows => {
@@ -392,17 +397,17 @@ impl World {
                 if self.broken == Some(Broken::TruncateEpoch) {
                     log.truncate(part.high_watermark, true);
                 }
-                self.say(|| format!("broker {broker} follows in {partition}: {state}"));
+                self.say(|| format!("broker {broker} follows partition {partition}: {state}"));
             }
             Learned::Idles => {
                 part.waiting.clear();
-                self.say(|| format!("broker {broker} idles in {partition}: {state}"));
+                self.say(|| format!("broker {broker} is idle for partition {partition}: {state}"));
             }
         }
         self.publish(broker, partition);
     }
 
-    /// For the rule that positions of an earlier epoch do not count.
+    /// Replays follower positions from an earlier epoch, to implement [`Broken::ThisEpoch`].
     pub fn count_former_positions(&mut self, broker: usize, partition: usize) {
         let node = &mut self.nodes[broker];
         let log = &node.disk.logs[partition];
@@ -416,7 +421,7 @@ impl World {
         }
     }
 
-    /// Shows what has become of the high watermark, and answers the producers that wait for it.
+    /// Publishes the leader's high watermark and acknowledges the appends that it has passed.
     pub fn publish(&mut self, broker: usize, partition: usize) {
         let part = self.part(broker, partition);
         let Some(leader) = part.replica.leader() else {
@@ -436,7 +441,7 @@ impl World {
             !yes
         });
         for (offset, record) in acknowledged {
-            self.say(|| format!("broker {broker} acknowledges {} at {offset} of {partition}", record.value));
+            self.say(|| format!("broker {broker} acknowledges {} at offset {offset} of partition {partition}", record.value));
             self.ghost.acknowledges(broker, partition, offset, record);
         }
     }

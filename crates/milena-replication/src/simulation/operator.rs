@@ -1,4 +1,5 @@
-//! An operator: the real [`Controller`] and [`Leases`], with what the operator's shell does around them.
+//! A simulated operator that drives the real [`Controller`] and [`Leases`] in the same way as the real
+//! operator does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +17,11 @@ use super::rules::Broken;
 use super::store::{Lease, TOPIC};
 use super::world::World;
 
-/// leaseDurationSeconds, shorter.
+/// `leaseDurationSeconds`, shortened for the simulation.
 const LEASE: Duration = Duration::from_millis(1000);
-/// A write is given up after so long.
+/// Write timeout, in milliseconds.
 const TEST_TIMEOUT_MS: i64 = 500;
-/// The number of the one KafkaPartitions object.
+/// Index of the only KafkaPartitions object.
 const CHUNK: u32 = 0;
 
 #[derive(Debug)]
@@ -29,18 +30,18 @@ pub struct Operator {
     pub controller: Controller,
     leases: Leases,
     pub facts: BTreeMap<i32, Lease>,
-    /// The version of the object that it knows.
+    /// The latest version of the object that this operator has seen.
     known: usize,
-    /// By broker: which version of its Lease the watch has shown last.
+    /// By broker: the last version of its Lease that the watch delivered.
     shown: Vec<usize>,
-    /// A write that is under way, and when it is given up.
+    /// The write in flight and its deadline.
     writing: Option<(ChunkWrite, i64)>,
-    /// Number of the last write.
+    /// Sequence number of the last write.
     writes: u32,
-    /// What it knows of the topic's object.
+    /// The last seen `min.insync.replicas` and requested assignment of the KafkaTopic.
     topic: Option<(usize, Asked)>,
     pub paused: bool,
-    /// How far its clock is off.
+    /// Clock skew, in milliseconds.
     pub skew: i64,
 }
 
@@ -62,7 +63,7 @@ impl Operator {
         }
     }
 
-    /// The version of the object that it knows.
+    /// Returns the latest version of the object that this operator has seen.
     pub fn known(&self) -> usize {
         self.known
     }
@@ -82,7 +83,7 @@ impl Operator {
         self.facts.insert(id, lease.clone());
     }
 
-    /// The brokers that are alive, as the operator's roster says it.
+    /// Returns the brokers and their liveness, as this operator sees them.
     fn brokers(&self, now: i64) -> Brokers {
         let verdict = self.leases.judge(self.now(now));
         let liveness = |id: &i32| match &verdict {
@@ -137,7 +138,7 @@ impl Operator {
 }
 
 impl World {
-    /// An operator does something.
+    /// Runs one random task of an operator.
     pub fn operate(&mut self, at: usize) {
         if self.operators[at].paused || self.net.api_away {
             return;
@@ -153,7 +154,7 @@ impl World {
         }
     }
 
-    /// Everything that an operator does, once, with the newest that there is to know.
+    /// Runs each of an operator's tasks once, on the latest state.
     pub fn operate_all(&mut self, at: usize) {
         let newest = self.store.newest();
         self.watch_topic(at);
@@ -165,7 +166,7 @@ impl World {
         self.plan(at);
     }
 
-    /// A new operator process begins with lists, which may come from a cache.
+    /// Starts a new operator process. Its initial lists may be stale.
     pub fn start_operator(&mut self, at: usize) {
         self.lives += 1;
         self.say(|| format!("operator {at} starts"));
@@ -228,7 +229,7 @@ impl World {
         }
     }
 
-    /// Leases have expired together, or a connection was refused: the operator looks for itself.
+    /// Probes the brokers directly if too many Leases have expired at once.
     fn look_closely(&mut self, at: usize) {
         let now = self.operators[at].now(self.now);
         if let Verdict::Suspicious(brokers) = self.operators[at].leases.judge(now) {
@@ -244,7 +245,7 @@ impl World {
         }
     }
 
-    /// The connection to a broker's process was reset, and a new one refused.
+    /// Tells the operators that their connection to a broker was reset and that reconnecting was refused.
     pub fn connection_refused(&mut self, broker: usize) {
         let epoch = self.store.lease(broker).epoch;
         for operator in self.operators.iter_mut().filter(|operator| !operator.paused) {
@@ -252,7 +253,7 @@ impl World {
         }
     }
 
-    /// What the controller wants written is sent, one object at a time.
+    /// Runs the controller and sends its write. Only one write is in flight at a time.
     fn plan(&mut self, at: usize) {
         let now = self.now;
         let operator = &mut self.operators[at];
@@ -276,14 +277,14 @@ impl World {
         self.inquire(at);
         self.recall(at);
         if let Some(text) = &plan.restored {
-            self.say(|| format!("operator {at}: everything is put back"));
+            self.say(|| format!("operator {at}: all partition states are recovered"));
             self.store.undeclare(text);
         }
         let Some(mut write) = plan.chunks.pop().or_else(|| self.meddle(decided_on)) else { return };
         self.bend(decided_on, &mut write.spec, &brokers);
         for (partition, text) in write.spec.partitions.values().enumerate() {
             if self.store.version(decided_on).states[partition].to_string() != *text {
-                self.say(|| format!("operator {at} decides for {partition}: {text}"));
+                self.say(|| format!("operator {at} writes partition {partition}: {text}"));
             }
         }
         let operator = &mut self.operators[at];
@@ -293,7 +294,8 @@ impl World {
         self.net.send(put, now, &mut self.rng);
     }
 
-    /// The brokers that run say so, and which logs they have, before others are taken out for it (rule 7).
+    /// Returns the log generations that running brokers confirm. The operator needs a confirmation before it
+    /// removes other brokers from an ISR (rule 7).
     fn confirm_live_brokers(&mut self, at: usize) -> BTreeMap<i32, Generation> {
         let id = |broker: usize| i32::try_from(broker).unwrap();
         if self.broken == Some(Broken::LeaderShrinks) {
@@ -303,7 +305,8 @@ impl World {
         nodes.map(|(broker, node)| (id(broker), node.generation())).collect()
     }
 
-    /// Names the brokers to the leaders that it believes dead, unless the Lease has changed since (rule 7).
+    /// Marks the Leases of dead brokers so that leaders see it, unless a Lease has changed in the meantime
+    /// (rule 7).
     fn tell_of_the_dead(&mut self, at: usize, brokers: &Brokers) {
         for (id, _) in brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Dead) {
             let broker = usize::try_from(*id).unwrap();
@@ -315,7 +318,8 @@ impl World {
         }
     }
 
-    /// With a rule of moves off there is something to write although nothing is due.
+    /// If [`Broken::LeaderEndsMoves`] is set, returns a write for completing a reassignment that the
+    /// controller would leave to the leader.
     fn meddle(&self, decided_on: usize) -> Option<ChunkWrite> {
         let version = self.store.version(decided_on);
         let may_end = |state: &PartitionState| {
@@ -325,7 +329,7 @@ impl World {
         meddles.then(|| ChunkWrite { chunk: CHUNK, create: false, spec: version.spec.clone() })
     }
 
-    /// Breaks a rule of elections, if that is what this run is about.
+    /// Rewrites the controller's decision to violate the disabled rule, if any.
     fn bend(&mut self, decided_on: usize, spec: &mut KafkaPartitionsSpec, brokers: &Brokers) {
         let alive = |id: i32| brokers.get(&id).filter(|broker| broker.liveness == Liveness::Alive);
         let min = self.min_in_sync;
@@ -376,7 +380,7 @@ impl World {
         }
     }
 
-    /// An answer to a write arrives; one that was given up is passed over.
+    /// Handles the response to a write. A response to a write that has timed out is ignored.
     pub fn is_put(&mut self, at: usize, life: u32, id: u32, version: Option<usize>) {
         let operator = &self.operators[at];
         if operator.life == life && operator.writes == id && operator.writing.is_some() {
@@ -384,7 +388,8 @@ impl World {
         }
     }
 
-    /// The answer to a write, or none: what is there now is read, and goes back into the controller.
+    /// Finishes a write. After a failure or timeout, reads the current object and passes it to the
+    /// controller.
     fn written(&mut self, at: usize, version: Option<usize>) {
         if let Some(version) = version {
             self.operators[at].writing = None;

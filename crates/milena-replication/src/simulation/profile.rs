@@ -1,8 +1,8 @@
-//! What may happen in a run, and how often.
+//! The configuration of a run: cluster size, workload and fault rates.
 
 use super::rng::Rng;
 
-/// Faults and other events; the number is how often one happens in ten thousand steps.
+/// Rates of faults and other events, per 10,000 steps.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Odds {
     pub kill: u32,
@@ -16,64 +16,65 @@ pub struct Odds {
     pub cut: u32,
     pub api: u32,
     pub skew: u32,
-    /// An operator wrongly believes a broker dead.
+    /// An operator wrongly considers a broker dead.
     pub rumour: u32,
     pub operator: u32,
     pub min: u32,
-    /// A user wants a partition elsewhere.
+    /// A user requests a reassignment.
     pub moves: u32,
-    /// A disk is full, or has room again.
+    /// A disk fills up, or has free space again.
     pub fill: u32,
     /// Etcd is restored from a backup.
     pub restore: u32,
-    /// The topic is deleted, and brought back.
+    /// The topic is soft-deleted and then undeleted.
     pub deletion: u32,
 }
 
 /// How etcd is restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Restores {
-    /// As it is documented: brokers and operators are stopped, and it is declared before they start.
+    /// The documented procedure: brokers and operators are stopped, and the restore is declared before they
+    /// start.
     #[default]
     Stopped,
-    /// While brokers run; it is declared.
+    /// The restore is declared, but brokers keep running.
     Running,
-    /// It is not declared; brokers are stopped or not.
+    /// The restore is not declared. Brokers may or may not be stopped.
     Undeclared,
 }
 
-/// One kind of run.
+/// The configuration of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
     pub steps: usize,
     pub brokers: usize,
-    /// Of each partition, in the beginning.
+    /// Initial replication factor.
     pub replicas: usize,
     pub partitions: usize,
-    /// ISR of the beginning.
+    /// Initial ISR size.
     pub in_sync: usize,
     pub min_in_sync: usize,
     pub operators: usize,
     pub odds: Odds,
-    /// In a hundred: messages that are lost, late, repeated.
+    /// Percentages of messages that are dropped, delayed and duplicated.
     pub lost: u32,
     pub late: u32,
     pub repeated: u32,
-    /// In a hundred: a leader wrongly takes a follower for dead.
+    /// Percentage of checks in which a leader misjudges whether a follower is dead.
     pub misjudged: u32,
     pub retention: bool,
     /// How etcd is restored.
     pub restores: Restores,
-    /// Messages that are not late arrive at once.
+    /// Whether messages that are not delayed arrive in the same step.
     pub prompt: bool,
-    /// Most records in an answer to a follower.
+    /// Maximum number of records in a fetch response.
     pub records: i64,
-    /// In a hundred: how often producers write.
+    /// Produce rate. A step writes a record with a probability of 3 times this value, in percent.
     pub writes: u32,
 }
 
 impl Profile {
-    /// Some of everything: each kind of trouble is in about half of the runs.
+    /// Returns a random profile. Each kind of fault is enabled in about half of the profiles.
     pub fn random(rng: &mut Rng) -> Profile {
         let brokers = [1, 2, 2, 3, 3, 3, 4, 4][rng.below(8)];
         let replicas = if rng.percent(50) { brokers.min(3) } else { 1 + rng.below(brokers) };
@@ -126,8 +127,8 @@ impl Profile {
         profile
     }
 
-    /// Etcd is restored once or twice. Meanwhile no disk is lost with all that its broker remembers: nothing is promised
-    /// then.
+    /// Enables one or two etcd restores per run. Disables disk and power loss, because no guarantee holds if
+    /// brokers also lose their last known states.
     fn restore(&mut self, rng: &mut Rng) {
         self.odds.restore = u32::try_from(rng.within(10, 60)).unwrap();
         (self.odds.disk, self.odds.power, self.odds.power_all) = (0, 0, 0);

@@ -1,4 +1,4 @@
-//! Recovery elections (rule 8): operators ask brokers how far their logs go, and brokers answer.
+//! Simulated recovery elections (rule 8), in which operators request log end offsets from brokers.
 
 use milena_crds::partition::{PartitionKey, Report};
 
@@ -8,7 +8,7 @@ use super::store::TOPIC;
 use super::world::World;
 
 impl World {
-    /// An operator asks what its elections depend on.
+    /// Sends the log end requests that an operator needs for its recovery elections.
     pub fn inquire(&mut self, at: usize) {
         if self.broken == Some(Broken::Recovery) {
             return;
@@ -24,19 +24,19 @@ impl World {
         }
     }
 
-    /// A broker is asked, and answers if it can.
+    /// Handles a log end request at a broker, which responds if it can.
     pub fn is_asked(&mut self, from: usize, life: u32, broker: usize, partition: usize, epoch: i32) {
         let node = &mut self.nodes[broker];
         let Some(process) = &mut node.process else { return };
         let replica = &mut process.parts[partition].replica;
         let Some(report) = replica.report(epoch, &node.disk.logs[partition]) else { return };
-        self.say(|| format!("broker {broker} tells how far it goes in {partition}: {report:?}"));
+        self.say(|| format!("broker {broker} reports its log end for partition {partition}: {report:?}"));
         self.publish(broker, partition);
         let told = Message::Told { to: from, life, broker, partition, report };
         self.net.send(told, self.now, &mut self.rng);
     }
 
-    /// An operator hears how far a log goes.
+    /// Handles a log end response at an operator.
     pub fn is_told(&mut self, at: usize, life: u32, broker: usize, partition: usize, report: Report) {
         if self.operators[at].life != life {
             return;
@@ -44,7 +44,7 @@ impl World {
         let key = PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() };
         let broker = i32::try_from(broker).unwrap();
         if self.broken == Some(Broken::RecoveryWaits) {
-            // A broker that has not answered is taken for empty.
+            // Treat the logs of all other brokers as empty instead of waiting for their responses.
             let others = self.operators[at].facts.clone();
             for (other, lease) in others.into_iter().filter(|(other, _)| *other != broker) {
                 let generation = lease.generation;

@@ -1,5 +1,5 @@
-//! Etcd is restored from a backup (rule 13): an older version is there again, brokers say what they remember, and an
-//! operator puts the newest state back.
+//! Simulated etcd restores (rule 13). An older version of the object reappears, brokers report their last
+//! known states, and an operator recovers the latest state.
 
 use milena_controller::Cluster;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState, Recollection};
@@ -13,10 +13,10 @@ use super::rules::Broken;
 use super::store::{TOPIC, key};
 use super::world::World;
 
-/// How far back a backup goes, in versions.
+/// Maximum age of a backup, in versions.
 const OLDEST: usize = 12;
 
-/// What a broker says that it remembers.
+/// A broker's report of its last known state of a partition.
 #[derive(Clone, Debug)]
 pub struct Remembered {
     pub broker: usize,
@@ -26,7 +26,7 @@ pub struct Remembered {
 }
 
 impl World {
-    /// An older version of the object is there again.
+    /// Restores an older version of the object.
     pub fn restore(&mut self, _: usize) {
         let (newest, floor) = (self.store.newest(), self.store.floor);
         let stored = self.store.version(newest);
@@ -66,7 +66,8 @@ impl World {
         (0..self.operators.len()).for_each(|at| self.start_operator(at));
     }
 
-    /// The object has changed: is the newest state of a partition back, or has a broker gone on from an older one?
+    /// Checks whether a change of the object recovered a partition's latest state, or built on the outdated
+    /// restored state.
     pub fn look_at_restore(&mut self, before: usize) {
         if self.store.newest() == before {
             return;
@@ -80,11 +81,11 @@ impl World {
             let name = key(partition);
             self.store.truth[partition] = None;
             if old.spec.held.contains_key(&name) && !new.spec.held.contains_key(&name) {
-                self.say(|| format!("the newest state of {partition} is back: {is}"));
+                self.say(|| format!("the latest state of partition {partition} is recovered: {is}"));
                 self.put_back += 1;
                 continue;
             }
-            self.say(|| format!("a broker goes on from the restored state of {partition}: {is}"));
+            self.say(|| format!("a broker changes the restored state of partition {partition}: {is}"));
             if self.profile.restores == Restores::Stopped && self.broken.is_none() {
                 self.ghost.find(Violation::Illegal, format!("partition {partition}: {was} -> {is}"));
             }
@@ -95,7 +96,7 @@ impl World {
         }
     }
 
-    /// Whether a change is the putting back of a state.
+    /// Returns whether the change since version `before` is the recovery of a partition's state.
     pub fn is_put_back(&self, before: usize, partition: usize) -> bool {
         let (old, new) = (self.store.version(before), self.store.version(self.store.newest()));
         let (was, is) = (&old.states[partition], &new.states[partition]);
@@ -103,7 +104,7 @@ impl World {
         above && old.spec.held.contains_key(&key(partition))
     }
 
-    /// The KafkaCluster as that version has it.
+    /// Returns the KafkaCluster as of `version`.
     pub fn cluster_at(&self, version: usize) -> Cluster {
         let brokers = i32::try_from(self.nodes.len()).unwrap();
         let declared = self.store.version(version).declared.clone();
@@ -111,7 +112,7 @@ impl World {
         Cluster { brokers, restored, ..Cluster::default() }
     }
 
-    /// An operator asks what brokers remember.
+    /// Sends an operator's requests for the brokers' last known states.
     pub fn recall(&mut self, at: usize) {
         let life = self.operators[at].life;
         for (broker, wanted) in self.operators[at].controller.wanted_known_states() {
@@ -127,13 +128,13 @@ impl World {
         }
     }
 
-    /// A broker is asked what it remembers.
+    /// Handles a request for a broker's last known state.
     pub fn is_recalled(&mut self, from: usize, life: u32, broker: usize, partition: usize, asked: Asked) {
         let node = &mut self.nodes[broker];
         let state = node.disk.memory[partition].clone();
         let Some(process) = &mut node.process else { return };
         if asked.refuse && !process.held.contains(&partition) && self.broken != Some(Broken::RestoreHolds) {
-            // A question that is late: it has gone on since.
+            // The request is late: the partition is no longer on hold.
             return;
         }
         let generation = process.me.generation;
@@ -143,13 +144,13 @@ impl World {
             false => known,
         };
         let recollection = Recollection { state, refuses };
-        self.say(|| format!("broker {broker} tells what it remembers of {partition}: {recollection:?}"));
+        self.say(|| format!("broker {broker} reports its last known state of partition {partition}: {recollection:?}"));
         self.publish(broker, partition);
         let remembered = Remembered { broker, generation, partition, recollection };
         self.net.send(Message::Recalled { to: from, life, remembered }, self.now, &mut self.rng);
     }
 
-    /// An operator hears what a broker remembers.
+    /// Handles a broker's last known state at an operator.
     pub fn hears(&mut self, at: usize, life: u32, remembered: Remembered) {
         if self.operators[at].life != life {
             return;
@@ -158,12 +159,12 @@ impl World {
         let key = PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() };
         let known = self.store.version(self.operators[at].known()).states[partition].clone();
         if self.broken == Some(Broken::RestoreMemory) {
-            // What is stored counts, whatever is remembered.
+            // Use the stored state instead of the broker's.
             recollection.state = Some(known.clone());
         }
         let controller = &mut self.operators[at].controller;
         if self.broken == Some(Broken::RestoreAll) {
-            // A broker that has not answered is taken for one that knows of nothing newer.
+            // Assume that the other brokers know no newer state instead of waiting for their responses.
             let facts = self.operators[at].facts.clone();
             for (other, lease) in facts.into_iter().filter(|(id, _)| usize::try_from(*id) != Ok(broker)) {
                 let nothing = Recollection { state: None, refuses: recollection.refuses };
@@ -179,7 +180,8 @@ impl World {
         controller.apply_known_state(id(broker), generation, key, recollection);
     }
 
-    /// With the rule off that epochs rise above all that were named, they rise above what is stored alone.
+    /// Implements [`Broken::RestoreAbove`]: raises the epochs only above the stored state, not above all
+    /// reported states.
     pub fn one_above(old: &PartitionState, new: &mut PartitionState) {
         new.leader_epoch = old.leader_epoch + 1;
         new.partition_epoch = old.partition_epoch + 1;

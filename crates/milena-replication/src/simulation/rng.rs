@@ -1,11 +1,11 @@
-//! Random numbers that are the same for one seed on every machine and with every version (SplitMix64).
+//! A SplitMix64 generator. A seed produces the same sequence on every machine and in every release.
 
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
     pub fn new(seed: u64) -> Rng {
-        // Seeds that are neighbours begin far apart.
+        // Spreads consecutive seeds far apart.
         Rng(seed.wrapping_mul(0xd134_2543_de82_ef95) ^ 0x1405_7b7e_f767_814f)
     }
 
@@ -16,17 +16,17 @@ impl Rng {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which is above 0.
+    /// Returns a number below `bound`, which must be positive.
     pub fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.next() % u64::try_from(bound).unwrap()).unwrap()
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     pub fn within(&mut self, low: i64, high: i64) -> i64 {
         low + i64::try_from(self.next() % u64::try_from(high - low + 1).unwrap()).unwrap()
     }
 
-    /// True so many times in a hundred.
+    /// Returns true with a probability of `chance` percent.
     pub fn percent(&mut self, chance: u32) -> bool {
         self.next() % 100 < u64::from(chance)
     }

@@ -1,74 +1,77 @@
-//! The rules that are broken one at a time, and what is expected to come of it.
+//! The rules that the simulation disables one at a time, each with a profile that exposes the resulting
+//! failure.
 
 use super::profile::{Odds, Profile, Restores};
 use super::stages;
 use super::world::World;
 use crate::rules::Rule;
 
-/// A rule that is kept by the caller of the machines, or by the operator: it is broken in the simulation.
+/// The rule that a run disables. Except for `Machine`, the broker or the operator enforces these rules, so
+/// the simulation itself breaks them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
-    /// One within the machines.
+    /// A rule that the state machines enforce.
     Machine(Rule),
-    /// Changes are tested against what they were decided on (1).
+    /// Every state change is a compare-and-swap (rule 1).
     Swap,
-    /// A new disk gets a generation that was never there (3).
+    /// A new disk gets a log generation that has never been used (rule 3).
     FreshGeneration,
-    /// The marker of a clean stop is gone before anything is appended (3).
+    /// The clean shutdown marker is removed before the first append (rule 3).
     MarkerConsumed,
-    /// A start with a changed generation reads the store itself (3, 13).
+    /// A broker that starts with a changed log generation does an uncached read (rules 3 and 13).
     FreshRead,
-    /// Positions of an earlier epoch do not count (4).
+    /// Follower positions from an earlier epoch do not count (rule 4).
     ThisEpoch,
-    /// Followers truncate by epochs, not by high watermark (6).
+    /// Followers truncate by leader epoch, not to the high watermark (rule 6).
     TruncateEpoch,
-    /// What a leader answers was read in the epoch that it was asked in (2, 6).
+    /// A leader reads the records of a response in the same epoch in which it accepted the fetch (rules 2 and
+    /// 6).
     ReadsInEpoch,
-    /// A truncation is synced before the next fetch (6).
+    /// A truncation is synced before the next fetch (rule 6).
     TruncationSynced,
-    /// Only members of ISR and ELR are elected (7).
+    /// Only ISR and ELR members are elected (rule 7).
     CleanOnly,
-    /// Members are removed on the word of a leader alone (7).
+    /// ISR members are removed only if the leader confirms it (rule 7).
     LeaderShrinks,
-    /// The ELR is emptied once the ISR is large enough (7).
+    /// The ELR is cleared once the ISR is large enough (rule 7).
     ElrCleared,
-    /// Entries of the ELR carry a generation (7).
+    /// ELR entries include the log generation (rule 7).
     ElrGeneration,
-    /// If every member of ISR and ELR lost its generation, the one that goes furthest leads (8).
+    /// If the log generation of every ISR and ELR member has changed, the longest log is elected (rule 8).
     Recovery,
-    /// A recovery election waits for every broker that it asks (8).
+    /// A recovery election waits for every broker that it queries (rule 8).
     RecoveryWaits,
-    /// A recovery election changes the new leader's entry alone (8).
+    /// A recovery election changes only the new leader's entry (rule 8).
     RecoveryKeeps,
-    /// The newest state that was seen survives a restart (13).
+    /// The last known state survives a restart (rule 13).
     Remember,
-    /// Etcd is restored while all brokers are stopped (13).
+    /// Etcd is restored while all brokers are stopped (rule 13).
     RestoreStopped,
-    /// After a restore no broker acts before the newest state is put back (13).
+    /// After a restore, no broker acts until the latest state is recovered (rule 13).
     RestoreHolds,
-    /// After a restore the newest state that any replica remembers counts, not what is stored (13).
+    /// After a restore, the latest state that any replica knows replaces the stored state (rule 13).
     RestoreMemory,
-    /// After a restore every replica is waited for (13).
+    /// After a restore, the operator waits for every replica (rule 13).
     RestoreAll,
-    /// What is put back is in epochs above all that were named (13).
+    /// A recovered state has higher epochs than all reported states (rule 13).
     RestoreAbove,
-    /// A replica that is to leave leaves once all that stay are in sync (14).
+    /// Old replicas are removed only after all target replicas are in sync (rule 14).
     LeavesInSync,
-    /// A broker that leaves the replicas sees it in a higher leader epoch (14).
+    /// Removing a replica raises the leader epoch (rule 14).
     LeavesInNewEpoch,
-    /// A leader ends a move, not an operator (7, 14).
+    /// The leader completes a reassignment, not the operator (rules 7 and 14).
     LeaderEndsMoves,
 }
 
-/// A rule that is switched off, and where that shows.
+/// A disabled rule and the configuration that exposes the resulting failure.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
     pub name: &'static str,
     pub broken: Broken,
     pub profile: Profile,
-    /// How a run begins.
+    /// The scripted first steps of each run.
     pub stage: Option<fn(&mut World)>,
-    /// It must be found in so many runs.
+    /// Maximum number of runs to find a violation.
     pub within: u64,
 }
 
@@ -78,7 +81,7 @@ impl Case {
     }
 }
 
-/// Three brokers that come back soon, one partition, much to write.
+/// The base profile: three brokers that restart quickly, one partition, and many writes.
 const AIMED: Profile = Profile {
     steps: 400,
     brokers: 3,
@@ -128,7 +131,7 @@ const fn case(name: &'static str, broken: Broken, profile: Profile) -> Case {
     Case { name, broken, profile, stage: None, within: 1000 }
 }
 
-/// Few steps, in which much happens.
+/// Short runs with frequent events.
 const PROMPT: Profile = Profile {
     steps: 100,
     prompt: true,
@@ -137,10 +140,10 @@ const PROMPT: Profile = Profile {
     ..AIMED
 };
 
-/// Two of three in sync, with removals and returns.
+/// Two of three replicas in sync, with frequent ISR shrinks and expansions.
 const CHANGES: Profile = Profile { in_sync: 2, misjudged: 10, late: 15, lost: 5, ..AIMED };
 
-/// Power cuts of all, and some of few.
+/// Power loss on all machines at once and on single machines.
 const POWER: Profile = Profile {
     steps: 500,
     writes: 10,
@@ -148,11 +151,11 @@ const POWER: Profile = Profile {
     ..AIMED
 };
 
-/// One replica of two, or two of three, that move all the time.
+/// Two replicas on three brokers, with constant reassignments.
 const MOVES: Profile =
     Profile { replicas: 2, in_sync: 2, min_in_sync: 1, odds: Odds { moves: 500, ..PROMPT.odds }, ..PROMPT };
 
-/// Etcd is restored again and again, while the ISR changes and leaders do; one replica is enough to go on.
+/// Repeated etcd restores during ISR and leader changes, with `min.insync.replicas=1`.
 const RESTORES: Profile = Profile {
     min_in_sync: 1,
     misjudged: 15,
@@ -162,7 +165,7 @@ const RESTORES: Profile = Profile {
     ..AIMED
 };
 
-/// Every rule, each with a kind of run that gives it much to do.
+/// One case for every rule.
 pub const CASES: &[Case] = &[
     case("swap", Broken::Swap, Profile { operators: 2, ..AIMED }),
     machine("keep_proposal", Rule::KeepProposal, Profile { in_sync: 2, ..PROMPT })

@@ -1,5 +1,5 @@
-//! How runs begin that are about a rule whose absence shows only after many steps: the first of them are set here, and
-//! what follows is random.
+//! Scripted openings for rules whose absence shows only after a long, specific sequence of steps. The rest of
+//! the run is random.
 
 use milena_crds::partition::PartitionState;
 
@@ -9,7 +9,8 @@ use super::world::World;
 use crate::Source;
 
 impl World {
-    /// The brokers as the first partition has them: the leader, then those behind it in replica order, around.
+    /// Delivers the latest state to all brokers, and returns partition 0's replicas, rotated so that the
+    /// leader is first.
     fn cast(&mut self) -> Vec<usize> {
         (0..self.nodes.len()).for_each(|broker| self.learn(broker));
         let state = self.store.state(0);
@@ -24,17 +25,17 @@ impl World {
         self.see(broker, newest, Source::Store);
     }
 
-    /// Some operator elects that broker.
+    /// Elects `broker`, as an operator would.
     fn elect(&mut self, broker: usize) {
         let newest = self.store.newest();
         let next = self.store.state(0).elect(i32::try_from(broker).unwrap()).unwrap();
-        self.say(|| format!("some operator elects: {next}"));
+        self.say(|| format!("an operator elects a leader: {next}"));
         let mut spec = self.store.version(newest).spec.clone();
         spec.partitions.insert(key(0), next.to_string());
         self.store.put(newest, spec);
     }
 
-    /// Everything that is not late arrives.
+    /// Delivers all messages that are due.
     pub fn deliver_all(&mut self) {
         while self.net.has_arrived(self.now) {
             self.deliver();
@@ -45,7 +46,7 @@ impl World {
         (0..count).for_each(|_| self.produce(broker, 0, true));
     }
 
-    /// A follower fetches, and is answered; then it says by the next fetch what it has.
+    /// Completes `times` fetches. Each fetch acknowledges the records of the previous response.
     fn fetch(&mut self, broker: usize, times: usize) {
         for _ in 0..times {
             self.fetch_all(broker);
@@ -53,14 +54,14 @@ impl World {
         }
     }
 
-    /// What is sent here is late.
+    /// Delays all messages that `send` sends.
     fn late(&mut self, send: impl FnOnce(&mut World)) {
         let usual = std::mem::replace(&mut self.net.late, 100);
         send(self);
         self.net.late = usual;
     }
 
-    /// The broker that is about to lead where none does.
+    /// Returns the broker that a write in flight elects for the leaderless partition 0.
     fn recovery_on_its_way(&self) -> Option<usize> {
         let put = |(_, message): &(i64, Message)| match message {
             Message::Put { write, .. } => {
@@ -77,7 +78,8 @@ impl World {
     }
 }
 
-/// A leader proposes a third member, late, and that member hears no more of it.
+/// The leader's proposal to add a third ISR member is delayed, and that follower then loses its connection to
+/// the leader.
 pub fn late_proposal(world: &mut World) {
     let [leader, _, third] = world.cast()[..] else { return };
     world.fetch(third, 1);
@@ -85,7 +87,8 @@ pub fn late_proposal(world: &mut World) {
     world.cut_between(leader, third);
 }
 
-/// The same, and then the leader's process is killed and leads again in the same epoch, for no operator looks.
+/// Like [`late_proposal`], but the leader is then killed and resumes in the same epoch, because the operator
+/// is paused.
 pub fn late_proposal_of_a_former_life(world: &mut World) {
     let [leader, _, third] = world.cast()[..] else { return };
     world.fetch(third, 1);
@@ -97,8 +100,8 @@ pub fn late_proposal_of_a_former_life(world: &mut World) {
     world.learn(leader);
 }
 
-/// What a follower says that it has is late, and it is cut meanwhile under another leader, of which the first, which leads
-/// again after that, has not heard.
+/// A follower's fetch is delayed while the follower truncates its log under another leader. The first leader
+/// is then reelected and does not know about the truncation.
 pub fn late_fetch_of_an_earlier_epoch(world: &mut World) {
     let [leader, follower, other] = world.cast()[..] else { return };
     world.write(leader, 1);
@@ -115,7 +118,7 @@ pub fn late_fetch_of_an_earlier_epoch(world: &mut World) {
     world.fetch(other, 2);
 }
 
-/// The same for a disk that is replaced meanwhile.
+/// A follower's fetch is delayed while its disk is replaced.
 pub fn late_fetch_of_an_earlier_disk(world: &mut World) {
     let [leader, follower] = world.cast()[..] else { return };
     world.write(leader, 3);
@@ -128,7 +131,7 @@ pub fn late_fetch_of_an_earlier_disk(world: &mut World) {
     world.nodes[follower].paused = true;
 }
 
-/// A new leader does not know yet that its last record is committed, and a third broker lacks it.
+/// A new leader does not know yet that its last record is committed, and a third broker lacks that record.
 pub fn committed_and_not_known(world: &mut World) {
     let [leader, follower, third] = world.cast()[..] else { return };
     world.write(leader, 1);
@@ -141,8 +144,8 @@ pub fn committed_and_not_known(world: &mut World) {
     world.learn(third);
 }
 
-/// A broker leads by a state that is old; the one that leads by the newest has removed it, is alone with a record, and
-/// starts after a power cut.
+/// A broker leads based on a stale state. The current leader has removed it from the ISR, holds the only copy
+/// of a record, and restarts after a power loss.
 pub fn alone_with_a_record(world: &mut World) {
     let [leader, other] = world.cast()[..] else { return };
     world.write(leader, 1);
@@ -160,7 +163,7 @@ pub fn alone_with_a_record(world: &mut World) {
     world.start(leader);
 }
 
-/// A follower has cut its log and fetched the rest anew when its machine loses power.
+/// A follower loses power after it has truncated its log and fetched new records.
 pub fn power_lost_after_a_cut(world: &mut World) {
     let [leader, follower, other] = world.cast()[..] else { return };
     world.write(leader, 2);
@@ -174,7 +177,8 @@ pub fn power_lost_after_a_cut(world: &mut World) {
     world.lose_power(follower);
 }
 
-/// A leader knows what a follower had in an earlier epoch, and another leader has had that cut since.
+/// A leader knows a follower's position from an earlier epoch, but the follower has since truncated under
+/// another leader.
 pub fn position_of_an_earlier_epoch(world: &mut World) {
     let [leader, follower, other] = world.cast()[..] else { return };
     world.write(leader, 1);
@@ -189,8 +193,8 @@ pub fn position_of_an_earlier_epoch(world: &mut World) {
     world.fetch(other, 2);
 }
 
-/// A leader has taken a fetch, and is about to read what it answers when another leads, cuts its log and fills it anew.
-/// The operator that asked hears nothing of that.
+/// A leader accepts a fetch. Before it reads the records, it becomes a follower, truncates its log and
+/// appends other records. The broker that sent the fetch does not learn of the new leader.
 pub fn answer_read_late(world: &mut World) {
     let [leader, follower, other] = world.cast()[..] else { return };
     world.write(leader, 1);
@@ -205,7 +209,7 @@ pub fn answer_read_late(world: &mut World) {
     world.fetch(leader, 5);
 }
 
-/// A follower's machine loses power, and the operator, which takes the leader for dead, has not seen it yet.
+/// A follower loses power. Before the operator notices, it considers the leader dead.
 pub fn power_lost_unseen(world: &mut World) {
     let [leader, follower] = world.cast()[..] else { return };
     (0..2).for_each(|broker| world.store.write_lease(broker, |_| {}));
@@ -216,7 +220,8 @@ pub fn power_lost_unseen(world: &mut World) {
     world.connection_refused(leader);
 }
 
-/// All have lost power and kept everything; the one that is elected loses its disk before the election lands.
+/// All brokers lose power but keep their records. The elected broker then loses its disk before the election
+/// is stored.
 pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
     let [leader, follower] = world.cast()[..] else { return };
     world.write(leader, 1);
@@ -239,7 +244,8 @@ pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
     }
 }
 
-/// A partition moves, and the broker that takes it over loses power before it leads; no operator has seen that yet.
+/// During a reassignment, the new leader loses power before it starts to lead, and no operator has noticed
+/// yet.
 pub fn power_lost_after_a_hand_over(world: &mut World) {
     let [leader, other] = [0, 1].map(|at| {
         let first = usize::try_from(world.store.state(0).replicas[0]).unwrap();
@@ -262,8 +268,8 @@ pub fn power_lost_after_a_hand_over(world: &mut World) {
     world.lose_power(other);
 }
 
-/// A replica says that it has everything, late; it leaves the replicas, drops its log, and is a replica again of which
-/// nothing is heard.
+/// A caught-up follower's fetch is delayed. The follower is reassigned away, deletes its log, and is added
+/// back while it is paused.
 pub fn late_fetch_of_a_removed_replica(world: &mut World) {
     let [leader, other] = world.cast()[..] else { return };
     let Some(third) = (0..world.nodes.len()).find(|broker| ![leader, other].contains(broker)) else { return };

@@ -1,4 +1,4 @@
-//! The API server: one KafkaPartitions object, all versions that it ever had, and the brokers' Leases.
+//! The simulated API server: every version of one KafkaPartitions object and of the brokers' Leases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,44 +12,45 @@ use crate::Change;
 /// The topic that all partitions belong to.
 pub const TOPIC: Uuid = Uuid::from_u128(0x70_71c0);
 
-/// The object in one version.
+/// One version of the KafkaPartitions object.
 #[derive(Debug)]
 pub struct Version {
     pub spec: KafkaPartitionsSpec,
     pub states: Vec<PartitionState>,
-    /// The annotation of the KafkaCluster that declares a restore.
+    /// The KafkaCluster annotation that declares a restore.
     pub declared: Option<String>,
-    /// The topic was deleted before it, and brought back by it.
+    /// Whether this version undeletes the topic.
     pub is_back: bool,
 }
 
-/// A broker's Lease in one version.
+/// One version of a broker's Lease.
 #[derive(Clone, Debug)]
 pub struct Lease {
     pub epoch: i64,
     pub renewals: u64,
     pub generation: Generation,
     pub draining: bool,
-    /// It was given back at a clean stop.
+    /// Whether a clean shutdown released the Lease.
     pub released: bool,
-    /// Partitions of which the broker remembers a newer state than it is shown.
+    /// Partitions whose stored state is older than the broker's last known state.
     pub older: BTreeSet<usize>,
-    /// An operator believes that its process is gone. A renewal takes that away.
+    /// Whether an operator has marked the broker as dead. A renewal clears the mark.
     pub believed_dead: bool,
 }
 
 #[derive(Debug)]
 pub struct Store {
     versions: Vec<Rc<Version>>,
-    /// By broker.
+    /// All versions of each broker's Lease.
     pub leases: Vec<Vec<Lease>>,
-    /// Every change tests what it was decided on (rule 1).
+    /// Whether writes are compare-and-swap (rule 1).
     swaps: bool,
-    /// The oldest version that a list can show: a restore starts the API server anew, with its caches.
+    /// The oldest version that a list can return. A restore restarts the API server, which clears its caches.
     pub floor: usize,
-    /// By partition, while etcd was restored and its newest state is not put back: the newest that any broker remembers.
+    /// By partition: the latest state that any broker knows, between an etcd restore and the recovery of that
+    /// state.
     pub truth: Vec<Option<PartitionState>>,
-    /// Restores so far.
+    /// Number of restores so far.
     restores: u32,
 }
 
@@ -86,7 +87,7 @@ impl Store {
         self.versions.push(Rc::new(Version { spec, states, declared, is_back: false }));
     }
 
-    /// Number of the newest version.
+    /// Returns the number of the latest version.
     pub fn newest(&self) -> usize {
         self.versions.len() - 1
     }
@@ -99,7 +100,7 @@ impl Store {
         &self.versions[self.newest()].states[partition]
     }
 
-    /// A JSON Patch of some partitions: each is tested, and all are changed or none.
+    /// Applies changes atomically, like a JSON Patch with a `test` operation for each partition.
     pub fn patch(&mut self, changes: &[(usize, Change)]) -> Option<usize> {
         let newest = self.version(self.newest());
         if self.swaps && changes.iter().any(|(partition, change)| newest.states[*partition] != change.old) {
@@ -113,7 +114,7 @@ impl Store {
         Some(self.newest())
     }
 
-    /// A PUT over the version that it was decided on.
+    /// Replaces the object if `decided_on` is still the latest version.
     pub fn put(&mut self, decided_on: usize, spec: KafkaPartitionsSpec) -> Option<usize> {
         if self.swaps && decided_on != self.newest() {
             return None;
@@ -123,7 +124,7 @@ impl Store {
         Some(self.newest())
     }
 
-    /// The topic was deleted and is back: without leaders, in epochs above those that its partitions had.
+    /// Undeletes the topic. Its partitions come back without leaders and with higher epochs.
     pub fn bring_back(&mut self) {
         let newest = self.version(self.newest());
         let states: Vec<PartitionState> =
@@ -138,7 +139,7 @@ impl Store {
         }));
     }
 
-    /// An older version is there again.
+    /// Restores an older version.
     pub fn restore(&mut self, version: usize, declared: bool) {
         self.restores += 1;
         let declared = declared.then(|| format!("restore {}", self.restores));
@@ -146,7 +147,7 @@ impl Store {
         self.floor = self.newest();
     }
 
-    /// The annotation goes, if it still says that.
+    /// Removes the restore annotation if it still equals `text`.
     pub fn undeclare(&mut self, text: &str) {
         let newest = self.version(self.newest());
         if newest.declared.as_deref() == Some(text) {
@@ -154,7 +155,7 @@ impl Store {
         }
     }
 
-    /// The state that says which replica may have what, although another one may be stored since a restore.
+    /// Returns the latest real state of a partition, which differs from the stored state after a restore.
     pub fn true_state(&self, partition: usize) -> &PartitionState {
         self.truth[partition].as_ref().unwrap_or_else(|| self.state(partition))
     }
@@ -163,7 +164,7 @@ impl Store {
         self.leases[broker].last().unwrap()
     }
 
-    /// Another process than its holder writes something on it, which is no renewal.
+    /// Updates a Lease on behalf of a process other than its holder. This does not count as a renewal.
     pub fn note_on_lease(&mut self, broker: usize, note: impl FnOnce(&mut Lease)) {
         let mut lease = self.lease(broker).clone();
         note(&mut lease);

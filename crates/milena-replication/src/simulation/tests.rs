@@ -1,4 +1,5 @@
-//! The simulation at work: nothing is found while all rules are in force, and something without each of them.
+//! Checks that the simulation finds no violation with all rules enabled, and finds one when any rule is
+//! disabled.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -7,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::rules::{CASES, Case};
 use super::{Ended, run};
 
-/// Runs of the fixed set, and of the fresh one.
+/// Number of runs with fixed seeds and with time-based seeds.
 const FIXED: u64 = 600;
 const FRESH: u64 = 600;
 
@@ -15,7 +16,7 @@ fn number(variable: &str) -> Option<u64> {
     env::var(variable).ok().map(|text| text.parse().expect(variable))
 }
 
-/// Tells the seed of a run that panics.
+/// Prints the seed if a run panics.
 struct Running(u64);
 
 impl Drop for Running {
@@ -39,7 +40,8 @@ fn must_hold(seed: u64) -> Ended {
     ended
 }
 
-/// Replays one run in plain words: `MILENA_SIM_SEED` says which, `MILENA_SIM_RULE` without which rule.
+/// Replays one run with a trace. `MILENA_SIM_SEED` selects the run, and `MILENA_SIM_RULE` the rule to
+/// disable.
 #[test]
 fn replay() {
     let Some(seed) = number("MILENA_SIM_SEED") else { return };
@@ -48,12 +50,13 @@ fn replay() {
     let ended = run(seed, case, true);
     match ended.found {
         Some((violation, what)) => println!("=> {}: {what}", violation.text()),
-        None => println!("=> nothing is wrong"),
+        None => println!("=> no violation found"),
     }
 }
 
-/// The only in-sync replica loses a record in a power cut, and an earlier leader that restarts without the API server
-/// still shows it: a loss beyond the promise, and no second one.
+/// The only in-sync replica loses a record in a power loss, and an earlier leader that restarts without the
+/// API server still serves it. The guarantee does not cover this loss, and serving the record is not a
+/// separate violation.
 #[test]
 fn a_deposed_leader_may_show_what_every_in_sync_replica_lost() {
     must_hold(1_798_258_483_573);
@@ -71,11 +74,11 @@ fn nothing_is_lost_in_the_fixed_runs() {
         put_back += ended.put_back;
         in_the_dark += ended.in_the_dark;
     }
-    println!("{acknowledgements} records acknowledged, {cuts} logs cut, {troubles} troubles");
+    println!("{acknowledgements} records acknowledged, {cuts} truncations, {troubles} faults");
     println!(
-        "etcd was restored: {put_back} states put back, {in_the_dark} gone on from before any operator could tell"
+        "etcd restores: {put_back} states recovered, {in_the_dark} changed before an operator detected the restore"
     );
-    // Or the runs would show nothing.
+    // The runs must exercise enough to be meaningful.
     assert!(acknowledgements > 5000 && cuts > 30 && troubles > 2000);
     assert!(put_back > 100 && in_the_dark < put_back);
 }
@@ -89,7 +92,7 @@ fn nothing_is_lost_in_fresh_runs() {
     }
 }
 
-/// How many runs it takes until something is found without that rule.
+/// Returns the first seed that finds a violation with the case's rule disabled.
 fn runs_until_found(case: &Case, most: u64) -> Option<u64> {
     (0..most).find(|seed| run(*seed, Some(case), false).found.is_some())
 }
@@ -101,7 +104,7 @@ macro_rules! each_matters {
             fn $rule() {
                 let case = CASES.iter().find(|case| case.name == stringify!($rule)).unwrap();
                 let runs = runs_until_found(case, case.within);
-                assert!(runs.is_some(), "without this rule nothing is found in {} runs", case.within);
+                assert!(runs.is_some(), "no violation found in {} runs with this rule disabled", case.within);
             }
         )*
     };
@@ -116,14 +119,15 @@ each_matters! {
     leader_ends_moves
 }
 
-/// What is found how often in so many runs without each rule, and when first: for work on the rules.
+/// Prints, for each disabled rule, how often each violation occurs and its first seed. Useful when changing
+/// the rules.
 #[test]
-#[ignore = "a survey, to be looked at"]
+#[ignore = "prints statistics for manual review"]
 fn survey() {
     let count = number("MILENA_SIM_SEEDS").unwrap_or(200);
     let only = env::var("MILENA_SIM_RULE").unwrap_or_default();
     for case in CASES.iter().filter(|case| case.name.contains(&only)) {
-        // By violation: how often, and in which run first.
+        // By violation: the count and the first seed.
         let mut found = BTreeMap::<_, (u64, u64)>::new();
         for seed in 0..count {
             if let Some((violation, _)) = run(seed, Some(case), false).found {

@@ -1,4 +1,4 @@
-//! What goes wrong with brokers, machines, networks, the API server and operators, and what comes back.
+//! Fault injection for brokers, machines, the network, the API server and operators.
 
 use milena_crds::partition::Generation;
 
@@ -8,7 +8,7 @@ use super::rules::Broken;
 use super::world::{Event, World};
 
 impl World {
-    /// What goes wrong, and what comes back.
+    /// Injects or heals at most one random fault.
     pub fn trouble(&mut self, broker: usize) {
         let odds = self.profile.odds;
         let at = u32::try_from(self.rng.below(10_000)).unwrap();
@@ -42,12 +42,13 @@ impl World {
         }
     }
 
-    /// A rule is off, and a broker can be elected that lacks something: now all others die, which no rule forbids.
+    /// Kills all other brokers to force the election of `broker`, which lacks a committed record because a
+    /// rule is disabled.
     pub fn expose(&mut self, broker: usize) {
         if self.exposed.replace(broker).is_some() {
             return;
         }
-        self.say(|| format!("broker {broker} could be elected and lacks something: all others die"));
+        self.say(|| format!("broker {broker} is electable but lacks a committed record; killing all other brokers"));
         (self.net.api_away, self.nodes[broker].paused) = (false, false);
         self.net.cut_off.clear();
         for other in (0..self.nodes.len()).filter(|other| *other != broker) {
@@ -68,11 +69,11 @@ impl World {
 
     fn wake(&mut self, broker: usize) {
         if std::mem::take(&mut self.nodes[broker].paused) {
-            self.say(|| format!("broker {broker} wakes up"));
+            self.say(|| format!("broker {broker} resumes"));
         }
     }
 
-    /// The process is gone; the page cache stays.
+    /// Kills the broker's process. The page cache survives.
     fn kill(&mut self, broker: usize) {
         self.say(|| format!("the process of broker {broker} is killed"));
         self.end(broker);
@@ -91,7 +92,7 @@ impl World {
         self.ghost.before(&self.store, &self.nodes)
     }
 
-    /// The machine loses power, and some of what was not synced.
+    /// Cuts the machine's power, which loses some of the unsynced data.
     pub fn lose_power(&mut self, broker: usize) {
         let before = self.before();
         self.end(broker);
@@ -99,7 +100,8 @@ impl World {
         node.boot += 1;
         node.disk.logs.iter_mut().for_each(|log| log.lose_power(&mut self.rng));
         if !node.disk.marker && self.profile.odds.restore == 0 && self.rng.percent(30) {
-            // The disk had not taken it: a broker goes on then. A clean stop has it there.
+            // The last known states had not reached the disk. A broker continues in that case; a clean
+            // shutdown syncs them.
             node.disk.memory.fill(None);
         }
         let ends: Vec<i64> = node.disk.logs.iter().map(crate::LogView::log_end).collect();
@@ -111,7 +113,7 @@ impl World {
         (0..self.nodes.len()).for_each(|broker| self.lose_power(broker));
     }
 
-    /// The broker gets an empty disk.
+    /// Replaces the broker's disk with an empty disk.
     pub fn new_disk(&mut self, broker: usize) {
         self.say(|| format!("broker {broker} gets an empty disk"));
         let before = self.before();
@@ -133,7 +135,7 @@ impl World {
         self.ghost.excuse(&before, &self.store, &self.nodes);
     }
 
-    /// A clean stop begins.
+    /// Starts a clean shutdown.
     fn drain(&mut self, broker: usize) {
         let patient = self.rng.percent(60);
         let node = &mut self.nodes[broker];
@@ -142,7 +144,7 @@ impl World {
             process.draining = true;
             self.say(|| format!("broker {broker} drains"));
         } else {
-            // No broker took over in time.
+            // No other broker took over leadership in time.
             self.stop(broker);
         }
     }
@@ -154,25 +156,25 @@ impl World {
         }
     }
 
-    /// Some connection is cut, or all are whole again.
+    /// Cuts one connection, or heals all connections.
     fn cut(&mut self, broker: usize) {
         if self.rng.percent(40) {
-            self.say(|| "all connections are whole".to_owned());
+            self.say(|| "all connections are healed".to_owned());
             self.net.cut.clear();
             self.net.cut_off.clear();
         } else if self.rng.percent(40) {
-            self.say(|| format!("broker {broker} does not reach the API server"));
+            self.say(|| format!("broker {broker} cannot reach the API server"));
             self.net.cut_off.push(broker);
         } else {
             let other = self.rng.below(self.nodes.len());
-            self.say(|| format!("brokers {broker} and {other} do not hear each other"));
+            self.say(|| format!("brokers {broker} and {other} cannot reach each other"));
             self.net.cut.push((broker, other));
         }
     }
 
     fn api(&mut self, _: usize) {
         self.net.api_away = !self.net.api_away;
-        self.say(|| format!("the API server is {}", if self.net.api_away { "away" } else { "back" }));
+        self.say(|| format!("the API server is {}", if self.net.api_away { "down" } else { "up" }));
     }
 
     fn set_clock(&mut self, broker: usize) {
@@ -181,9 +183,9 @@ impl World {
         self.nodes[broker].skew = skew;
     }
 
-    /// An operator is wrongly told that a process is gone.
+    /// Makes the operators consider a broker dead although it may be running.
     fn rumour(&mut self, broker: usize) {
-        self.say(|| format!("broker {broker} is taken for dead"));
+        self.say(|| format!("broker {broker} is reported dead"));
         self.connection_refused(broker);
     }
 
@@ -193,10 +195,10 @@ impl World {
             0 => self.start_operator(at),
             1 => {
                 self.operators[at].paused = !self.operators[at].paused;
-                self.say(|| format!("operator {at}: paused is {}", self.operators[at].paused));
+                self.say(|| format!("operator {at}: paused={}", self.operators[at].paused));
             }
             _ => {
-                // A monotonic clock that runs ahead.
+                // The operator's monotonic clock jumps ahead.
                 self.operators[at].skew += self.rng.within(0, 1500);
             }
         }
@@ -207,16 +209,16 @@ impl World {
         self.say(|| format!("min.insync.replicas is {}", self.min_in_sync));
     }
 
-    /// The topic is deleted, which some brokers see and act on, and brought back.
+    /// Soft-deletes and undeletes the topic. Only some brokers see the deletion.
     fn delete_and_bring_back(&mut self, _: usize) {
         let waits = self.store.version(self.store.newest()).spec.not_settled(None).next().is_some();
         if waits || self.store.truth.iter().any(Option::is_some) {
             return;
         }
-        self.say(|| "the topic is deleted, and brought back".to_owned());
+        self.say(|| "the topic is soft-deleted and undeleted".to_owned());
         for broker in 0..self.nodes.len() {
             if self.nodes[broker].process.is_some() && self.rng.percent(50) {
-                // Its log is closed, and opened again: to the log that is no other than a stop.
+                // The broker closes and reopens the log, which has the same effect on the log as a restart.
                 self.end(broker);
                 self.start(broker);
             }
@@ -224,11 +226,11 @@ impl World {
         self.store.bring_back();
     }
 
-    /// A disk is full, or has room again.
+    /// Toggles whether a disk is full.
     fn fill(&mut self, broker: usize) {
         let node = &mut self.nodes[broker];
         node.full = !node.full;
         let full = node.full;
-        self.say(|| format!("the disk of broker {broker} {}", if full { "is full" } else { "has room" }));
+        self.say(|| format!("the disk of broker {broker} {}", if full { "is full" } else { "has free space" }));
     }
 }

@@ -1,4 +1,4 @@
-//! The world: brokers, operators, the API server and the network between them, one random step after the other.
+//! The simulated cluster (brokers, operators, API server and network) and its main loop.
 
 use milena_crds::partition::{Generation, Member, PartitionState, check_transition};
 
@@ -14,12 +14,12 @@ use super::rules::Broken;
 use super::store::{Lease, Store};
 use crate::{Belief, Change};
 
-/// Something that happens to a broker.
+/// An event that affects the broker with the given index.
 pub type Event = fn(&mut World, usize);
 
 pub struct World {
     pub rng: Rng,
-    /// Milliseconds since the beginning.
+    /// Time since the start of the run, in milliseconds.
     pub now: i64,
     pub store: Store,
     pub net: Network,
@@ -28,27 +28,27 @@ pub struct World {
     pub ghost: Ghost,
     pub broken: Option<Broken>,
     pub partitions: usize,
-    /// `min.insync.replicas` as the topic's object says it.
+    /// `min.insync.replicas` in the KafkaTopic.
     pub min_in_sync: usize,
-    /// Where partitions are to be, as the topic's object says it.
+    /// The assignment that the KafkaTopic requests.
     pub asked: Asked,
     pub retention: bool,
-    /// Most records in an answer to a follower.
+    /// Maximum number of records in a fetch response.
     pub most_records: i64,
-    /// Number of the last value that was written.
+    /// The last record value that was written.
     pub values: u32,
-    /// Operators' processes so far.
+    /// Number of operator processes started so far.
     pub lives: u32,
     pub profile: Profile,
     pub troubles: u32,
-    /// How often a broker went on from a restored state before any operator could tell that it was one.
+    /// Number of times that a broker changed a restored state before any operator could detect the restore.
     pub in_the_dark: u32,
-    /// How often the newest state of a partition was put back.
+    /// Number of partition states recovered after an etcd restore.
     pub put_back: u32,
-    /// The broker that is to be elected although it lacks something.
+    /// The broker whose election is being forced because it lacks a committed record.
     pub exposed: Option<usize>,
     trace: bool,
-    /// Disks so far.
+    /// The last disk id that was assigned.
     pub disks: u32,
 }
 
@@ -63,7 +63,7 @@ impl World {
                 let mut replicas = all.clone();
                 replicas.rotate_left(rng.below(brokers));
                 replicas.truncate(count);
-                // A replica that is not in sync is preferred as leader: it is elected as soon as it is.
+                // The preferred leader starts outside the ISR, so that it is elected as soon as it joins.
                 let isr = replicas.iter().skip(count - in_sync);
                 let isr = isr.map(|id| Member { broker: *id, generation: generation(*id) }).collect();
                 PartitionState::create(replicas, isr).unwrap()
@@ -127,14 +127,14 @@ impl World {
         world
     }
 
-    /// Tells what happens, in a run that is replayed in words.
+    /// Prints a trace line if tracing is enabled.
     pub fn say(&self, text: impl FnOnce() -> String) {
         if self.trace {
             println!("{:6} ms  {}", self.now, text());
         }
     }
 
-    /// One step: something that goes on, or something that goes wrong.
+    /// Runs one step: a random action, possibly a write and a fault, and then the invariant check.
     pub fn step(&mut self) {
         self.now += self.rng.within(0, 12);
         let broker = self.rng.below(self.nodes.len());
@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    /// One step where messages that are not late are there at once: what takes many steps otherwise takes few.
+    /// Runs an action and delivers all due messages at once, so that long sequences take fewer steps.
     fn step_promptly(&mut self, broker: usize, at: usize) {
         self.now += 20;
         match at {
@@ -179,7 +179,7 @@ impl World {
         }
     }
 
-    /// Some message arrives.
+    /// Delivers one random message.
     pub fn deliver(&mut self) {
         let Some(message) = self.net.arrival(self.now, &mut self.rng) else { return };
         let paused = match &message {
@@ -197,7 +197,7 @@ impl World {
             _ => false,
         };
         if paused {
-            // It waits in the socket.
+            // The message waits in the socket buffer.
             return self.net.put_off(message, self.now + 100);
         }
         match message {
@@ -213,7 +213,7 @@ impl World {
                 let (newest, before) = (self.store.newest(), self.ghost.before(&self.store, &self.nodes));
                 let version = self.store.put(decided_on, write.spec);
                 self.judge_change(newest);
-                // A replica that is taken out against the rules was not on its way.
+                // A removal that violates the rules does not excuse a loss.
                 let broken = [Broken::LeaderShrinks, Broken::RecoveryKeeps, Broken::LeaderEndsMoves];
                 let by_rule = self.broken.is_none_or(|rule| !broken.contains(&rule));
                 self.forgive_removal(version.is_some() && by_rule, &before);
@@ -234,7 +234,7 @@ impl World {
         }
     }
 
-    /// A leader's changes reach the API server.
+    /// Applies a leader's ISR changes at the API server. Returns whether they were stored.
     fn patch(&mut self, mut changes: Vec<(usize, Change)>) -> bool {
         if self.broken == Some(Broken::ElrCleared) {
             for (_, change) in &mut changes {
@@ -257,14 +257,15 @@ impl World {
         done
     }
 
-    /// A member whose removal was on its way no longer counts, even if the change lands after the crash.
+    /// Excuses records that only a removed member held, if its removal was already in flight when the other
+    /// members crashed.
     fn forgive_removal(&mut self, done: bool, before: &Before) {
         if done && self.all_crashed() {
             self.ghost.excuse(before, &self.store, &self.nodes);
         }
     }
 
-    /// Whether of some partition every member of ISR and ELR has another generation by now.
+    /// Returns whether, for some partition, the log generation of every ISR and ELR member has changed.
     fn all_crashed(&self) -> bool {
         (0..self.partitions).any(|partition| {
             let state = self.store.state(partition);
@@ -272,12 +273,12 @@ impl World {
         })
     }
 
-    /// Whether the member's log is of the generation that its entry names.
+    /// Returns whether the member's log still has the generation that its entry names.
     pub fn has_kept(&self, member: &Member) -> bool {
         self.nodes[usize::try_from(member.broker).unwrap()].generation() == member.generation
     }
 
-    /// Every change must be one that the rules allow.
+    /// Checks that every state transition since version `before` is legal.
     fn judge_change(&mut self, before: usize) {
         self.look_at_restore(before);
         if self.broken.is_some() || self.store.newest() == before {
@@ -296,7 +297,8 @@ impl World {
         }
     }
 
-    /// What a leader believes of another broker: what an operator says, or what it sees for itself.
+    /// Returns a leader's estimate of a broker's health, from the operator's mark or from its own
+    /// observation.
     pub fn belief(&mut self, broker: usize) -> Belief {
         let wrong = self.rng.percent(self.profile.misjudged);
         let dead = self.store.lease(broker).believed_dead || self.nodes[broker].process.is_none() != wrong;

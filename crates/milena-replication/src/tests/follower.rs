@@ -42,7 +42,7 @@ fn cuts_to_the_end_of_the_last_epoch_that_both_know() {
     assert_eq!(cut(&mut follower, 1, 2), FollowerStep::Truncate(2));
     assert_eq!(cut(&mut follower, 0, 1), FollowerStep::Truncate(0));
     assert_eq!(cut(&mut follower, -1, 0), FollowerStep::Truncate(0));
-    assert_eq!(cut(&mut follower, 2, 100), FollowerStep::Truncate(4), "a step that leads nowhere leads on");
+    assert_eq!(cut(&mut follower, 2, 100), FollowerStep::Truncate(4), "at least one record is removed");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn begins_anew_at_its_end_or_behind() {
         FollowerStep::Ignore
     );
     follower.truncated(8);
-    assert_eq!(follower.high_watermark(), 8, "what is gone was committed");
+    assert_eq!(follower.high_watermark(), 8, "records below the log start were committed");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn the_high_watermark_never_passes_the_log_end() {
     assert_eq!(follower.high_watermark(), 3);
 }
 
-/// Up to four records of rising epochs out of `pool`.
+/// Generates up to three records with ascending epochs from `pool`.
 fn records(pool: &'static [i32]) -> impl Strategy<Value = Vec<i32>> {
     prop::collection::vec(prop::sample::select(pool), 0..4).prop_map(|mut epochs| {
         epochs.sort_unstable();
@@ -85,12 +85,13 @@ fn records(pool: &'static [i32]) -> impl Strategy<Value = Vec<i32>> {
     })
 }
 
-/// What two logs have in common, and how each goes on: an epoch writes from one offset on, so no epoch is in both.
+/// Generates the common prefix of two logs and their two suffixes. An epoch has a single writer, so no epoch
+/// appears in both suffixes.
 fn logs() -> impl Strategy<Value = (Vec<i32>, Vec<i32>, Vec<i32>)> {
     let ends =
         prop_oneof![(records(&[2, 4, 6]), records(&[3, 5, 7])), (records(&[3, 5, 7]), records(&[2, 4, 6])),];
     (records(&[0, 1, 2]), ends).prop_map(|(common, (own, leaders))| (common, own, leaders)).prop_filter(
-        "the last epoch of both goes on in one of them",
+        "the last common epoch continues in at most one log",
         |(common, own, leaders)| {
             let goes_on = |log: &Vec<i32>| log.first() == common.last() && !common.is_empty();
             !(goes_on(own) && goes_on(leaders))
@@ -99,7 +100,7 @@ fn logs() -> impl Strategy<Value = (Vec<i32>, Vec<i32>, Vec<i32>)> {
 }
 
 proptest! {
-    /// From any log a follower comes to have the leader's, and is never cut below what both had.
+    /// Any follower log converges to the leader's log and is never truncated below their common prefix.
     #[test]
     fn any_log_becomes_the_leaders((common, own, leaders) in logs(), cut in 0..3_i64) {
         let leaders: Vec<i32> = common.iter().chain(&leaders).copied().collect();

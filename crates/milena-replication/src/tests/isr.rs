@@ -23,7 +23,7 @@ fn a_follower_joins_at_the_high_watermark_and_not_before() {
 
 #[test]
 fn a_follower_joins_only_at_the_start_of_the_leader_epoch() {
-    // The high watermark is not known to be anywhere yet; the log end at which the leader began is.
+    // The high watermark is still 0, so only the epoch's start offset keeps the follower out.
     let mut leader = lead(&three(5, &[ME, B]), 2);
     assert!(!fetched(&mut leader, C, 9).may_join);
     assert!(fetched(&mut leader, C, 10).may_join);
@@ -38,7 +38,7 @@ fn a_new_generation_is_an_entry_to_renew() {
     assert!(fetched(&mut leader, renewed, 12).may_join);
     let change = leader.propose(0, LAG, all_well).unwrap();
     assert_eq!(change.new, three(6, &[ME, renewed]));
-    assert_eq!(leader.high_watermark(), 10, "either entry may count: no replica has both generations");
+    assert_eq!(leader.high_watermark(), 10, "it waits for both generations while the change is pending");
     assert!(leader.answered(&change, Outcome::Succeeded));
     assert_eq!(leader.high_watermark(), 12);
 }
@@ -49,10 +49,10 @@ fn a_proposed_member_is_waited_for() {
     fetched(&mut leader, C, 10);
     let change = leader.propose(0, LAG, all_well).unwrap();
     leader.appended(12, 12, 0);
-    assert!(!fetched(&mut leader, B, 12).moved, "the change may be in force already");
+    assert!(!fetched(&mut leader, B, 12).moved, "the change may already be stored");
     assert_eq!(leader.high_watermark(), 10);
     assert!(fetched(&mut leader, C, 12).moved);
-    assert_eq!(leader.propose(0, LAG, all_well), None, "one at a time");
+    assert_eq!(leader.propose(0, LAG, all_well), None, "only one change is pending at a time");
     assert!(!leader.answered(&change, Outcome::Succeeded));
     assert_eq!(leader.state(), &three(6, &[ME, B, C]));
 }
@@ -76,16 +76,16 @@ fn a_change_of_unknown_outcome_is_repeated_and_counts_until_a_later_state_is_see
         let change = leader.propose(0, LAG, all_well).unwrap();
         assert!(!leader.answered(&change, lost));
         leader.appended(12, 12, 0);
-        assert!(!fetched(&mut leader, B, 12).moved, "never taken back");
+        assert!(!fetched(&mut leader, B, 12).moved, "a proposal is never withdrawn");
         assert!(!leader.committed(&three(5, &[ME, B])), "the old state proves nothing");
         assert!(leader.has_pending_change() && leader.needs_isr_check());
         assert_eq!(
             leader.propose(0, LAG, dead(|_| true)),
             Some(change.clone()),
-            "the same, whatever has happened"
+            "the same change is retried"
         );
         assert_eq!(leader.propose(0, LAG, dead(|_| true)), None);
-        assert!(leader.committed(&three(6, &[ME, B])), "now it can never come into force");
+        assert!(leader.committed(&three(6, &[ME, B])), "the change can no longer succeed");
         assert!(!leader.has_pending_change());
         assert_eq!(leader.high_watermark(), 12);
     }
@@ -100,7 +100,7 @@ fn an_answer_to_an_old_change_touches_no_new_one() {
     let new = leader.propose(0, LAG, all_well).unwrap();
     assert_eq!(new.new, three(7, &[ME, B, C]));
     leader.answered(&old, Outcome::Unknown);
-    assert_eq!(leader.propose(0, LAG, all_well), None, "the new one is still under way");
+    assert_eq!(leader.propose(0, LAG, all_well), None, "the new change is still pending");
     assert!(!leader.answered(&old, Outcome::Succeeded));
     assert!(leader.has_pending_change());
 }
@@ -113,7 +113,7 @@ fn a_follower_that_is_behind_for_too_long_leaves() {
     assert_eq!(
         leader.propose(1_000_000, LAG, all_well),
         None,
-        "a follower that has everything is never behind"
+        "a caught-up follower never lags"
     );
     leader.appended(11, 11, 1_000_000);
     assert!(leader.needs_isr_check());
@@ -137,7 +137,7 @@ fn a_follower_that_keeps_up_with_a_busy_leader_stays() {
         let now = step * LAG / 2;
         leader.appended(11 + step, 11 + step, now);
         fetched_at(&mut leader, B, 10 + step, now);
-        assert_eq!(leader.propose(now, LAG, all_well), None, "always one record behind, and never far");
+        assert_eq!(leader.propose(now, LAG, all_well), None, "the follower lags by only one record");
     }
 }
 
@@ -158,9 +158,9 @@ fn the_dead_leave_at_once_and_together_and_join_the_elr() {
     assert_eq!(change.new, expected);
     leader.answered(&change, Outcome::Succeeded);
     fetched(&mut leader, B, 10);
-    assert_eq!(leader.propose(0, LAG, dead(|id| id != 0)), None, "not while it is believed dead");
+    assert_eq!(leader.propose(0, LAG, dead(|id| id != 0)), None, "a broker that is considered dead does not join");
     let back = leader.propose(0, LAG, all_well).unwrap();
-    assert_eq!(back.new, three(7, &[ME, B]), "the ELR is emptied");
+    assert_eq!(back.new, three(7, &[ME, B]), "the ELR is cleared");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn while_a_replica_can_be_elected_from_the_elr_nothing_is_committed_without_it()
     let mut alone = three(5, &[ME]);
     alone.elr = vec![member(B)];
     let mut leader = lead(&alone, 2);
-    assert!(!leader.set_min_in_sync(1), "B would be elected without what it lacks");
+    assert!(!leader.set_min_in_sync(1), "B would be elected without the newly committed records");
     assert!(!leader.acknowledges(9));
     assert!(leader.needs_isr_check());
     let change = leader.propose(0, LAG, all_well).unwrap();
@@ -184,7 +184,7 @@ fn a_leader_never_removes_itself() {
     assert_eq!(leader.propose(0, LAG, dead(|id| id == 0)), None);
 }
 
-/// All three are in sync, and two of them are enough.
+/// Returns a leader with three in-sync replicas and `min.insync.replicas=2`.
 fn lead_three() -> Leader {
     let mut leader = lead(&three(5, &[ME, B, C]), 2);
     for follower in [B, C] {
@@ -199,11 +199,11 @@ fn a_follower_that_cannot_append_leaves_at_once_and_comes_back_once_it_can() {
     let mut leader = lead_three();
     fetched(&mut leader, B, 12);
     assert!(leader.cannot_append(&fetch(C, 10)));
-    assert!(!leader.cannot_append(&fetch(C, 10)), "no news");
+    assert!(!leader.cannot_append(&fetch(C, 10)), "already marked as stuck");
     let change = leader.propose(1, LAG, all_well).unwrap();
     assert_eq!(change.new, three(6, &[ME, B]));
     fetched(&mut leader, C, 10);
-    assert_eq!(leader.high_watermark(), 10, "until it is out it is waited for");
+    assert_eq!(leader.high_watermark(), 10, "the leader waits for C until its removal succeeds");
     assert!(leader.answered(&change, Outcome::Succeeded));
     assert_eq!(leader.high_watermark(), 12);
     assert!(!fetched(&mut leader, C, 10).may_join);
@@ -218,16 +218,16 @@ fn a_follower_that_cannot_append_and_has_the_high_watermark_does_not_come_and_go
     let change = leader.propose(1, LAG, all_well).unwrap();
     leader.answered(&change, Outcome::Succeeded);
     assert_eq!(leader.high_watermark(), 10, "B does not have the rest yet");
-    assert!(!fetched(&mut leader, C, 10).may_join, "it asks again for what it could not append");
+    assert!(!fetched(&mut leader, C, 10).may_join, "C refetches the offset that it could not append");
     assert_eq!(leader.propose(2, LAG, all_well), None);
-    assert!(fetched(&mut leader, C, 11).may_join, "it has come further");
+    assert!(fetched(&mut leader, C, 11).may_join, "C has made progress");
 }
 
 #[test]
 fn what_is_late_or_of_another_log_says_nothing_of_what_can_be_appended() {
     let mut leader = lead_three();
     fetched(&mut leader, C, 11);
-    assert!(!leader.cannot_append(&fetch(C, 10)), "it has come further since");
+    assert!(!leader.cannot_append(&fetch(C, 10)), "the report is outdated");
     assert!(!leader.cannot_append(&fetch("2.0000000c-2", 11)), "another generation");
     let earlier = crate::FollowerFetch { leader_epoch: 2, ..fetch(C, 11) };
     assert!(!leader.cannot_append(&earlier));

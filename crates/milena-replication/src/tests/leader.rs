@@ -31,7 +31,7 @@ fn what_came_as_a_follower_counts_once_it_is_on_this_disk() {
     assert!(!leader.acknowledges(9));
     assert!(leader.appended(10, 10, 0));
     assert_eq!((leader.high_watermark(), leader.tells_latest()), (10, true));
-    // Alone in sync, too.
+    // The same applies to a leader that is the only replica.
     let alone = Leader::new(
         member(ME),
         &state(ALONE),
@@ -47,9 +47,9 @@ fn a_replica_that_says_nothing_lags_from_the_leaders_start_on() {
     leader.appended(25, 25, 0);
     assert_eq!(leader.slowest(), Some(10));
     fetched(&mut leader, C, 3);
-    assert_eq!(leader.slowest(), Some(3), "it had less");
+    assert_eq!(leader.slowest(), Some(3), "C is below the epoch's start offset");
     fetched(&mut leader, C, 10);
-    assert_eq!(leader.slowest(), Some(10), "no broker has heard of B");
+    assert_eq!(leader.slowest(), Some(10), "B has not fetched yet");
     assert_eq!(
         Leader::new(member(ME), &state(ALONE), Leadership::Elected, &conditions(10)).unwrap().slowest(),
         None
@@ -63,7 +63,7 @@ fn the_slowest_member_in_sync_decides() {
     assert!(!fetched(&mut leader, B, 10).moved);
     assert!(fetched(&mut leader, C, 4).moved);
     assert_eq!(leader.high_watermark(), 4);
-    assert!(!leader.tells_latest(), "not before the log end at which it began to lead");
+    assert!(!leader.tells_latest(), "the high watermark is below the epoch's start offset");
     assert!(fetched(&mut leader, C, 10).moved);
     assert!(leader.tells_latest());
 }
@@ -177,10 +177,10 @@ fn a_follower_that_ends_where_the_log_begins_is_in_sync_only_with_records_that_c
         let asked = FollowerFetch { last_epoch, ..fetch(C, 100) };
         leader.fetch(&asked, &log, 0).answer
     };
-    // Of epoch 1 this log knows no more, and other leaders may have gone on without its last records.
+    // The leader's log no longer has epoch 1, and later leaders may have dropped that epoch's last records.
     assert_eq!(ends_there(1), LeaderAnswer::StartsLater { log_start: 100 });
-    assert!(matches!(ends_there(2), LeaderAnswer::Records { .. }), "the epoch goes on here");
-    assert!(matches!(ends_there(-1), LeaderAnswer::Records { .. }), "there are none");
+    assert!(matches!(ends_there(2), LeaderAnswer::Records { .. }), "the leader's log starts in that epoch");
+    assert!(matches!(ends_there(-1), LeaderAnswer::Records { .. }), "the follower's log is empty");
 }
 
 #[test]
@@ -189,6 +189,6 @@ fn the_leaders_own_copy_counts_as_far_as_it_is_durable() {
     fetched(&mut leader, B, 10);
     assert!(!leader.appended(12, 10, 0));
     assert!(!fetched(&mut leader, B, 12).moved);
-    assert!(leader.appended(12, 12, 0), "the follower need not ask again");
+    assert!(leader.appended(12, 12, 0), "the follower need not fetch again");
     assert_eq!(leader.high_watermark(), 12);
 }

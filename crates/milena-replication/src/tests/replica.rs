@@ -95,11 +95,11 @@ fn a_replica_that_has_told_its_end_refuses_the_epochs_up_to_the_stored_one() {
     assert_eq!(replica.report(4, &log()), None, "another broker leads");
     let offline = milena_crds::partition::PartitionState { leader: None, ..at(1, 5, 8) };
     replica.learn(&offline, Source::Cache, conditions(10));
-    assert_eq!(replica.report(6, &log()), None, "it has not seen that yet");
+    assert_eq!(replica.report(6, &log()), None, "the replica has not learned epoch 6 yet");
     let report = replica.report(5, &log()).unwrap();
     assert_eq!((report.last_epoch, report.log_end, report.refuses), (2, 10, 5));
     assert!(matches!(replica.role(), Role::Idle));
-    assert_eq!(replica.report(3, &log()).unwrap().refuses, 5, "never less than before");
+    assert_eq!(replica.report(3, &log()).unwrap().refuses, 5, "the fenced epoch never decreases");
     assert_eq!(learn(&mut replica, 1, 5, 9), Learned::Refused);
     assert_eq!(learn(&mut replica, 1, 6, 9), Learned::Follows);
     assert_eq!(replica.report(5, &log()), None, "there is a leader again");
@@ -130,12 +130,12 @@ fn a_replica_that_stops_acting_on_what_it_is_shown_goes_on_where_it_was() {
     let leader = replica.leader_mut().unwrap();
     let change = leader.propose(0, 1000, |id| if id == 2 { Belief::Dead } else { Belief::Well }).unwrap();
     assert!(replica.suspend() && replica.leader().is_none() && !replica.suspend());
-    // What it proposed is not forgotten: what comes of it is heard meanwhile.
+    // A suspended leader keeps its pending change and still handles the outcome.
     assert!(!replica.answered(&change, Outcome::Unknown));
     assert_eq!(learn(&mut replica, 0, 3, 5), Learned::Leads);
     let leader = replica.leader_mut().unwrap();
     assert!(leader.has_pending_change());
-    assert_eq!(leader.propose(0, 1000, |_| Belief::Well), Some(change), "repeated, never taken back");
+    assert_eq!(leader.propose(0, 1000, |_| Belief::Well), Some(change), "the change is retried");
     replica.suspend();
     assert_eq!(learn(&mut replica, 1, 4, 9), Learned::Follows);
 }
@@ -146,7 +146,7 @@ fn a_replica_that_has_told_what_it_remembers_acts_on_nothing_that_is_not_newer()
     learn(&mut replica, 0, 3, 5);
     assert_eq!(replica.freeze(2), 3);
     assert!(matches!(replica.role(), Role::Idle));
-    assert_eq!(replica.freeze(1), 3, "asked again it answers the same");
+    assert_eq!(replica.freeze(1), 3, "a repeated request gets the same response");
     assert_eq!(learn(&mut replica, 0, 3, 6), Learned::Refused);
     assert_eq!(replica.freeze(7), 7);
     assert_eq!(learn(&mut replica, 1, 7, 9), Learned::Refused);
@@ -158,7 +158,7 @@ fn a_replica_that_has_told_what_it_remembers_acts_on_nothing_that_is_not_newer()
 fn a_late_question_refuses_nothing_that_was_put_back_by_an_earlier_answer() {
     let mut replica = Replica::new(member(ME), 2, false);
     assert_eq!(replica.freeze(0), 2);
-    // It starts again, and a follower that has learned of the state that was put back names its epoch.
+    // The broker restarts, and a follower that has learned the recovered state sends its epoch.
     let mut replica = Replica::new(member(ME), 2, false);
     replica.saw_epoch(4);
     assert_eq!(replica.freeze(0), 3);

@@ -1,10 +1,10 @@
-//! A log that is a list of leader epochs, and short ways to say things.
+//! Test helpers, including a fake log that stores only leader epochs.
 
 use milena_crds::partition::{Member, PartitionState};
 
 use crate::{Belief, Conditions, Follower, FollowerFetch, FollowerStep, Leader, Leadership, LogView, Served};
 
-/// The leader epoch of each record, from `start` on.
+/// A log that stores the leader epoch of each record, beginning at `start`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FakeLog {
     pub start: i64,
@@ -16,7 +16,7 @@ impl FakeLog {
         FakeLog { start: 0, epochs: epochs.to_vec() }
     }
 
-    /// What a follower does to its log by what it was told.
+    /// Applies a follower's step to this log. An append copies one record from `from`.
     pub fn carry_out(&mut self, step: FollowerStep, from: &FakeLog) {
         match step {
             FollowerStep::Ignore => {}
@@ -67,7 +67,7 @@ pub const ME: &str = "0.0000000a-1";
 pub const B: &str = "1.0000000b-1";
 pub const C: &str = "2.0000000c-1";
 
-/// A state of three replicas, leader 0 in epoch 3, with that partition epoch and ISR.
+/// Returns a state with three replicas, leader 0 in epoch 3, and the given partition epoch and ISR.
 pub fn three(partition_epoch: i32, isr: &[&str]) -> PartitionState {
     state(&format!(
         "replicas=0,1,2 leader=0 leaderEpoch=3 partitionEpoch={partition_epoch} isr={} elr=",
@@ -75,7 +75,7 @@ pub fn three(partition_epoch: i32, isr: &[&str]) -> PartitionState {
     ))
 }
 
-/// The leader's own log: ten records.
+/// Returns the leader's log, which has 10 records.
 pub fn log() -> FakeLog {
     FakeLog::of(&[1, 1, 1, 1, 1, 2, 2, 2, 2, 2])
 }
@@ -89,7 +89,7 @@ pub fn lead(state: &PartitionState, min: usize) -> Leader {
     lead_at(state, Leadership::Elected, min, 0)
 }
 
-/// A fetch of a follower whose log is the beginning of the leader's.
+/// Returns a fetch from a follower whose log is a prefix of the leader's.
 pub fn fetch(replica: &str, offset: i64) -> FollowerFetch {
     let last_epoch = match offset {
         0 => -1,
@@ -114,7 +114,7 @@ pub fn all_well(_: i32) -> Belief {
     Belief::Well
 }
 
-/// Believes those dead.
+/// Returns a health function that reports the selected brokers as dead.
 pub fn dead(is_dead: impl Fn(i32) -> bool) -> impl Fn(i32) -> Belief {
     move |id| if is_dead(id) { Belief::Dead } else { Belief::Well }
 }

@@ -1,4 +1,4 @@
-//! Random clusters, each from a seed: the balance converges, breaks no rule on its way, and then rests.
+//! Checks on seeded random clusters that balancing converges, violates no constraint, and then stops.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +11,12 @@ use super::scene::{GIB, LONG, MIB, Partition, Scene};
 
 #[derive(Clone, Debug)]
 struct Cluster {
-    /// By broker: GiB of its disk, and its rack.
+    /// By broker: the disk size in GiB, and the rack.
     brokers: Vec<(u64, u8)>,
     partitions: Vec<Partition>,
 }
 
-/// Sizes and traffic are skewed, and so is the placement: low ids have more.
+/// Generates a cluster with skewed sizes, traffic and placement. Brokers with low ids host more replicas.
 fn cluster() -> impl Strategy<Value = Cluster> {
     let broker = (prop::sample::select(vec![100u64, 200, 400]), 0..3u8);
     prop::collection::vec(broker, 2..6).prop_flat_map(|brokers| {
@@ -41,7 +41,8 @@ fn scene(cluster: &Cluster) -> Scene {
     scene
 }
 
-/// One minute. What moves in it keeps its racks, fills no disk, and goes back to no broker that it has `left`.
+/// Advances one minute. Checks that moves keep the rack spread, fill no disk, and return to no broker in
+/// `left`.
 fn pass_checked(scene: &mut Scene, left: &mut BTreeSet<(usize, i32)>) {
     let (before, filled) = (scene.states(), scene.percentages());
     scene.pass(1);
@@ -62,7 +63,7 @@ fn pass_checked(scene: &mut Scene, left: &mut BTreeSet<(usize, i32)>) {
     assert!(filled.iter().zip(scene.percentages()).all(|(old, new)| new <= *old || new <= 85));
 }
 
-/// Until nothing has moved for longer than a difference has to last. Answers how many partitions have moved.
+/// Runs until nothing has moved for longer than an imbalance must persist. Returns the number of moves.
 fn converge(scene: &mut Scene) -> usize {
     let (first, mut left) = (scene.moves().len(), BTreeSet::new());
     let mut quiet = 0;
@@ -74,10 +75,10 @@ fn converge(scene: &mut Scene) -> usize {
             return scene.moves().len() - first;
         }
     }
-    panic!("it moves for ever: {:?}", scene.moves());
+    panic!("balancing does not converge: {:?}", scene.moves());
 }
 
-/// A few for the gate; `PROPTEST_CASES` asks for more.
+/// Returns the number of test cases: a few by default, or `PROPTEST_CASES`.
 fn cases() -> u32 {
     std::env::var("PROPTEST_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(16)
 }
@@ -89,7 +90,7 @@ proptest! {
     fn it_converges_and_rests_also_for_an_operator_that_remembers_nothing(cluster in cluster()) {
         let mut scene = scene(&cluster);
         converge(&mut scene);
-        // What was kept from going back may do so now.
+        // Partitions may now return to brokers that they left.
         let rests = (0..4).any(|_| {
             scene.world.now += SignedDuration::from_hours(8 * 24);
             scene.world.restart_controller();

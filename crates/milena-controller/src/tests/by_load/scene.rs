@@ -1,4 +1,4 @@
-//! A cluster whose partitions have sizes and traffic, and whose brokers say so when they are asked.
+//! A test cluster whose partitions have sizes and traffic, which its brokers report when polled.
 
 use std::collections::BTreeMap;
 
@@ -15,32 +15,32 @@ use crate::{Broker, Cluster, MOVE_REASONS};
 
 pub(super) const MIB: u64 = 1 << 20;
 pub(super) const GIB: u64 = 1 << 30;
-/// Looks, one a minute, that a difference has to last by default.
+/// Default number of samples, one per minute, for which an imbalance must persist.
 pub(super) const LONG: usize = 15;
 
-/// One partition: its replicas at first, its size and its traffic.
+/// A partition's initial replicas, size and traffic.
 pub(super) type Partition = (Vec<i32>, u64, u64);
 
 pub(super) struct Scene {
     pub world: World,
-    /// By broker: the size of its disk, and what lies there beside logs.
+    /// By broker: the disk size, and the space used by data other than logs.
     pub disks: BTreeMap<i32, (u64, u64)>,
     /// By partition of the topic `a`: size and traffic.
     pub loads: Vec<(u64, u64)>,
-    /// By partition: how much of its traffic is produced in each zone.
+    /// By partition: the produce rate from each zone.
     pub producers: BTreeMap<i32, Vec<(&'static str, u64)>>,
-    /// A broker that does not answer.
+    /// A broker that does not respond.
     pub silent: Option<i32>,
-    /// Questions that were asked.
+    /// Number of usage requests so far.
     pub asked: usize,
 }
 
 impl Scene {
-    /// Brokers with disks of so many GiB, and the topic `a`.
+    /// Creates brokers with the given disk sizes in GiB, and the topic `a`.
     pub fn new(disks: &[u64], partitions: &[Partition]) -> Self {
         let mut world = World::new(disks.len().try_into().unwrap());
         let cluster = world.cluster.clone().unwrap();
-        // With Kafka's defaults: leadership goes back to the first replicas.
+        // Use Kafka's defaults, which enable automatic preferred leader elections.
         world.set_cluster(Some(Cluster { config: BTreeMap::new(), ..cluster }));
         let spec = KafkaTopicSpec { replicas: None, ..World::spec(partitions.len().try_into().unwrap()) };
         world.create_with("a", spec, None);
@@ -104,9 +104,9 @@ impl Scene {
         }
     }
 
-    /// A minute passes, and brokers answer what they are asked. Moves begin, and do not end yet.
+    /// Advances one minute and responds to the usage requests. Moves start but do not complete.
     pub fn ask(&mut self) {
-        // What was asked when the last moves ended.
+        // Respond to the poll that started when the last moves completed.
         self.answer_questions();
         self.world.now += SignedDuration::from_mins(1);
         self.world.settle();
@@ -122,18 +122,18 @@ impl Scene {
         if !asked.is_empty() {
             self.asked += asked.len();
             self.world.settle();
-            // The plan that a deadline leads to at once.
+            // Run the plan that an immediate deadline triggers.
             self.world.settle();
         }
     }
 
-    /// So many minutes pass, and what begins to move in one has arrived by the next.
+    /// Advances by `minutes`. A move that starts in one minute completes before the next.
     pub fn pass(&mut self, minutes: usize) {
         for _ in 0..minutes {
             let before = self.moves().len();
             self.ask();
             let most = usize::try_from(Balance::default().moves_at_a_time).unwrap();
-            assert!(self.moves().len() - before <= most, "a few at a time");
+            assert!(self.moves().len() - before <= most, "too many concurrent moves");
             let summary = self.world.controller.summary();
             if summary.moving + summary.under_replicated > 0 {
                 settle(&mut self.world);
@@ -141,7 +141,7 @@ impl Scene {
         }
     }
 
-    /// The Events of moves.
+    /// Returns the Events that describe moves.
     pub fn moves(&self) -> Vec<String> {
         let moves = self.world.notes.iter().filter(|note| MOVE_REASONS.contains(&note.reason));
         moves.map(|note| format!("{}: {}", note.reason, note.message)).collect()
@@ -155,12 +155,12 @@ impl Scene {
         self.world.controller.summary().balance.unwrap().message
     }
 
-    /// By broker: MiB a second.
+    /// Returns each broker's traffic, in MiB per second.
     pub fn traffic(&self) -> Vec<u64> {
         self.disks.keys().map(|id| self.answer(*id).traffic / MIB).collect()
     }
 
-    /// By broker: the percentage of its disk that is used.
+    /// Returns each broker's disk usage, in percent.
     pub fn percentages(&self) -> Vec<u64> {
         let states = self.states();
         let logs = |id: &i32| -> u64 {

@@ -1,4 +1,4 @@
-//! Leaders go to the zone of their producers.
+//! Leaders move to the zone of their producers.
 
 use milena_crds::names;
 
@@ -6,7 +6,7 @@ use super::scene::{GIB, LONG, MIB, Partition, Scene};
 use super::times;
 use crate::tests::paused::annotate;
 
-/// Brokers 0, 1 and 2 in the zones a, b and c.
+/// Returns a cluster with brokers 0, 1 and 2 in zones a, b and c.
 fn in_three_zones(partitions: &[Partition]) -> Scene {
     let mut scene = Scene::new(&[1000; 3], partitions);
     scene.change_brokers(|id, broker| {
@@ -29,10 +29,10 @@ fn leaders_follow_producers_there_and_back_whether_or_not_load_is_balanced() {
         scene.pass(LONG);
         assert_eq!(scene.moves(), [""; 0]);
         scene.pass(200);
-        assert_eq!(leaders(&scene), [2; 4], "the balance by load takes none away");
+        assert_eq!(leaders(&scene), [2; 4], "load-based balancing moves no leader out of the zone");
         assert_eq!(scene.reason(), if is_balanced { "NoMoveHelps" } else { "Off" });
-        let first = "LeaderMoves: a-0 (3.0 MiB/s) is led by broker 2 instead of 0: producers in zone c write 3.0 MiB/s to \
-                     it, those in the zone of broker 0 1.0 MiB/s";
+        let first = "LeaderMoves: a-0 (3.0 MiB/s) changes leader from broker 0 to 2: producers in zone c write 3.0 MiB/s to \
+                     it, and producers in broker 0's zone write 1.0 MiB/s";
         assert_eq!((scene.moves().len(), scene.moves()[0].as_str()), (4, first));
         scene.producers.insert(1, vec![("a", 4 * MIB)]);
         scene.pass(LONG + 5);

@@ -1,4 +1,4 @@
-//! Failed checks hold a cutover or a failback without starting a round.
+//! Failed checks block a cutover or a failback without starting a round.
 
 use milena_crds::mirror::{Blocker, Patterns};
 

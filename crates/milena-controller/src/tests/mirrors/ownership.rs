@@ -1,4 +1,4 @@
-//! Claims, and records that are older than their partitions.
+//! Claims of existing topics, and mirror records that are older than their partitions' states.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use milena_crds::mirror::{ComparedPartition, Serving, TopicsReport};
 
 use super::scene::{NAME, Scene};
 
-/// Takes a step in which every broker reports the same about topics.
+/// Takes a step in which every broker sends the same topics report.
 fn step_with(scene: &mut Scene, topics: &TopicsReport) {
     let mut reports = scene.reports(&[]);
     reports.values_mut().for_each(|all| all[0].found.topics = topics.clone());

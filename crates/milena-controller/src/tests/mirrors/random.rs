@@ -1,5 +1,6 @@
-//! Two operators that pause and restart at any step, brokers that see plans late, elections, and a user who keeps changing
-//! their mind. No partition may change sides while one side has a record that the other lacks (rule 15).
+//! A randomized test with two operators that pause and restart, delayed plans, elections, and frequent
+//! changes of `spec.serving`. No partition may switch while one cluster has a record that the other lacks
+//! (rule 15).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::mirrors::{MirrorStep, Mirrors, Reports, Switch, WantedMirror};
 #[derive(Default)]
 struct Operator {
     rounds: Mirrors,
-    /// The objects and the records as it has read them, and the version of those.
+    /// The KafkaMirrors as this operator last read them. `read` holds the records and their version.
     wanted: Vec<WantedMirror>,
     read: (MirrorRecords, u32),
     reports: Reports,
@@ -27,7 +28,8 @@ struct Run {
     operators: [Operator; 2],
     /// The plan that each broker acts on.
     plans: [MirrorPlan; 2],
-    /// By partition: whether it followed the source when a record was written that the other side lacks.
+    /// Partitions with a record that the other cluster lacks, and whether each followed the source when that
+    /// record was written.
     unshared: BTreeMap<PartitionKey, bool>,
     random: u64,
 }
@@ -48,7 +50,7 @@ impl Run {
         run
     }
 
-    /// Knuth's linear congruence.
+    /// Returns a random number below `bound`, from Knuth's linear congruential generator.
     fn below(&mut self, bound: u64) -> usize {
         self.random =
             self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -78,12 +80,12 @@ impl Run {
         report
     }
 
-    /// The next thing that an operator does.
+    /// Runs an operator's next action.
     fn work(&mut self, index: usize) {
         let now = self.scene.now();
         if !self.operators[index].permitted.is_empty() {
             let mut permitted = std::mem::take(&mut self.operators[index].permitted);
-            // The objects of partitions are written one by one.
+            // KafkaPartitions objects are written one at a time, so only some switches may be applied.
             permitted.truncate(1 + self.below(3));
             self.scene.world.controller.permit_switches(permitted);
             self.scene.world.settle();
@@ -176,7 +178,7 @@ fn no_record_is_left_on_the_other_side() {
     for seed in 0..24 {
         let (mut run, mut sleeper) = (Run::new(seed), 0);
         for _ in 0..1_000 {
-            // The worst moment to fall asleep is before the write of partitions.
+            // The worst time for an operator to pause is just before it switches partitions.
             let is_permitted = run.operators.each_ref().map(|operator| !operator.permitted.is_empty());
             if run.below(if is_permitted[1 - sleeper] && !is_permitted[sleeper] { 2 } else { 200 }) == 0 {
                 sleeper = 1 - sleeper;
@@ -184,7 +186,7 @@ fn no_record_is_left_on_the_other_side() {
             run.act(sleeper);
             run.check(seed);
         }
-        // Once all is calm, the wish is met.
+        // Once the faults stop, the phase converges to `spec.serving`.
         for _ in 0..100 {
             run.plans.fill(run.scene.plan().clone());
             run.unshared.clear();
@@ -198,6 +200,6 @@ fn no_record_is_left_on_the_other_side() {
         run.scene.notes.iter().for_each(|note| *done.entry(note.reason.clone()).or_default() += 1);
     }
     for reason in ["CutDone", "CutGivenUp", "ReturnDone", "ReturnGivenUp"] {
-        assert!(done.contains_key(reason), "no run came to {reason}: {done:?}");
+        assert!(done.contains_key(reason), "no run produced {reason}: {done:?}");
     }
 }

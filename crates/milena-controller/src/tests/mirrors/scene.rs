@@ -1,4 +1,4 @@
-//! A cluster with the mirror `old`, its records, and brokers that report what a test says.
+//! A test cluster with the mirror `old`, its records, and scripted broker reports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,8 @@ pub fn mirror(name: &str, topics: &[&str]) -> WantedMirror {
 }
 
 impl Scene {
-    /// Two brokers, the mirror's topic `orders` of two partitions, the coordinators' topics, and `own`, which is nobody's.
+    /// Creates two brokers, the mirrored topic `orders` with two partitions, the coordinators' topics, and
+    /// the local topic `own`.
     pub fn new() -> Self {
         let mut scene = Self {
             world: World::new(2),
@@ -89,7 +90,7 @@ impl Scene {
         Now { monotonic: self.clock, wall: self.world.now }
     }
 
-    /// Every partition, with the name of its topic.
+    /// Returns every partition with its topic name.
     pub fn partitions(&self) -> Vec<(&str, PartitionKey, PartitionState)> {
         let of_topic = |name: &String| {
             let topic_id = self.world.id(name);
@@ -103,12 +104,13 @@ impl Scene {
             .collect()
     }
 
-    /// Which partitions of a topic follow the source.
+    /// Returns whether each partition of a topic follows the source.
     pub fn flags(&self, topic: &str) -> Vec<bool> {
         self.world.states(topic).iter().map(|state| state.mirror.is_some()).collect()
     }
 
-    /// Brokers have acted on the newest plan, and all that they lead is ready but for the topics that are `late`.
+    /// Returns reports in which every broker has applied the latest plan, and all partitions are ready except
+    /// those of the `late` topics.
     pub fn reports(&self, late: &[&str]) -> Reports {
         let report = |broker: i32| {
             let mut found = PartReport::default();
@@ -126,7 +128,7 @@ impl Scene {
         self.world.brokers.keys().map(|id| (*id, vec![report(*id)])).collect()
     }
 
-    /// One step, and all that follows from it.
+    /// Takes one step and applies its results.
     pub fn step(&mut self, reports: &Reports) -> MirrorStep {
         let now = self.now();
         let step = self.rounds.step(&self.world.controller, &self.wanted, &self.records, reports, now);
@@ -147,7 +149,8 @@ impl Scene {
         self.world.controller.apply_mirrors(&self.records, names);
     }
 
-    /// The phases after so many steps in which all is ready but for the topics that are `late`.
+    /// Takes `count` steps in which only the `late` topics are not ready, and returns the phase after each
+    /// step.
     pub fn steps(&mut self, count: usize, late: &[&str]) -> Vec<Phase> {
         let mut step = |_| {
             self.step(&self.reports(late));
@@ -160,7 +163,7 @@ impl Scene {
         self.wanted[0].object.status.as_ref().unwrap()
     }
 
-    /// Reason and message of the condition Ready.
+    /// Returns the reason and message of the `Ready` condition.
     pub fn ready(&self) -> (&str, &str) {
         let ready = &self.status().conditions[0];
         (&ready.reason, &ready.message)

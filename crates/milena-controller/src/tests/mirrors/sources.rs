@@ -1,4 +1,4 @@
-//! What Secrets say of the way to a source.
+//! Building the source cluster's client configuration from Secrets.
 
 use std::collections::BTreeMap;
 
@@ -55,13 +55,13 @@ fn what_cannot_be_used_is_named_without_its_value() {
         (
             &[],
             &[("sasl.jaas.config", "M required oauth.token.endpoint.uri=\"file:///s3cret\";")],
-            "names a file",
+            "refers to a file",
         ),
-        (&[], &[("pasword", "s3cret")], "the Secret s0 has none of the keys"),
+        (&[], &[("pasword", "s3cret")], "the Secret s0 has none of the supported keys"),
         (&[], &[("tls.crt", "s3cret")], "tls.crt and tls.key"),
-        (&[("ssl.key.location", "/s3cret")], &[("ca.crt", "A")], "ssl.key.location names a file"),
-        (&[], &[("client.properties", "ssl.ca.location=/s3cret")], "ssl.ca.location names a file"),
-        (&[], &[("client.properties", "sasl.oauthbearer.token.endpoint.url file:///s3cret")], "names a file"),
+        (&[("ssl.key.location", "/s3cret")], &[("ca.crt", "A")], "ssl.key.location refers to a file"),
+        (&[], &[("client.properties", "ssl.ca.location=/s3cret")], "ssl.ca.location refers to a file"),
+        (&[], &[("client.properties", "sasl.oauthbearer.token.endpoint.url file:///s3cret")], "refers to a file"),
     ];
     for (config, secret, words) in cases {
         let error = resolve(config, &[secret]).unwrap_err();

@@ -10,13 +10,13 @@ use milena_crds::names;
 use milena_crds::own::OwnReplicas;
 
 use crate::broker::Liveness;
-use crate::chunks::Found;
+use crate::chunks::StoredPartition;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
 use crate::moves::answer;
 use crate::placement::place;
-use crate::plan::{Answer, Note, Plan};
-use crate::status::Standing;
+use crate::plan::{HandledAnnotation, Note, Plan};
+use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
 impl Controller {
@@ -29,38 +29,45 @@ impl Controller {
         replicas: i32,
         new: Range<i32>,
         writes: &mut Writes<'_>,
-    ) -> Result<Vec<Vec<i32>>, Standing> {
+    ) -> Result<Vec<Vec<i32>>, TopicReadiness> {
         let mut assigned = self.assigned(object, &new)?;
         let count = new.len().saturating_sub(assigned.len());
         let replicas = usize::try_from(replicas).unwrap_or_default();
         assigned.values().for_each(|replicas| writes.load().add(replicas));
         let placed = match count {
             0 => Ok(Vec::new()),
-            _ => place(count, replicas, &self.willing(), cluster.span().end, writes.load()),
+            _ => place(count, replicas, &self.placeable_brokers(), cluster.span().end, writes.load()),
         };
         let mut placed = placed
             .map_err(|error| {
                 assigned.values().for_each(|replicas| writes.load().remove(replicas));
                 let message = format!("partitions {} and above are waiting for brokers: {error}", new.start);
-                Standing::not_ready("WaitingForBrokers", message)
+                TopicReadiness::not_ready("WaitingForBrokers", message)
             })?
             .into_iter();
         Ok(new.map_while(|partition| assigned.remove(&partition).or_else(|| placed.next())).collect())
     }
 
     /// Parses and validates the manual assignments for the new partitions from the topic's annotation.
-    fn assigned(&self, object: &KafkaTopic, new: &Range<i32>) -> Result<BTreeMap<i32, Vec<i32>>, Standing> {
+    fn assigned(
+        &self,
+        object: &KafkaTopic,
+        new: &Range<i32>,
+    ) -> Result<BTreeMap<i32, Vec<i32>>, TopicReadiness> {
         let annotations = object.metadata.annotations.as_ref();
         let Some(text) = annotations.and_then(|all| all.get(names::ASSIGN)) else {
             return Ok(BTreeMap::new());
         };
         let wrong = |why: String| {
             let message = format!("the annotation {} {why}; correct or remove it", names::ASSIGN);
-            Standing::not_ready("InvalidAssignment", message)
+            TopicReadiness::not_ready("InvalidAssignment", message)
         };
         let moves: Moves = text.parse().map_err(|error| wrong(format!("is invalid: {error}")))?;
         if let Some(other) = moves.0.keys().find(|partition| **partition >= new.end) {
-            return Err(wrong(format!("lists partition {other}, but the topic's partition count is {}", new.end)));
+            return Err(wrong(format!(
+                "lists partition {other}, but the topic's partition count is {}",
+                new.end
+            )));
         }
         let asked = object.spec.replicas;
         let own = asked.map(|asked| OwnReplicas::of(annotations, asked).partitions).unwrap_or_default();
@@ -70,8 +77,9 @@ impl Controller {
             let named = replicas.len();
             let other = asked.filter(|asked| i32::try_from(named) != Ok(*asked));
             if let Some(asked) = other.filter(|_| !own.contains(partition)) {
-                let why =
-                    format!("lists {named} broker(s) for partition {partition}, but spec.replicas is {asked}");
+                let why = format!(
+                    "lists {named} broker(s) for partition {partition}, but spec.replicas is {asked}"
+                );
                 return Err(wrong(why));
             }
             if let Some(other) = replicas.iter().find(|id| !self.brokers.contains_key(id)) {
@@ -81,8 +89,10 @@ impl Controller {
             }
             let alive = |id: &i32| self.brokers.get(id).is_some_and(|one| one.liveness == Liveness::Alive);
             if !replicas.iter().any(alive) {
-                let message = format!("partition {partition} is waiting for one of its assigned brokers {replicas:?} to start");
-                return Err(Standing::not_ready("WaitingForBrokers", message));
+                let message = format!(
+                    "partition {partition} is waiting for one of its assigned brokers {replicas:?} to start"
+                );
+                return Err(TopicReadiness::not_ready("WaitingForBrokers", message));
             }
         }
         Ok(assigned)
@@ -93,7 +103,7 @@ impl Controller {
         &self,
         name: &str,
         object: &KafkaTopic,
-        found: &[Found],
+        found: &[StoredPartition],
         plan: &mut Plan,
     ) {
         let annotations = object.metadata.annotations.as_ref();
@@ -115,13 +125,13 @@ impl Controller {
             });
         }
         let named = moves.unwrap_or_default().0;
-        let is_placed = |found: &&Found| {
+        let is_placed = |found: &&StoredPartition| {
             named
                 .get(&found.partition)
                 .zip(found.state.as_ref())
                 .is_some_and(|(named, state)| state.target() == *named)
         };
         let placed = found.iter().filter(is_placed).map(|found| found.partition).collect();
-        plan.answers.push(Answer { placed, ..answer(name, object, names::ASSIGN, text) });
+        plan.answers.push(HandledAnnotation { placed, ..answer(name, object, names::ASSIGN, text) });
     }
 }

@@ -1,12 +1,12 @@
 //! Reassigns partitions, a few at a time, off brokers that are being drained and onto brokers that join.
-//! [`crate::by_load`] balances disk usage and traffic.
+//! [`crate::load_balancing`] balances disk usage and traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::partition::{PartitionKey, PartitionState};
 
-use crate::broker::{Liveness, Site};
-use crate::chunks::{Chunks, Found};
+use crate::broker::{Liveness, Location};
+use crate::chunks::{Chunks, StoredPartition};
 use crate::cluster::Cluster;
 use crate::controller::Controller;
 use crate::moves::reassign;
@@ -18,11 +18,11 @@ use crate::writes::Writes;
 const MAX_BALANCING_MOVES: usize = 8;
 
 /// The brokers that may receive replicas, with their locations.
-pub(crate) type Hosts<'a> = BTreeMap<i32, Site<'a>>;
+pub(crate) type Hosts<'a> = BTreeMap<i32, Location<'a>>;
 
 /// The reasons why brokers cannot be drained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Obstacles {
+pub(crate) struct DrainBlockers {
     /// KafkaTopics that have more replicas than there are remaining brokers.
     pub(crate) stuck: BTreeSet<String>,
     /// KafkaTopics that are paused.
@@ -33,8 +33,8 @@ pub(crate) struct Obstacles {
 
 /// The result of moving replicas off the brokers that are being drained.
 #[derive(Default)]
-struct Evacuation {
-    obstacles: Obstacles,
+struct DrainResult {
+    obstacles: DrainBlockers,
     /// Brokers that lose replicas.
     losers: BTreeSet<i32>,
 }
@@ -54,7 +54,7 @@ impl Cluster {
 impl Controller {
     /// Starts the reassignments that are needed, up to the concurrency limit.
     pub(crate) fn balance(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
-        self.obstacles = Obstacles::default();
+        self.obstacles = DrainBlockers::default();
         let Some(cluster) = &self.cluster else { return };
         let mut settled = cluster.settled.clone().unwrap_or_else(|| cluster.staying().collect());
         // A drained broker counts as a new broker if it returns, so that it gets its share again.
@@ -67,13 +67,13 @@ impl Controller {
         let mut free = MAX_BALANCING_MOVES.saturating_sub(chunks.totals().moving);
         let mut calm = true;
         if chunks.load().ids().any(|id| cluster.is_leaving(id)) {
-            let evacuation = self.evacuate(cluster, chunks, &mut free, writes);
+            let evacuation = self.drain_brokers(cluster, chunks, &mut free, writes);
             calm = evacuation.losers.is_empty();
             settled.retain(|id| !evacuation.losers.contains(id));
             self.obstacles = evacuation.obstacles;
         }
         if calm {
-            settled.extend(self.take_in(cluster, &settled, chunks, free, writes));
+            settled.extend(self.assign_to_new_brokers(cluster, &settled, chunks, free, writes));
         }
         self.settled = settled;
     }
@@ -85,21 +85,21 @@ impl Controller {
             let broker = self.brokers.get(id);
             broker.is_some_and(|broker| broker.liveness == Liveness::Alive && !broker.draining)
         };
-        let site = |id: i32| (id, Site::of(&self.brokers, id));
+        let site = |id: i32| (id, Location::of(&self.brokers, id));
         cluster.staying().filter(|id| !only_up || is_up(id)).map(site).collect()
     }
 
     /// Moves replicas off the brokers that are being drained.
-    fn evacuate(
+    fn drain_brokers(
         &self,
         cluster: &Cluster,
         chunks: &Chunks,
         free: &mut usize,
         writes: &mut Writes<'_>,
-    ) -> Evacuation {
+    ) -> DrainResult {
         let (hosts, all_hosts) = (self.hosts(cluster, true), self.hosts(cluster, false));
         let leaving = |id: i32| cluster.is_leaving(id);
-        let mut evacuation = Evacuation::default();
+        let mut evacuation = DrainResult::default();
         evacuation.obstacles.away = all_hosts.keys().filter(|id| !hosts.contains_key(id)).copied().collect();
         for (key, there, state) in all(chunks) {
             let target = state.target();
@@ -107,7 +107,7 @@ impl Controller {
                 continue;
             }
             let owners = || self.ids.get(&key.topic_id).into_iter().flatten().cloned();
-            if self.is_left_alone(key) {
+            if self.is_topic_paused(key) {
                 evacuation.obstacles.left_alone.extend(owners());
                 continue;
             }
@@ -131,7 +131,7 @@ impl Controller {
     }
 
     /// Returns whether the partition's topic is paused.
-    pub(crate) fn is_left_alone(&self, key: PartitionKey) -> bool {
+    pub(crate) fn is_topic_paused(&self, key: PartitionKey) -> bool {
         let owners = self.ids.get(&key.topic_id).into_iter().flatten();
         let paused = |name: &String| self.topics.get(name).is_some_and(|entry| is_paused(&entry.object));
         owners.into_iter().any(paused)
@@ -145,7 +145,7 @@ impl Controller {
 
     /// Counts completed reassignments, and resets the count when none are running or pending.
     pub(crate) fn count_moves(&mut self) {
-        let arrived = self.chunks.take_arrived();
+        let arrived = self.chunks.take_completed_moves();
         let over = self.chunks.totals().moving == 0 && self.to_move() == 0;
         self.moved = if over { 0 } else { self.moved.saturating_add(arrived) };
     }
@@ -156,7 +156,7 @@ impl Controller {
         let load = self.chunks.load();
         let leaving: usize =
             load.ids().filter(|id| cluster.is_leaving(*id)).map(|id| load.share(id).replicas).sum();
-        leaving.saturating_add(self.to_take_in(cluster))
+        leaving.saturating_add(self.replicas_owed_to_new_brokers(cluster))
     }
 }
 
@@ -166,11 +166,11 @@ pub(crate) fn is_being_restored(cluster: &Cluster, chunks: &Chunks) -> bool {
 }
 
 /// Returns every partition whose state can be parsed.
-pub(crate) fn all(chunks: &Chunks) -> impl Iterator<Item = (PartitionKey, Found, PartitionState)> {
+pub(crate) fn all(chunks: &Chunks) -> impl Iterator<Item = (PartitionKey, StoredPartition, PartitionState)> {
     chunks.objects().iter().flat_map(|(chunk, spec)| {
         spec.partitions.iter().filter_map(|(key, text)| {
             let (key, state) = (key.parse::<PartitionKey>().ok()?, text.parse::<PartitionState>().ok()?);
-            let found = Found { chunk: *chunk, partition: key.partition, state: None };
+            let found = StoredPartition { chunk: *chunk, partition: key.partition, state: None };
             Some((key, found, state))
         })
     })
@@ -189,7 +189,7 @@ fn replace(
             continue;
         }
         let staying = || next.iter().filter(|id| !leaving(**id)).filter_map(|id| hosts.get(id).copied());
-        let rank = |(id, site): &(&i32, &Site<'_>)| {
+        let rank = |(id, site): &(&i32, &Location<'_>)| {
             let share = load.share(**id);
             (site.shared_with(staying()), if at == 0 { share.leaders } else { 0 }, share.replicas, **id)
         };

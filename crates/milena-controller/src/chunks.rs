@@ -9,7 +9,7 @@ use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::partitions::{MAX_PARTITIONS_PER_OBJECT, RUN};
 use uuid::Uuid;
 
-use crate::deleted::Deleted;
+use crate::deleted::SoftDeletedTopics;
 use crate::placement::Load;
 
 /// The KafkaPartitions objects of one cluster, by index.
@@ -22,14 +22,14 @@ pub struct Chunks {
     /// The objects that hold each topic's partitions.
     of_topic: HashMap<Uuid, BTreeSet<u32>>,
     /// Soft-deleted topics.
-    deleted: Deleted,
+    deleted: SoftDeletedTopics,
     load: Load,
     /// Replica count of each broker, including replicas that are being removed.
     in_use: Counts,
     totals: Totals,
     /// Under-replicated partitions.
-    lacking: BTreeMap<PartitionKey, PartitionState>,
-    /// Number of reassignments completed since the last call to [`Chunks::take_arrived`].
+    under_replicated: BTreeMap<PartitionKey, PartitionState>,
+    /// Number of reassignments completed since the last call to [`Chunks::take_completed_moves`].
     arrived: usize,
 }
 
@@ -64,7 +64,7 @@ pub struct Totals {
 
 /// A partition as stored in a KafkaPartitions object.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct StoredPartition {
     /// Index of the object.
     pub chunk: u32,
     /// The partition number.
@@ -88,7 +88,7 @@ impl Chunks {
     }
 
     /// Returns the soft-deleted topics.
-    pub(crate) fn deleted(&self) -> &Deleted {
+    pub(crate) fn deleted(&self) -> &SoftDeletedTopics {
         &self.deleted
     }
 
@@ -172,9 +172,9 @@ impl Chunks {
         }
         if let Some(key) = key.parse().ok().filter(|_| state.is_under_replicated()) {
             if there {
-                self.lacking.insert(key, state)
+                self.under_replicated.insert(key, state)
             } else {
-                self.lacking.remove(&key)
+                self.under_replicated.remove(&key)
             };
         }
     }
@@ -186,8 +186,8 @@ impl Chunks {
     }
 
     /// Returns the under-replicated partitions.
-    pub(crate) fn lacking(&self) -> &BTreeMap<PartitionKey, PartitionState> {
-        &self.lacking
+    pub(crate) fn under_replicated(&self) -> &BTreeMap<PartitionKey, PartitionState> {
+        &self.under_replicated
     }
 
     /// Returns the brokers that host a replica, including replicas that are being removed.
@@ -203,17 +203,17 @@ impl Chunks {
     }
 
     /// Returns the number of reassignments completed since the last call.
-    pub(crate) fn take_arrived(&mut self) -> usize {
+    pub(crate) fn take_completed_moves(&mut self) -> usize {
         std::mem::take(&mut self.arrived)
     }
 
     /// Returns a topic's partitions, in order.
     #[must_use]
-    pub fn partitions(&self, topic: Uuid) -> Vec<Found> {
+    pub fn partitions(&self, topic: Uuid) -> Vec<StoredPartition> {
         let mut found = Vec::new();
         for chunk in self.of_topic.get(&topic).into_iter().flatten() {
             let Some(spec) = self.objects.get(chunk) else { continue };
-            found.extend(states_of(spec, topic).map(|(partition, text)| Found {
+            found.extend(states_of(spec, topic).map(|(partition, text)| StoredPartition {
                 chunk: *chunk,
                 partition,
                 state: text.parse().ok(),
@@ -238,11 +238,11 @@ impl Chunks {
 
 /// Assigns new partitions to KafkaPartitions objects, taking pending writes into account.
 #[derive(Clone, Debug, Default)]
-pub struct Room {
+pub struct ChunkAllocator {
     used: BTreeMap<u32, usize>,
 }
 
-impl Room {
+impl ChunkAllocator {
     /// Creates an allocator from the current contents of the objects.
     #[must_use]
     pub fn new(chunks: &Chunks) -> Self {
@@ -338,3 +338,11 @@ pub(crate) fn states_of(spec: &KafkaPartitionsSpec, topic: Uuid) -> impl Iterato
         .take_while(move |(key, _)| key.starts_with(&prefix))
         .filter_map(|(key, text)| Some((key.parse::<PartitionKey>().ok()?.partition, text.as_str())))
 }
+
+/// Deprecated name of [`StoredPartition`].
+#[deprecated(note = "renamed to `StoredPartition`")]
+pub type Found = StoredPartition;
+
+/// Deprecated name of [`ChunkAllocator`].
+#[deprecated(note = "renamed to `ChunkAllocator`")]
+pub type Room = ChunkAllocator;

@@ -58,7 +58,7 @@ impl Controller {
             };
         }
         let has_partitions = self.chunks.chunks_of(id).next().is_some();
-        match (self.was_seen_to_go(id) || self.was_for_good(id), has_partitions) {
+        match (self.deletion_was_observed(id) || self.was_deleted_permanently(id), has_partitions) {
             (true, true) => TopicIdUse::Going,
             (true, false) => TopicIdUse::Deleted,
             (false, true) => TopicIdUse::Missing,

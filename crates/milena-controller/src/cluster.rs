@@ -11,7 +11,7 @@ use milena_crds::settings::{Config, broker_setting, usual};
 use milena_crds::{ConfigValue, KafkaCluster, KafkaTopic, deleted, names};
 use uuid::Uuid;
 
-use crate::chunks::Found;
+use crate::chunks::StoredPartition;
 use crate::paused;
 
 /// The parts of a KafkaCluster that affect its topics and partitions.
@@ -88,7 +88,7 @@ impl Cluster {
 
     /// Returns the replication factor for a topic's new partitions: `spec.replicas`, else that of its first
     /// partition, else the default.
-    pub(crate) fn replicas_for(&self, object: &KafkaTopic, found: &[Found]) -> i32 {
+    pub(crate) fn replicas_for(&self, object: &KafkaTopic, found: &[StoredPartition]) -> i32 {
         let first = || found.iter().find_map(|found| found.state.as_ref()).map(|state| state.target().len());
         let first = || first().and_then(|count| i32::try_from(count).ok());
         object.spec.replicas.or_else(first).unwrap_or_else(|| self.default_replicas())

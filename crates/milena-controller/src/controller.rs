@@ -13,24 +13,24 @@ use milena_crds::topic::KafkaTopicStatus;
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic};
 use uuid::Uuid;
 
-use crate::balance::Obstacles;
+use crate::adoption::DiskTopics;
+use crate::balance::DrainBlockers;
 use crate::broker::{Broker, Brokers};
-use crate::by_load::ByLoad;
 use crate::chunks::Chunks;
 use crate::cluster::Cluster;
-use crate::disks::Disks;
-use crate::gathering::Gathering;
+use crate::disruption::Evictable;
+use crate::election_requests::election_annotation;
+use crate::load_balancing::LoadBalancer;
 use crate::min_in_sync::MinInSync;
 use crate::mirrors::Mirrored;
-use crate::older::Reported;
-use crate::rebalance::Rebalance;
+use crate::preferred_leaders::Rebalance;
 use crate::recovery::Recoveries;
 use crate::restore::Restores;
-use crate::spare::Evictable;
-use crate::wishes::wishes_of;
+use crate::stale_states::StaleStateReports;
+use crate::startup::StartupWait;
 
 /// Maximum number of deleted topic ids to remember in case their partitions appear later.
-const MAX_GONE: usize = 16_384;
+const MAX_OBSERVED_DELETIONS: usize = 16_384;
 
 /// The controller for the topics and partitions of one KafkaCluster.
 ///
@@ -44,7 +44,7 @@ const MAX_GONE: usize = 16_384;
 pub struct Controller {
     pub(crate) name: String,
     pub(crate) cluster: Option<Cluster>,
-    pub(crate) topics: BTreeMap<String, Entry>,
+    pub(crate) topics: BTreeMap<String, CachedTopic>,
     /// KafkaTopic names by the topic name that they claim.
     pub(crate) claims: HashMap<String, BTreeSet<String>>,
     /// KafkaTopic names by topic id.
@@ -62,27 +62,27 @@ pub struct Controller {
     /// KafkaTopics that are waiting for brokers.
     pub(crate) waiting: BTreeSet<String>,
     /// KafkaTopics whose annotation requests elections.
-    pub(crate) wishing: BTreeSet<String>,
+    pub(crate) election_topics: BTreeSet<String>,
     /// Elections requested through [`Controller::ask_elections`].
     pub(crate) asked: BTreeMap<PartitionKey, Wish>,
     /// The wait of a new cluster's first topics for brokers that are still starting.
-    pub(crate) gathering: Gathering,
+    pub(crate) startup_wait: StartupWait,
     /// Pending recovery elections, for partitions in which every member's log generation has changed.
     pub(crate) recoveries: Recoveries,
     /// Partitions on hold after an etcd restore, with the brokers' responses.
     pub(crate) restores: Restores,
     /// Partitions for which a broker reports a newer state than the stored state.
-    pub(crate) reported: Reported,
+    pub(crate) reported: StaleStateReports,
     /// Topics that are on the brokers' disks but not served.
-    pub(crate) disks: Disks,
+    pub(crate) disks: DiskTopics,
     /// The known mirrors, and the partitions to switch for a cutover or failback.
     pub(crate) mirrored: Mirrored,
     /// The schedule of preferred leader elections.
     pub(crate) rebalance: Rebalance,
     /// The reasons why brokers cannot be drained.
-    pub(crate) obstacles: Obstacles,
+    pub(crate) obstacles: DrainBlockers,
     /// The state of load-based balancing.
-    pub(crate) by_load: ByLoad,
+    pub(crate) load_balancer: LoadBalancer,
     /// Brokers that have received their share of partitions, as of the last plan.
     pub(crate) settled: BTreeSet<i32>,
     /// Number of reassignments completed in the current series.
@@ -90,23 +90,23 @@ pub struct Controller {
     /// The brokers that may be evicted, as of the last plan.
     pub(crate) evictable: Evictable,
     /// Topic ids whose deletion has yet to be recorded.
-    pub(crate) doomed: BTreeSet<Uuid>,
+    pub(crate) pending_deletions: BTreeSet<Uuid>,
     /// Topic ids that have partitions but no KafkaTopic, with the time at which this was noticed.
     pub(crate) orphans: BTreeMap<Uuid, Option<Time>>,
     /// Ids of the topics whose deletion was observed, oldest first.
     gone: VecDeque<Uuid>,
     /// The deleted KafkaTopics, kept until their deletion is recorded.
-    pub(crate) parting: HashMap<Uuid, Arc<KafkaTopic>>,
+    pub(crate) deleted_objects: HashMap<Uuid, Arc<KafkaTopic>>,
 }
 
 /// A cached KafkaTopic and its writes in flight.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct CachedTopic {
     pub(crate) object: Arc<KafkaTopic>,
     /// The status that is being written.
     pub(crate) sent: Option<KafkaTopicStatus>,
     /// The value of the election annotation that is being removed because it was handled.
-    pub(crate) wishes_sent: Option<String>,
+    pub(crate) election_request_sent: Option<String>,
 }
 
 /// How the removal of a KafkaTopic was noticed.
@@ -136,24 +136,24 @@ impl Controller {
             dirty_chunks: BTreeSet::new(),
             absent: BTreeSet::new(),
             waiting: BTreeSet::new(),
-            wishing: BTreeSet::new(),
+            election_topics: BTreeSet::new(),
             asked: BTreeMap::new(),
-            gathering: Gathering::default(),
+            startup_wait: StartupWait::default(),
             recoveries: Recoveries::new(),
             restores: Restores::new(),
-            reported: Reported::new(),
-            disks: Disks::default(),
+            reported: StaleStateReports::new(),
+            disks: DiskTopics::default(),
             mirrored: Mirrored::default(),
             rebalance: Rebalance::default(),
-            obstacles: Obstacles::default(),
-            by_load: ByLoad::default(),
+            obstacles: DrainBlockers::default(),
+            load_balancer: LoadBalancer::default(),
             settled: BTreeSet::new(),
             moved: 0,
             evictable: Evictable::default(),
-            doomed: BTreeSet::new(),
+            pending_deletions: BTreeSet::new(),
             orphans: BTreeMap::new(),
             gone: VecDeque::new(),
-            parting: HashMap::new(),
+            deleted_objects: HashMap::new(),
         }
     }
 
@@ -180,9 +180,9 @@ impl Controller {
             }
         }
         self.cluster = cluster;
-        self.learn_usual_min_in_sync();
+        self.update_default_min_in_sync();
         if self.cluster.is_none() {
-            self.disks = Disks::default();
+            self.disks = DiskTopics::default();
             // These objects were deleted together with the cluster.
             for chunk in std::mem::take(&mut self.absent) {
                 self.forget_chunk(chunk);
@@ -202,10 +202,10 @@ impl Controller {
     /// reassignments.
     pub fn take_over(&mut self, moved: usize) {
         self.moved = moved;
-        self.chunks.take_arrived();
-        self.by_load = ByLoad::default();
+        self.chunks.take_completed_moves();
+        self.load_balancer = LoadBalancer::default();
         // The previous operator may have adopted topics from disk and deleted them since.
-        self.disks = Disks::default();
+        self.disks = DiskTopics::default();
     }
 
     /// Applies a broker's current state, or `None` if the broker does not exist. A plain Lease renewal causes
@@ -242,7 +242,7 @@ impl Controller {
     /// Applies a KafkaTopic from a watch. A version older than the cached version is ignored.
     pub fn apply_topic(&mut self, object: Arc<KafkaTopic>) {
         let Some(name) = object.metadata.name.clone() else { return };
-        let (mut sent, mut wishes_sent) = (None, None);
+        let (mut sent, mut election_request_sent) = (None, None);
         if let Some(known) = self.topics.get(&name) {
             let same_uid = known.object.metadata.uid == object.metadata.uid;
             if same_uid && version(&object) < version(&known.object) {
@@ -250,7 +250,7 @@ impl Controller {
             }
             if same_uid {
                 sent = known.sent.clone().filter(|sent| object.status.as_ref() != Some(sent));
-                wishes_sent = known.wishes_sent.clone();
+                election_request_sent = known.election_request_sent.clone();
                 if known.object.spec.config != object.spec.config
                     && let Some(id) = object.topic_id()
                 {
@@ -274,13 +274,13 @@ impl Controller {
         let claimants = self.claims.entry(object.topic_name().to_owned()).or_default();
         claimants.insert(name.clone());
         self.dirty.extend(claimants.iter().cloned());
-        let entry = Entry { object, sent, wishes_sent };
-        if wishes_of(&entry).is_some() {
-            self.wishing.insert(name.clone());
+        let entry = CachedTopic { object, sent, election_request_sent };
+        if election_annotation(&entry).is_some() {
+            self.election_topics.insert(name.clone());
         }
         let id = entry.object.topic_id();
         self.topics.insert(name, entry);
-        id.into_iter().for_each(|id| self.learn_min_in_sync(id));
+        id.into_iter().for_each(|id| self.update_topic_min_in_sync(id));
     }
 
     /// Handles the removal of a KafkaTopic.
@@ -299,14 +299,14 @@ impl Controller {
         match how {
             Removal::Seen => {
                 self.gone.push_back(id);
-                self.parting.insert(id, entry.object);
-                if self.gone.len() > MAX_GONE
+                self.deleted_objects.insert(id, entry.object);
+                if self.gone.len() > MAX_OBSERVED_DELETIONS
                     && let Some(id) = self.gone.pop_front()
                 {
-                    self.parting.remove(&id);
+                    self.deleted_objects.remove(&id);
                 }
                 if self.chunks.chunks_of(id).next().is_some() || self.disks.know(id) {
-                    self.doomed.insert(id);
+                    self.pending_deletions.insert(id);
                 }
             }
             Removal::FoundMissing => self.find_owner(id),
@@ -339,9 +339,9 @@ impl Controller {
     fn leave(&mut self, former: &Arc<KafkaTopic>) {
         let Some(id) = former.topic_id() else { return };
         let has_data = self.chunks.chunks_of(id).next().is_some();
-        if has_data && !self.ids.contains_key(&id) && self.can_come_back(id, former) {
-            self.parting.insert(id, Arc::clone(former));
-            self.doomed.insert(id);
+        if has_data && !self.ids.contains_key(&id) && self.can_soft_delete(id, former) {
+            self.deleted_objects.insert(id, Arc::clone(former));
+            self.pending_deletions.insert(id);
         } else {
             self.find_owner(id);
         }
@@ -378,7 +378,7 @@ impl Controller {
     }
 
     /// Returns the brokers that may receive replicas because they are not being drained or removed.
-    pub(crate) fn willing(&self) -> Cow<'_, Brokers> {
+    pub(crate) fn placeable_brokers(&self) -> Cow<'_, Brokers> {
         match self.cluster.as_ref().filter(|cluster| self.brokers.keys().any(|id| cluster.is_leaving(*id))) {
             None => Cow::Borrowed(&self.brokers),
             Some(cluster) => {
@@ -395,7 +395,7 @@ impl Controller {
         !self.dirty.is_empty()
             || !self.dirty_chunks.is_empty()
             || !self.absent.is_empty()
-            || !self.doomed.is_empty()
+            || !self.pending_deletions.is_empty()
             || self.mirrored.has_switches()
     }
 
@@ -407,13 +407,13 @@ impl Controller {
     }
 
     /// Removes a KafkaTopic from the indexes.
-    fn forget(&mut self, name: &str) -> Option<Entry> {
+    fn forget(&mut self, name: &str) -> Option<CachedTopic> {
         let entry = self.topics.remove(name)?;
-        self.wishing.remove(name);
+        self.election_topics.remove(name);
         remove_from(&mut self.claims, entry.object.topic_name(), name);
         if let Some(id) = entry.object.topic_id() {
             remove_from(&mut self.ids, &id, name);
-            self.learn_min_in_sync(id);
+            self.update_topic_min_in_sync(id);
         }
         Some(entry)
     }
@@ -436,7 +436,7 @@ impl Controller {
     }
 
     /// Returns whether the deletion of a KafkaTopic with this id was observed.
-    pub(crate) fn was_seen_to_go(&self, id: Uuid) -> bool {
+    pub(crate) fn deletion_was_observed(&self, id: Uuid) -> bool {
         self.gone.contains(&id)
     }
 
@@ -446,8 +446,8 @@ impl Controller {
     }
 
     /// Forgets the observed deletion of a topic that has a KafkaTopic again.
-    pub(crate) fn is_back(&mut self, id: Uuid) {
-        if self.parting.remove(&id).is_some() || self.gone.contains(&id) {
+    pub(crate) fn forget_deletion(&mut self, id: Uuid) {
+        if self.deleted_objects.remove(&id).is_some() || self.gone.contains(&id) {
             self.gone.retain(|gone| *gone != id);
         }
     }
@@ -458,17 +458,17 @@ impl Controller {
         let has_data = self.chunks.chunks_of(id).next().is_some();
         if !has_data {
             self.orphans.remove(&id);
-            self.doomed.remove(&id);
-            self.parting.remove(&id);
+            self.pending_deletions.remove(&id);
+            self.deleted_objects.remove(&id);
         } else if self.ids.contains_key(&id) {
             // A pending deletion proceeds even if another KafkaTopic has claimed the id since. A restored
             // topic no longer counts as deleted.
             self.orphans.remove(&id);
-            if !self.doomed.contains(&id) {
-                self.is_back(id);
+            if !self.pending_deletions.contains(&id) {
+                self.forget_deletion(id);
             }
         } else if self.gone.contains(&id) {
-            self.doomed.insert(id);
+            self.pending_deletions.insert(id);
         } else {
             self.orphans.entry(id).or_insert(None);
         }

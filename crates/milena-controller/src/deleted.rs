@@ -22,30 +22,30 @@ use crate::controller::Controller;
 use crate::paused::is_paused;
 use crate::plan::{Note, Plan};
 use crate::restore::ADOPTED;
-use crate::status::Standing;
+use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
 /// Maximum number of topics listed in an Event.
-const MAX_NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// An index of the soft-deleted topics in the KafkaPartitions objects.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Deleted {
-    topics: BTreeMap<Uuid, Away>,
+pub(crate) struct SoftDeletedTopics {
+    topics: BTreeMap<Uuid, SoftDeletedTopic>,
     names: HashMap<String, BTreeSet<Uuid>>,
     touched: BTreeSet<String>,
 }
 
 /// A soft-deleted topic.
 #[derive(Clone, Debug)]
-pub(crate) struct Away {
+pub(crate) struct SoftDeletedTopic {
     /// The topic's record from one of the objects, without the partition states.
     pub(crate) topic: Arc<DeletedTopic>,
     /// Number of the topic's partitions in each object.
     pub(crate) chunks: BTreeMap<u32, usize>,
 }
 
-impl Deleted {
+impl SoftDeletedTopics {
     /// Updates or removes one object's record of a soft-deleted topic. A record that cannot be parsed is not
     /// indexed.
     pub(crate) fn replace(&mut self, chunk: u32, id: Uuid, text: Option<&String>) {
@@ -54,8 +54,10 @@ impl Deleted {
             self.touched.insert(topic.name().to_owned());
             self.names.entry(topic.name().to_owned()).or_default().insert(id);
             let topic = Arc::new(topic);
-            let away =
-                self.topics.entry(id).or_insert(Away { topic: topic.clone(), chunks: BTreeMap::new() });
+            let away = self
+                .topics
+                .entry(id)
+                .or_insert(SoftDeletedTopic { topic: topic.clone(), chunks: BTreeMap::new() });
             // An etcd restore resets the deletion time, one object at a time.
             if topic.deleted.0 > away.topic.deleted.0 {
                 away.topic = topic;
@@ -83,11 +85,11 @@ impl Deleted {
         std::mem::take(&mut self.touched)
     }
 
-    pub(crate) fn get(&self, id: Uuid) -> Option<&Away> {
+    pub(crate) fn get(&self, id: Uuid) -> Option<&SoftDeletedTopic> {
         self.topics.get(&id)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Uuid, &Away)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Uuid, &SoftDeletedTopic)> {
         self.topics.iter().map(|(id, away)| (*id, away))
     }
 
@@ -101,7 +103,7 @@ impl Deleted {
     }
 
     /// Returns the most recently deleted topic with this name.
-    fn last_named(&self, name: &str) -> Option<&Away> {
+    fn last_named(&self, name: &str) -> Option<&SoftDeletedTopic> {
         let ids = self.names.get(name)?;
         ids.iter().filter_map(|id| self.topics.get(id)).max_by_key(|away| away.topic.deleted.0)
     }
@@ -130,14 +132,14 @@ impl Controller {
         now: Timestamp,
         kept: &mut Vec<String>,
     ) {
-        let parting = self.parting.get(&id).filter(|topic| self.can_come_back(id, topic));
-        if let Some(topic) = parting {
+        let deleted_objects = self.deleted_objects.get(&id).filter(|topic| self.can_soft_delete(id, topic));
+        if let Some(topic) = deleted_objects {
             if self.ids.contains_key(&id) {
                 // Another KafkaTopic already claims the id, so the topic continues to exist.
-                self.is_back(id);
+                self.forget_deletion(id);
                 return;
             }
-            if writes.put_away(id, topic, now) {
+            if writes.soft_delete(id, topic, now) {
                 kept.push(topic.topic_name().to_owned());
                 return;
             }
@@ -148,61 +150,61 @@ impl Controller {
 
     /// Returns whether a topic can be soft-deleted. Every broker must support it, because older releases
     /// would mistake the log for that of a new topic with the same name.
-    pub(crate) fn can_come_back(&self, id: Uuid, topic: &KafkaTopic) -> bool {
+    pub(crate) fn can_soft_delete(&self, id: Uuid, topic: &KafkaTopic) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.deleted_kept.is_positive())
             && !self.brokers.is_empty()
             && self.brokers.values().all(|broker| broker.keeps_deleted)
-            && !self.is_for_good(id, topic.own_id().unwrap_or_default())
+            && !self.is_permanent_deletion(id, topic.own_id().unwrap_or_default())
     }
 
     /// Returns whether a broker requests the permanent deletion of a topic for the KafkaTopic with this
     /// `uid`.
-    fn is_for_good(&self, id: Uuid, uid: Uuid) -> bool {
+    fn is_permanent_deletion(&self, id: Uuid, uid: Uuid) -> bool {
         self.brokers.values().any(|broker| broker.deleted_for_good.contains(id, uid))
     }
 
     /// Returns whether a broker requests the permanent deletion of a topic whose KafkaTopic was deleted while
     /// no operator was watching.
-    pub(crate) fn was_for_good(&self, id: Uuid) -> bool {
+    pub(crate) fn was_deleted_permanently(&self, id: Uuid) -> bool {
         self.brokers.values().any(|broker| broker.deleted_for_good.0.contains_key(&id))
     }
 
     /// Permanently deletes the soft-deleted topics that have expired or whose permanent deletion was
     /// requested.
-    pub(crate) fn let_deleted_go(&self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
+    pub(crate) fn expire_deleted_topics(&self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         for (id, away) in chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id)) {
             let is_over = cluster.lets_topics_expire() && now >= cluster.kept_until(&away.topic.deleted);
-            if is_over || cluster.drop.contains(&id) || self.is_for_good(id, away.topic.uid) {
+            if is_over || cluster.drop.contains(&id) || self.is_permanent_deletion(id, away.topic.uid) {
                 writes.delete(id);
             }
         }
     }
 
     /// Returns when the next soft-deleted topic expires.
-    pub(crate) fn next_to_go(&self) -> Option<Timestamp> {
+    pub(crate) fn next_expiry(&self) -> Option<Timestamp> {
         let cluster = self.cluster.as_ref().filter(|cluster| cluster.lets_topics_expire())?;
         let away = self.chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id));
         away.map(|(_, away)| cluster.kept_until(&away.topic.deleted)).min()
     }
 
     /// Restores the partitions of the soft-deleted topic whose id a KafkaTopic claims.
-    pub(crate) fn bring_back(
+    pub(crate) fn undelete(
         &self,
         id: Uuid,
         object: &KafkaTopic,
         writes: &mut Writes<'_>,
-    ) -> Option<BroughtBack> {
+    ) -> Option<Undelete> {
         writes.deleted(id)?;
         if is_paused(object) {
-            return Some(BroughtBack::Paused);
+            return Some(Undelete::Paused);
         }
         if self.cluster.as_ref().is_some_and(|cluster| cluster.restored.is_some()) {
             let message = "the topic will be restored once all partition states have been recovered after the etcd restore";
-            return Some(BroughtBack::Waits(Standing::not_ready("Restoring", message.to_owned())));
+            return Some(Undelete::Waits(TopicReadiness::not_ready("Restoring", message.to_owned())));
         }
-        writes.take_back(id, object.mirror().is_some());
-        Some(BroughtBack::Now)
+        writes.undelete_states(id, object.mirror().is_some());
+        Some(Undelete::Now)
     }
 
     /// Returns a hint for a topic that has the same name as a soft-deleted topic.
@@ -219,20 +221,20 @@ impl Controller {
 }
 
 /// The result of restoring a soft-deleted topic.
-pub(crate) enum BroughtBack {
+pub(crate) enum Undelete {
     /// The partitions are in this plan's writes.
     Now,
     /// The KafkaTopic is paused.
     Paused,
     /// The topic has to wait, for this reason.
-    Waits(Standing),
+    Waits(TopicReadiness),
 }
 
 /// Adds an Event that lists the topics that were soft-deleted.
 pub(crate) fn note_deleted(mut topics: Vec<String>, cluster: &Cluster, now: Timestamp, plan: &mut Plan) {
     let Some(first) = topics.first().cloned() else { return };
-    let more = topics.len().saturating_sub(MAX_NAMED);
-    topics.truncate(MAX_NAMED);
+    let more = topics.len().saturating_sub(MAX_LISTED);
+    topics.truncate(MAX_LISTED);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let message = format!(
         "deleted topics: {}{more}. They can be restored until {} with: milena topics restore {first}",
@@ -245,7 +247,7 @@ pub(crate) fn note_deleted(mut topics: Vec<String>, cluster: &Cluster, now: Time
 impl Writes<'_> {
     /// Soft-deletes a topic by saving its partition states and spec in a record. Returns false if it has no
     /// partitions.
-    fn put_away(&mut self, id: Uuid, topic: &KafkaTopic, now: Timestamp) -> bool {
+    fn soft_delete(&mut self, id: Uuid, topic: &KafkaTopic, now: Timestamp) -> bool {
         let annotations = topic.metadata.annotations.as_ref();
         let record = DeletedTopic {
             object: topic.metadata.name.clone().unwrap_or_default(),
@@ -262,20 +264,21 @@ impl Writes<'_> {
             copied: false,
         };
         let chunks = self.chunks_of(id);
-        !chunks.is_empty() && chunks.into_iter().all(|chunk| put_away(self.object(chunk), id, record.clone()))
+        !chunks.is_empty()
+            && chunks.into_iter().all(|chunk| soft_delete(self.object(chunk), id, record.clone()))
     }
 
     /// Restores a soft-deleted topic's partition states, without leaders. Unless `is_mirrored`, they become
     /// local, because a mirror only deletes a topic that its source no longer has.
-    fn take_back(&mut self, id: Uuid, is_mirrored: bool) {
+    fn undelete_states(&mut self, id: Uuid, is_mirrored: bool) {
         let chunks: Vec<u32> = self.deleted(id).iter().flat_map(|away| away.chunks.keys().copied()).collect();
         for chunk in chunks {
-            take_back(self.object(chunk), id, is_mirrored);
+            undelete_states(self.object(chunk), id, is_mirrored);
         }
     }
 }
 
-fn put_away(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic) -> bool {
+fn soft_delete(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic) -> bool {
     let is_its = |key: &String| key.parse::<PartitionKey>().ok().filter(|key| key.topic_id == id);
     let states =
         object.partitions.iter().filter_map(|(key, text)| Some((is_its(key)?.partition, text.clone())));
@@ -294,7 +297,7 @@ fn put_away(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic
     true
 }
 
-fn take_back(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool) {
+fn undelete_states(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool) {
     let Some(record) = object.restorable.remove(&id.to_string()).and_then(|text| DeletedTopic::read(&text))
     else {
         return;

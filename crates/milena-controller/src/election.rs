@@ -7,14 +7,14 @@ use crate::broker::{Broker, Brokers, Liveness};
 
 /// The reason for a change of a partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum ElectionReason {
     /// An ISR or ELR member replaces a leader that is unavailable or is handing over leadership.
     Elected,
     /// A preferred leader election made the first replica the leader.
     Preferred,
     /// The leader restarted and continues in a new leader epoch.
     Restarted,
-    /// Every ISR and ELR member lost its unsynced data, and one of them leads with what is left. Records may
+    /// Every ISR and ELR member lost its unsynced data, and one of them leads with its remaining log. Records may
     /// be lost.
     Recovered,
     /// An unclean election chose a replica that may lack acknowledged records.
@@ -29,7 +29,7 @@ pub enum Why {
 
 /// The inputs of an election.
 #[derive(Clone, Copy, Debug)]
-pub struct Ballot<'a> {
+pub struct Election<'a> {
     /// The partition.
     pub key: PartitionKey,
     /// The partition's current state.
@@ -40,10 +40,10 @@ pub struct Ballot<'a> {
     pub elected_in: Option<i64>,
 }
 
-impl Ballot<'_> {
+impl Election<'_> {
     /// Returns the next state and the reason for it, or `None` if no change is needed or possible.
     #[must_use]
-    pub fn decide(&self) -> Option<(PartitionState, Why)> {
+    pub fn decide(&self) -> Option<(PartitionState, ElectionReason)> {
         let Some(leader) = self.state.leader else { return self.successor() };
         let member = self.state.isr.iter().find(|member| member.broker == leader)?;
         match self.brokers.get(&leader) {
@@ -55,11 +55,11 @@ impl Ballot<'_> {
 
     /// Decides on a healthy leader. Nothing changes unless it has restarted, or is handing over leadership
     /// and another replica can take over.
-    fn keep(&self, leader: i32, broker: &Broker) -> Option<(PartitionState, Why)> {
+    fn keep(&self, leader: i32, broker: &Broker) -> Option<(PartitionState, ElectionReason)> {
         if broker.draining
             && let Some(other) = self.find(&self.state.isr, |other| !other.draining)
         {
-            return self.elect(other, Why::Elected);
+            return self.elect(other, ElectionReason::Elected);
         }
         // A leader that is being removed hands over once all target replicas are in sync. The new leader
         // completes the reassignment.
@@ -67,15 +67,19 @@ impl Ballot<'_> {
             let stays = |member: &&Member| !self.state.removing.contains(&member.broker);
             let staying: Vec<Member> = self.state.isr.iter().filter(stays).copied().collect();
             if let Some(other) = self.find(&staying, |other| !other.draining) {
-                return self.elect(other, Why::Elected);
+                return self.elect(other, ElectionReason::Elected);
             }
         }
-        if self.elected_in == Some(broker.epoch) { None } else { self.elect(leader, Why::Restarted) }
+        if self.elected_in == Some(broker.epoch) {
+            None
+        } else {
+            self.elect(leader, ElectionReason::Restarted)
+        }
     }
 
     /// Elects the first live ISR member in replica order, or else a live ELR member. Within each set, brokers
     /// that are not handing over leadership come first.
-    fn successor(&self) -> Option<(PartitionState, Why)> {
+    fn successor(&self) -> Option<(PartitionState, ElectionReason)> {
         let state = self.state;
         let found = self
             .find(&state.isr, |broker| !broker.draining)
@@ -83,10 +87,10 @@ impl Ballot<'_> {
             .or_else(|| self.find(&state.elr, |broker| !broker.draining))
             .or_else(|| self.find(&state.elr, |_| true));
         if let Some(broker) = found {
-            return self.elect(broker, Why::Elected);
+            return self.elect(broker, ElectionReason::Elected);
         }
         if let Some(recovered) = self.recover_alone() {
-            return Some((recovered, Why::Recovered));
+            return Some((recovered, ElectionReason::Recovered));
         }
         let unknown = |member: &Member| {
             self.brokers.get(&member.broker).is_some_and(|broker| broker.liveness == Liveness::Unknown)
@@ -94,13 +98,13 @@ impl Ballot<'_> {
         if state.isr.iter().chain(&state.elr).any(unknown) {
             return None;
         }
-        Some((state.offline().ok()?, Why::Offline))
+        Some((state.offline().ok()?, ElectionReason::Offline))
     }
 
     /// Runs a requested election (KIP-460), for use when [`Self::decide`] changes nothing. Returns `None` if
     /// the election is not needed or not possible.
     #[must_use]
-    pub fn hold(&self, kind: ElectionType) -> Option<(PartitionState, Why)> {
+    pub fn hold(&self, kind: ElectionType) -> Option<(PartitionState, ElectionReason)> {
         match kind {
             ElectionType::Preferred => self.preferred(),
             ElectionType::Unclean if self.state.leader.is_some() => None,
@@ -109,19 +113,19 @@ impl Ballot<'_> {
     }
 
     /// Elects the first replica if it is in sync and another replica is the leader.
-    fn preferred(&self) -> Option<(PartitionState, Why)> {
+    fn preferred(&self) -> Option<(PartitionState, ElectionReason)> {
         let first = self.state.replicas.first()?;
         let member = self.state.isr.iter().find(|member| member.broker == *first)?;
         let broker = self.brokers.get(first)?;
         let other = self.state.leader.is_some_and(|leader| leader != *first);
         (other && self.fits(broker, member) && !broker.draining).then_some(())?;
-        self.elect(*first, Why::Preferred)
+        self.elect(*first, ElectionReason::Preferred)
     }
 
     /// Runs an unclean election for an offline partition with `unclean.leader.election.enable`. Returns
     /// `None` while an eligible replica may still turn out to be alive.
     #[must_use]
-    pub fn last_resort(&self) -> Option<(PartitionState, Why)> {
+    pub fn last_resort(&self) -> Option<(PartitionState, ElectionReason)> {
         let members = || self.state.isr.iter().chain(&self.state.elr);
         let liveness = |member: &Member| self.brokers.get(&member.broker).map(|broker| broker.liveness);
         if members().any(|member| liveness(member) == Some(Liveness::Unknown)) {
@@ -132,7 +136,7 @@ impl Ballot<'_> {
 
     /// Elects any live replica. ISR and ELR members that still have their disk come first, because they lack
     /// the fewest records. Ties are broken by replica order.
-    fn unclean(&self) -> Option<(PartitionState, Why)> {
+    fn unclean(&self) -> Option<(PartitionState, ElectionReason)> {
         let state = self.state;
         let serves = |id: &&i32| self.brokers.get(id).is_some_and(|broker| self.serves(broker));
         let has_disk = |known: Option<Generation>, id: &i32| {
@@ -146,7 +150,7 @@ impl Ballot<'_> {
         };
         let elected = state.replicas.iter().filter(serves).min_by_key(rank)?;
         let generation = self.brokers.get(elected)?.generation;
-        Some((state.elect_unclean(*elected, generation).ok()?, Why::Unclean))
+        Some((state.elect_unclean(*elected, generation).ok()?, ElectionReason::Unclean))
     }
 
     fn find(&self, members: &[Member], wanted: impl Fn(&Broker) -> bool) -> Option<i32> {
@@ -164,7 +168,7 @@ impl Ballot<'_> {
         broker.liveness == Liveness::Alive && !broker.offline.contains(&self.key)
     }
 
-    fn elect(&self, broker: i32, why: Why) -> Option<(PartitionState, Why)> {
+    fn elect(&self, broker: i32, why: ElectionReason) -> Option<(PartitionState, ElectionReason)> {
         Some((self.state.elect(broker).ok()?, why))
     }
 
@@ -211,3 +215,11 @@ pub fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> 
     }
     reasons.join("; ")
 }
+
+/// Deprecated name of [`ElectionReason`].
+#[deprecated(note = "renamed to `ElectionReason`")]
+pub type Why = ElectionReason;
+
+/// Deprecated name of [`Election`].
+#[deprecated(note = "renamed to `Election`")]
+pub type Ballot<'a> = Election<'a>;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_crds::partition::{PartitionKey, PartitionState};
 
 use crate::balance::{Hosts, all};
-use crate::broker::SharedSite;
+use crate::broker::FailureDomain;
 use crate::chunks::Chunks;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
@@ -27,7 +27,7 @@ struct View<'a> {
 
 impl Controller {
     /// Moves replicas to joining brokers. Returns the brokers that have received their full share.
-    pub(crate) fn take_in(
+    pub(crate) fn assign_to_new_brokers(
         &self,
         cluster: &Cluster,
         settled: &BTreeSet<i32>,
@@ -42,7 +42,7 @@ impl Controller {
         if joining.is_empty() || free == 0 || waits {
             return BTreeSet::new();
         }
-        let found = all(chunks).filter(|(key, ..)| !self.is_left_alone(*key));
+        let found = all(chunks).filter(|(key, ..)| !self.is_topic_paused(*key));
         let mut found: BTreeMap<_, _> = found.map(|(key, there, state)| (key, (there, state))).collect();
         let share = share(cluster, writes.load(), usize::div_ceil);
         let mut moved = false;
@@ -71,7 +71,7 @@ impl Controller {
     }
 
     /// Returns the number of replicas that joining brokers have yet to receive.
-    pub(crate) fn to_take_in(&self, cluster: &Cluster) -> usize {
+    pub(crate) fn replicas_owed_to_new_brokers(&self, cluster: &Cluster) -> usize {
         let load = self.chunks.load();
         let share = share(cluster, load, |sum, brokers| sum / brokers);
         let joining = cluster.staying().filter(|id| !self.settled.contains(id));
@@ -177,7 +177,7 @@ impl View<'_> {
     }
 
     /// Returns the failure domain that one replica shares with the others.
-    fn shared_site(&self, id: i32, replicas: &[i32]) -> Option<SharedSite> {
+    fn shared_site(&self, id: i32, replicas: &[i32]) -> Option<FailureDomain> {
         let others =
             replicas.iter().filter(|other| **other != id).filter_map(|id| self.hosts.get(id).copied());
         Some(self.hosts.get(&id)?.shared_with(others))

@@ -12,11 +12,11 @@ pub type Instant = Duration;
 /// Tracks the Leases of one cluster's brokers.
 #[derive(Clone, Debug, Default)]
 pub struct Leases {
-    seen: BTreeMap<i32, Seen>,
+    seen: BTreeMap<i32, LeaseState>,
 }
 
 #[derive(Clone, Debug)]
-struct Seen {
+struct LeaseState {
     /// The broker epoch. `stamp` is a value that changes with each renewal.
     epoch: i64,
     stamp: String,
@@ -37,23 +37,23 @@ struct Seen {
 
 /// Number of Lease changes that overrule a signal that the process is gone. The first change may already have
 /// been in flight.
-const OVERRULED: u32 = 2;
+const CHANGES_TO_OVERRULE: u32 = 2;
 /// Time after the last sign of life at which a broker is probed. It can respond until its Lease expires.
 const OVERDUE: Duration = Duration::from_millis(1500);
 /// Minimum time that a broker gets to respond to a probe.
-const TIME_TO_ANSWER: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between renewals at which a renewal counts as late.
 const LATE: Duration = Duration::from_secs(2);
 /// Time for which a late renewal is remembered. It covers a write that an admission webhook delays, plus the
 /// backoff after it.
-const LATE_COUNTS: Duration = Duration::from_secs(75);
+const LATE_RENEWAL_MEMORY: Duration = Duration::from_secs(75);
 /// Time without a renewal after which a running broker counts as cut off from the API server, if most other
 /// brokers renew on time.
 const CUT_OFF: Duration = Duration::from_secs(10);
 
 /// The relevant fields of a Lease.
 #[derive(Clone, Copy, Debug)]
-pub struct Sight<'a> {
+pub struct LeaseSnapshot<'a> {
     /// `leaseTransitions`, which is the broker epoch.
     pub epoch: i64,
     /// Any value that changes with each renewal.
@@ -67,7 +67,7 @@ pub struct Sight<'a> {
 pub enum Verdict {
     /// The liveness of each broker.
     Brokers(BTreeMap<i32, Liveness>),
-    /// So many Leases expired at once that an API server problem is more likely than broker failures. Before
+    /// Most Leases expired at once, so an API server problem is more likely than broker failures. Before
     /// any election, probe these brokers and report the results with [`Leases::gone`] or
     /// [`Leases::answered`].
     Suspicious(Vec<i32>),
@@ -77,9 +77,9 @@ impl Leases {
     /// Records a Lease from a watch event (`live`) or a list. The stamp is its `renewTime` or
     /// `resourceVersion`. A watch event proves that the Lease is being renewed, whereas a listed Lease may be
     /// arbitrarily old.
-    pub fn observe(&mut self, broker: i32, sight: &Sight<'_>, live: bool, now: Instant) {
-        let Sight { epoch, stamp, duration } = *sight;
-        let new = |changed, gone, renewed_late| Seen {
+    pub fn observe(&mut self, broker: i32, snapshot: &LeaseSnapshot<'_>, live: bool, now: Instant) {
+        let LeaseSnapshot { epoch, stamp, duration } = *snapshot;
+        let new = |changed, gone, renewed_late| LeaseState {
             epoch,
             stamp: stamp.to_owned(),
             duration,
@@ -96,7 +96,7 @@ impl Leases {
                 let gone = seen.gone.filter(|_| seen.epoch == epoch).map(|changes| changes.saturating_add(1));
                 let is_late = seen.epoch == epoch && seen.unrenewed(now) >= LATE;
                 let late = if is_late { Some(now) } else { seen.renewed_late };
-                *seen = new(true, gone.filter(|changes| *changes < OVERRULED), late);
+                *seen = new(true, gone.filter(|changes| *changes < CHANGES_TO_OVERRULE), late);
             }
             None => {
                 self.seen.insert(broker, new(live, None, None));
@@ -139,7 +139,7 @@ impl Leases {
     /// Returns the brokers whose renewal is overdue, and marks them as probed. Pass their responses to
     /// [`Leases::runs`].
     pub fn begin_asking(&mut self, now: Instant) -> Vec<i32> {
-        let ask = |(id, seen): (&i32, &mut Seen)| {
+        let ask = |(id, seen): (&i32, &mut LeaseState)| {
             let is_overdue = seen.counts(now) && now.saturating_sub(seen.since) >= OVERDUE;
             is_overdue.then(|| {
                 seen.asked.get_or_insert(now);
@@ -160,7 +160,7 @@ impl Leases {
     #[must_use]
     pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
         self.seen.get(&broker).is_some_and(|seen| {
-            let was_asked = seen.asked.is_some_and(|at| now.saturating_sub(at) >= TIME_TO_ANSWER);
+            let was_asked = seen.asked.is_some_and(|at| now.saturating_sub(at) >= PROBE_TIMEOUT);
             seen.gone.is_none() && seen.expired(now) && !was_asked
         })
     }
@@ -171,7 +171,7 @@ impl Leases {
     /// only one cut off from the API server, because that broker would miss elections.
     pub fn runs(&mut self, broker: i32, epoch: i64, now: Instant) {
         let others = || self.seen.iter().filter(|(id, seen)| **id != broker && seen.counts(now));
-        let are_most = |are: &dyn Fn(&Seen) -> bool| {
+        let are_most = |are: &dyn Fn(&LeaseState) -> bool| {
             others().filter(|(_, seen)| are(seen)).count() * 2 > others().count()
         };
         let others_are_on_time = are_most(&|seen| seen.is_on_time(now));
@@ -190,7 +190,7 @@ impl Leases {
     #[must_use]
     pub fn is_held_up(&self, broker: i32, now: Instant) -> bool {
         let is_held_up =
-            |seen: &Seen| seen.unrenewed(now) >= OVERDUE || seen.renewed_late == Some(seen.renewed);
+            |seen: &LeaseState| seen.unrenewed(now) >= OVERDUE || seen.renewed_late == Some(seen.renewed);
         self.seen.get(&broker).is_some_and(is_held_up)
     }
 
@@ -210,7 +210,8 @@ impl Leases {
     #[must_use]
     pub fn judge(&self, now: Instant) -> Verdict {
         let candidates = self.seen.values().filter(|seen| seen.gone.is_none()).count();
-        let expired = |(id, seen): (&i32, &Seen)| (seen.gone.is_none() && seen.expired(now)).then_some(*id);
+        let expired =
+            |(id, seen): (&i32, &LeaseState)| (seen.gone.is_none() && seen.expired(now)).then_some(*id);
         let together: Vec<i32> = self.seen.iter().filter_map(expired).collect();
         // One expired Lease out of one or two is consistent with a single broker failure.
         if together.len() > 1 && together.len() * 2 > candidates {
@@ -228,7 +229,7 @@ impl Leases {
     }
 }
 
-impl Seen {
+impl LeaseState {
     /// Returns whether the broker is not considered dead.
     fn counts(&self, now: Instant) -> bool {
         self.gone.is_none() && !self.expired(now)
@@ -239,7 +240,8 @@ impl Seen {
     }
 
     fn is_on_time(&self, now: Instant) -> bool {
-        self.unrenewed(now) < LATE && self.renewed_late.is_none_or(|at| now.saturating_sub(at) >= LATE_COUNTS)
+        self.unrenewed(now) < LATE
+            && self.renewed_late.is_none_or(|at| now.saturating_sub(at) >= LATE_RENEWAL_MEMORY)
     }
 
     /// Returns whether the Lease would have expired without probe responses.
@@ -261,3 +263,7 @@ impl Seen {
         }
     }
 }
+
+/// Deprecated name of [`LeaseSnapshot`].
+#[deprecated(note = "renamed to `LeaseSnapshot`")]
+pub type Sight<'a> = LeaseSnapshot<'a>;

@@ -17,50 +17,53 @@
 //!
 //! Rule numbers refer to `docs/rules.md`.
 
+mod adoption;
 mod assignments;
 mod balance;
 pub mod broker;
-mod by_load;
 pub mod chunks;
 mod claims;
 mod cluster;
 mod controller;
 mod deleted;
-mod disks;
+mod deprecated;
+mod disruption;
 pub mod election;
-mod gathering;
+mod election_requests;
+mod isr_shrink;
 mod joining;
 pub mod lease;
+mod load_balancing;
 mod min_in_sync;
 pub mod mirrors;
 mod moves;
-mod older;
 mod paused;
 pub mod placement;
 mod plan;
-mod rebalance;
+mod preferred_leaders;
 mod recovery;
-mod removal;
 pub mod replace;
 mod restore;
 pub mod roll;
 pub mod schemas;
-mod spare;
+mod stale_states;
+mod startup;
 mod status;
 mod swap;
 mod tally;
 mod topics;
-mod wishes;
 mod writes;
 
 #[cfg(test)]
 mod tests;
 
 pub use broker::{Broker, Brokers, Liveness};
-pub use by_load::{BalanceStanding, MOVE_REASONS};
 pub use claims::TopicIdUse;
 pub use cluster::Cluster;
 pub use controller::{Controller, Removal};
-pub use plan::{Answer, ChunkWrite, Note, Plan, StatusWrite, Summary};
-pub use spare::Evictable;
-pub use wishes::WishesDone;
+#[allow(deprecated)]
+pub use deprecated::{Answer, BalanceStanding, WishesDone};
+pub use disruption::Evictable;
+pub use election_requests::HandledElectionRequest;
+pub use load_balancing::{BalanceStatus, MOVE_REASONS};
+pub use plan::{ChunkWrite, HandledAnnotation, Note, Plan, StatusWrite, Summary};

@@ -36,7 +36,7 @@ impl Controller {
     }
 
     /// Updates the cluster-wide values after the KafkaCluster has changed.
-    pub(crate) fn learn_usual_min_in_sync(&mut self) {
+    pub(crate) fn update_default_min_in_sync(&mut self) {
         let Some(cluster) = &self.cluster else { return };
         let set = cluster.config.contains_key(NAME);
         self.min_in_sync.set = set.then(|| value(&Config::new(), &cluster.config));
@@ -44,7 +44,7 @@ impl Controller {
     }
 
     /// Updates a topic's value after its KafkaTopic was created, changed or deleted.
-    pub(crate) fn learn_min_in_sync(&mut self, id: Uuid) {
+    pub(crate) fn update_topic_min_in_sync(&mut self, id: Uuid) {
         let name = self.ids.get(&id).and_then(BTreeSet::first);
         let config = name.and_then(|name| self.topics.get(name)).map(|entry| &entry.object.spec.config);
         match config.filter(|config| config.contains_key(NAME)) {

@@ -12,7 +12,7 @@ mod missing;
 mod ownership;
 mod partitions;
 mod rounds;
-mod scene;
+mod snapshot;
 mod source;
 mod status;
 
@@ -27,7 +27,7 @@ use milena_crds::{KafkaMirror, KafkaMirrorStatus, names};
 use crate::controller::Controller;
 use claims::Claimer;
 use rounds::{Progress, Round};
-use scene::Scene;
+use snapshot::MirrorSnapshot;
 
 pub(crate) use partitions::Mirrored;
 pub use partitions::Switch;
@@ -35,7 +35,7 @@ pub use source::{SecretData, client_properties, refuse_files};
 pub use status::{is_status_due, new_troubles};
 
 /// Interval between broker polls while no cutover or failback is in progress.
-const CALM_LOOK: Duration = Duration::from_secs(2);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A KafkaMirror with its resolved client configuration.
 #[derive(Clone, Debug)]
@@ -121,12 +121,13 @@ impl Mirrors {
         reports: &Reports,
         now: Now,
     ) -> MirrorStep {
-        let mut step = MirrorStep { records: records.clone(), next_look: CALM_LOOK, ..MirrorStep::default() };
+        let mut step =
+            MirrorStep { records: records.clone(), next_look: IDLE_POLL_INTERVAL, ..MirrorStep::default() };
         let is_wanted = |name: &str| wanted.iter().any(|mirror| name_of(&mirror.object) == name);
         self.progress.retain(|name, _| is_wanted(name));
         self.claimers.retain(|name, _| is_wanted(name));
         for (name, record) in records.iter().filter(|(name, _)| !is_wanted(name)) {
-            end_deleted(record, &Scene::of(controller, name, records, reports), &mut step);
+            end_deleted(record, &MirrorSnapshot::of(controller, name, records, reports), &mut step);
         }
         // If two mirrors claim the same topic, the older mirror gets it.
         let mut by_age: Vec<&WantedMirror> = wanted.iter().collect();
@@ -134,8 +135,8 @@ impl Mirrors {
             (mirror.object.metadata.creation_timestamp.as_ref().map(|time| time.0), name_of(&mirror.object))
         });
         for mirror in by_age {
-            let scene = Scene::of(controller, name_of(&mirror.object), records, reports);
-            self.step_one(mirror, &scene, now, &mut step);
+            let snapshot = MirrorSnapshot::of(controller, name_of(&mirror.object), records, reports);
+            self.step_one(mirror, &snapshot, now, &mut step);
         }
         step
     }
@@ -151,50 +152,56 @@ impl Mirrors {
         let reports = Reports::new();
         let status = |mirror: &WantedMirror| {
             let name = name_of(&mirror.object);
-            let scene = Scene::of(controller, name, records, &reports);
-            let (_, refused) = admission::admit(mirror, &scene, records);
+            let snapshot = MirrorSnapshot::of(controller, name, records, &reports);
+            let (_, refused) = admission::admit(mirror, &snapshot, records);
             (
                 name.to_owned(),
-                status::of_mirror(&mirror.object, records.get(name), &scene, refused, None, now.wall),
+                status::of_mirror(&mirror.object, records.get(name), &snapshot, refused, None, now.wall),
             )
         };
         wanted.iter().map(status).collect()
     }
 
-    fn step_one(&mut self, mirror: &WantedMirror, scene: &Scene<'_>, now: Now, step: &mut MirrorStep) {
+    fn step_one(
+        &mut self,
+        mirror: &WantedMirror,
+        snapshot: &MirrorSnapshot<'_>,
+        now: Now,
+        step: &mut MirrorStep,
+    ) {
         let (object, name) = (mirror.object.as_ref(), name_of(&mirror.object));
-        let (mut record, refused) = admission::admit(mirror, scene, &step.records);
+        let (mut record, refused) = admission::admit(mirror, snapshot, &step.records);
         let mut obstacle = refused;
         if let Some(record) = &mut record {
-            step.notes.extend(ownership::reconcile(record, &object.spec, scene));
-            blockers::store_topic_blockers(record, scene);
+            step.notes.extend(ownership::reconcile(record, &object.spec, snapshot));
+            blockers::store_topic_blockers(record, snapshot);
             let progress = self.progress.entry(name.to_owned()).or_default();
-            let outcome = Round { object, scene, record, progress, now, notes: &mut step.notes }.advance();
+            let outcome = Round { object, snapshot, record, progress, now, notes: &mut step.notes }.advance();
             step.switches.extend(outcome.switches);
             step.next_look = step.next_look.min(outcome.next_look);
             step.is_hurried |= outcome.is_hurried;
             obstacle = obstacle.or(outcome.obstacle);
             let claimer = self.claimers.entry(name.to_owned()).or_default();
-            step.switches.extend(claimer.advance(&mut record.plan, scene, now.monotonic));
+            step.switches.extend(claimer.advance(&mut record.plan, snapshot, now.monotonic));
             let next_look = claimer.next_look(&record.plan.claims, now.monotonic);
-            step.next_look = step.next_look.min(next_look.unwrap_or(CALM_LOOK));
+            step.next_look = step.next_look.min(next_look.unwrap_or(IDLE_POLL_INTERVAL));
             step.records.insert(name.to_owned(), record.clone());
         }
         let shared = admission::shared_groups(name, &step.records);
-        let status = status::of_mirror(object, record.as_ref(), scene, obstacle, shared, now.wall);
+        let status = status::of_mirror(object, record.as_ref(), snapshot, obstacle, shared, now.wall);
         step.statuses.insert(name.to_owned(), status);
     }
 }
 
 /// Cleans up after a deleted KafkaMirror. A cutover that was already decided is completed; no other partition
 /// is switched.
-fn end_deleted(record: &MirrorRecord, scene: &Scene<'_>, step: &mut MirrorStep) {
+fn end_deleted(record: &MirrorRecord, snapshot: &MirrorSnapshot<'_>, step: &mut MirrorStep) {
     let name = &record.plan.name;
-    let following = scene.following().count();
+    let following = snapshot.following().count();
     let is_cut = record.plan.phase == Phase::Here || record.plan.phase == Phase::Holding && record.decided;
     if following > 0 && is_cut {
-        step.switches.extend(scene.following().map(|partition| partition.switch(None)));
-        step.next_look = rounds::QUICK_LOOK;
+        step.switches.extend(snapshot.following().map(|partition| partition.switch(None)));
+        step.next_look = rounds::MIN_POLL_INTERVAL;
         return;
     }
     step.records.remove(name);

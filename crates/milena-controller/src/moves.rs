@@ -13,11 +13,11 @@ use milena_crds::own::OwnReplicas;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;
 
-use crate::chunks::Found;
+use crate::chunks::StoredPartition;
 use crate::controller::Controller;
 use crate::placement::{TooFew, add_replicas, drop_replicas};
-use crate::plan::{Answer, Note, Plan};
-use crate::status::Standing;
+use crate::plan::{HandledAnnotation, Note, Plan};
+use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
 impl Controller {
@@ -28,11 +28,11 @@ impl Controller {
         name: &str,
         id: Uuid,
         object: &KafkaTopic,
-        found: &[Found],
+        found: &[StoredPartition],
         writes: &mut Writes<'_>,
         plan: &mut Plan,
-    ) -> Option<Standing> {
-        if self.moves_rest(object) {
+    ) -> Option<TopicReadiness> {
+        if self.are_moves_paused(object) {
             return None;
         }
         let annotations = object.metadata.annotations.as_ref();
@@ -54,7 +54,7 @@ impl Controller {
             let message = format!(
                 "cannot apply spec.replicas: {wanted}, because {error}; use fewer replicas or add brokers"
             );
-            Standing::not_ready("TooFewBrokers", message)
+            TopicReadiness::not_ready("TooFewBrokers", message)
         })
     }
 
@@ -67,7 +67,7 @@ impl Controller {
         id: Uuid,
         object: &KafkaTopic,
         text: &str,
-        found: &[Found],
+        found: &[StoredPartition],
         writes: &mut Writes<'_>,
         plan: &mut Plan,
     ) -> BTreeSet<i32> {
@@ -84,16 +84,16 @@ impl Controller {
                     match self.begin_move(id, *partition, target, found, writes) {
                         Ok(true) => done = false,
                         Ok(false) => placed.extend([*partition]),
-                        Err(why) => {
-                            complain(format!("cannot reassign partition {partition} to brokers {target:?}: {why}"))
-                        }
+                        Err(why) => complain(format!(
+                            "cannot reassign partition {partition} to brokers {target:?}: {why}"
+                        )),
                     }
                     asked.insert(*partition);
                 }
             }
         }
         if done {
-            plan.answers.push(Answer { placed, ..answer(name, object, names::REASSIGN, text) });
+            plan.answers.push(HandledAnnotation { placed, ..answer(name, object, names::REASSIGN, text) });
         }
         asked
     }
@@ -104,7 +104,7 @@ impl Controller {
         topic_id: Uuid,
         partition: i32,
         target: &[i32],
-        found: &[Found],
+        found: &[StoredPartition],
         writes: &mut Writes<'_>,
     ) -> Result<bool, String> {
         let there = found.iter().find(|found| found.partition == partition);
@@ -126,13 +126,13 @@ impl Controller {
         &self,
         topic_id: Uuid,
         wanted: i32,
-        found: &[Found],
+        found: &[StoredPartition],
         asked: &BTreeSet<i32>,
         writes: &mut Writes<'_>,
     ) -> Result<(), TooFew> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let wanted = usize::try_from(wanted).unwrap_or_default();
-        let brokers = self.willing();
+        let brokers = self.placeable_brokers();
         for there in found.iter().filter(|found| !asked.contains(&found.partition)) {
             let Some(state) = &there.state else { continue };
             let target = state.target();
@@ -153,15 +153,20 @@ impl Controller {
 }
 
 /// Returns the request to remove a handled annotation.
-pub(crate) fn answer(name: &str, object: &KafkaTopic, annotation: &'static str, text: &str) -> Answer {
+pub(crate) fn answer(
+    name: &str,
+    object: &KafkaTopic,
+    annotation: &'static str,
+    text: &str,
+) -> HandledAnnotation {
     let (topic, uid) = (name.to_owned(), object.metadata.uid.clone());
-    Answer { topic, uid, annotation, value: text.to_owned(), placed: BTreeSet::new() }
+    HandledAnnotation { topic, uid, annotation, value: text.to_owned(), placed: BTreeSet::new() }
 }
 
 /// Writes the state that starts a reassignment. A partition that is on hold, or that this plan has already
 /// changed, is left for a later plan.
 pub(crate) fn reassign(
-    there: &Found,
+    there: &StoredPartition,
     key: PartitionKey,
     state: &PartitionState,
     target: &[i32],

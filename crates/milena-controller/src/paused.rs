@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use milena_crds::own::OwnReplicas;
 use milena_crds::{KafkaTopic, names};
 
-use crate::chunks::Found;
+use crate::chunks::StoredPartition;
 use crate::controller::Controller;
 
 /// Returns whether the topic is paused.
@@ -21,13 +21,13 @@ pub(crate) fn is_set(annotations: Option<&BTreeMap<String, String>>) -> bool {
 
 impl Controller {
     /// Returns whether the topic's reassignments are paused, because the topic or its cluster is paused.
-    pub(crate) fn moves_rest(&self, object: &KafkaTopic) -> bool {
+    pub(crate) fn are_moves_paused(&self, object: &KafkaTopic) -> bool {
         is_paused(object) || self.cluster.as_ref().is_some_and(|cluster| cluster.paused)
     }
 
     /// Returns a message that lists the requested changes that the pause defers, if any.
-    pub(crate) fn held_back_by_pause(&self, object: &KafkaTopic, found: &[Found]) -> Option<String> {
-        if !self.moves_rest(object) {
+    pub(crate) fn deferred_by_pause(&self, object: &KafkaTopic, found: &[StoredPartition]) -> Option<String> {
+        if !self.are_moves_paused(object) {
             return None;
         }
         let (annotations, spec) = (object.metadata.annotations.as_ref(), &object.spec);

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use milena_crds::partition::PartitionState;
 
-use crate::broker::{Broker, Brokers, Liveness, Site};
+use crate::broker::{Broker, Brokers, Liveness, Location};
 
 /// The replica and leader counts of each broker. A broker without an entry hosts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,7 +86,7 @@ pub fn place(
     let mut candidates = candidates(brokers, size, replicas);
     if !candidates.is_empty() && candidates.len() < replicas {
         let down = |(id, broker): &(&i32, &Broker)| **id < size && broker.liveness != Liveness::Alive;
-        let down = brokers.iter().filter(down).map(|(id, _)| (*id, Site::of(brokers, *id)));
+        let down = brokers.iter().filter(down).map(|(id, _)| (*id, Location::of(brokers, *id)));
         candidates.extend(down.take(replicas.saturating_sub(candidates.len())));
     }
     if candidates.len() < replicas || replicas == 0 {
@@ -118,7 +118,7 @@ pub fn add_replicas(
         return Err(TooFew { wanted, there: replicas.len() + candidates.len() });
     }
     let mut chosen = replicas.to_vec();
-    let sites = replicas.iter().map(|id| Site::of(brokers, *id)).collect();
+    let sites = replicas.iter().map(|id| Location::of(brokers, *id)).collect();
     choose_more(&mut chosen, sites, wanted, &candidates, load);
     Ok(chosen)
 }
@@ -130,7 +130,7 @@ pub fn add_replicas(
 pub fn drop_replicas(state: &PartitionState, wanted: usize, brokers: &Brokers, load: &Load) -> Vec<i32> {
     let mut stay = state.target();
     let alive = |id: i32| brokers.get(&id).is_some_and(|broker| broker.liveness == Liveness::Alive);
-    let site = |id: &i32| Site::of(brokers, *id);
+    let site = |id: &i32| Location::of(brokers, *id);
     while stay.len() > wanted.max(1) {
         let rank = |(at, id): &(usize, &i32)| {
             let unusable = !alive(**id) || state.in_isr(**id).is_none();
@@ -144,10 +144,10 @@ pub fn drop_replicas(state: &PartitionState, wanted: usize, brokers: &Brokers, l
 }
 
 /// Returns the id and location of each broker that can receive replicas.
-fn candidates(brokers: &Brokers, size: i32, replicas: usize) -> Vec<(i32, Site<'_>)> {
+fn candidates(brokers: &Brokers, size: i32, replicas: usize) -> Vec<(i32, Location<'_>)> {
     let alive = brokers.iter().filter(|(id, broker)| **id < size && broker.liveness == Liveness::Alive);
     let (draining, willing): (Vec<_>, Vec<_>) = alive
-        .map(|(id, broker)| (broker.draining, (*id, Site::of(brokers, *id))))
+        .map(|(id, broker)| (broker.draining, (*id, Location::of(brokers, *id))))
         .partition(|(draining, _)| *draining);
     let mut all: Vec<_> = willing.into_iter().map(|(_, candidate)| candidate).collect();
     if all.len() < replicas {
@@ -158,7 +158,7 @@ fn candidates(brokers: &Brokers, size: i32, replicas: usize) -> Vec<(i32, Site<'
 
 /// Chooses one partition's replicas. The leader is the broker with the fewest leaders. Followers are the
 /// brokers with the fewest replicas, preferring racks and nodes that the partition does not use yet.
-fn choose(replicas: usize, candidates: &[(i32, Site<'_>)], load: &Load) -> Vec<i32> {
+fn choose(replicas: usize, candidates: &[(i32, Location<'_>)], load: &Load) -> Vec<i32> {
     let mut chosen: Vec<i32> = Vec::with_capacity(replicas);
     choose_more(&mut chosen, Vec::new(), replicas, candidates, load);
     chosen
@@ -168,13 +168,13 @@ fn choose(replicas: usize, candidates: &[(i32, Site<'_>)], load: &Load) -> Vec<i
 /// already chosen.
 fn choose_more<'a>(
     chosen: &mut Vec<i32>,
-    mut sites: Vec<Site<'a>>,
+    mut sites: Vec<Location<'a>>,
     replicas: usize,
-    candidates: &[(i32, Site<'a>)],
+    candidates: &[(i32, Location<'a>)],
     load: &Load,
 ) {
     while chosen.len() < replicas {
-        let rank = |(id, site): &&(i32, Site<'_>)| {
+        let rank = |(id, site): &&(i32, Location<'_>)| {
             let share = load.share(*id);
             let first = if chosen.is_empty() { share.leaders } else { 0 };
             // On a tie, make the broker with more leaders a follower, so that the other stays available as a

@@ -11,18 +11,18 @@ use milena_crds::topic::KafkaTopicStatus;
 use uuid::Uuid;
 
 use crate::broker::Liveness;
-use crate::by_load::BalanceStanding;
 use crate::chunks::Chunks;
 use crate::controller::Controller;
 use crate::deleted::note_deleted;
-use crate::election::{Ballot, Why};
-use crate::spare::Evictable;
-use crate::tally::Tally;
-use crate::wishes::{Asked, WishesDone};
+use crate::disruption::Evictable;
+use crate::election::{Election, ElectionReason};
+use crate::election_requests::{ElectionRequests, HandledElectionRequest};
+use crate::load_balancing::BalanceStatus;
+use crate::tally::ElectionTally;
 use crate::writes::Writes;
 
 /// How long the data of a missing topic is kept.
-pub(crate) const MISSING_KEPT: SignedDuration = SignedDuration::from_hours(24);
+pub(crate) const MISSING_TOPIC_RETENTION: SignedDuration = SignedDuration::from_hours(24);
 
 /// Maximum number of blocking topics listed in the status.
 const MAX_STUCK: usize = 10;
@@ -36,14 +36,14 @@ pub struct Plan {
     /// KafkaTopic statuses to write.
     pub topics: Vec<StatusWrite>,
     /// Election request annotations to remove.
-    pub wishes: Vec<WishesDone>,
+    pub wishes: Vec<HandledElectionRequest>,
     /// Set once all partition states are recovered after a restore: the value of the KafkaCluster's restore
     /// annotation. Remove the annotation if it still has this value.
     pub restored: Option<String>,
     /// Number of unclean elections in this plan.
     pub unclean_elections: u64,
     /// KafkaTopic annotations to remove because their requests have been handled.
-    pub answers: Vec<Answer>,
+    pub answers: Vec<HandledAnnotation>,
     /// Events to publish.
     pub notes: Vec<Note>,
     /// Number of leader changes by reason, such as `LeadersElected`, `LeadersRestarted` or
@@ -84,7 +84,7 @@ pub struct StatusWrite {
 
 /// A KafkaTopic annotation whose request has been handled. Remove it if it still has the same value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct HandledAnnotation {
     /// Name of the KafkaTopic.
     pub topic: String,
     /// The KafkaTopic's uid, so that a re-created resource with the same name does not lose its own request.
@@ -154,7 +154,7 @@ pub struct Summary {
     /// The brokers that may be evicted.
     pub evictable: Evictable,
     /// The status of load-based balancing, or `None` if there are no brokers to compare.
-    pub balance: Option<BalanceStanding>,
+    pub balance: Option<BalanceStatus>,
 }
 
 impl Controller {
@@ -166,11 +166,11 @@ impl Controller {
     pub fn plan(&mut self, now: Timestamp) -> Plan {
         let mut plan = Plan::default();
         self.follow_moves_by_load(&mut plan.notes, now);
-        let mut asked = self.gather_wishes();
+        let mut asked = self.collect_election_requests();
         let is_due;
         (is_due, self.rebalance) = self.rebalance.update(self.cluster.as_ref(), now);
         if is_due {
-            asked.go_back();
+            asked.enable_preferred_elections();
             self.dirty_chunks.extend(self.chunks.objects().keys());
         }
         // Move the chunks out of `self`, so that the steps below can read them while borrowing `self`
@@ -181,22 +181,22 @@ impl Controller {
         if self.cluster.is_some() {
             let tally = self.hold_elections(&mut writes, &asked);
             self.confirmed.clear();
-            self.finish_wishes(&asked, &tally.changed, &chunks, &mut plan);
+            self.finish_election_requests(&asked, &tally.changed, &chunks, &mut plan);
             plan.unclean_elections = tally.unclean();
-            if is_due && asked.has_gone_back_enough() {
-                self.rebalance = self.rebalance.go_on(now);
+            if is_due && asked.reached_preferred_limit() {
+                self.rebalance = self.rebalance.schedule_now(now);
             }
             plan.elections = tally.elections();
             plan.restored = self.restore_is_over(&chunks);
             plan.notes.extend(tally.notes(self));
             self.switch_partitions(&chunks, &mut writes);
         }
-        self.keep_missing(&mut writes, &mut plan.notes, now);
-        self.gather(&chunks, now);
+        self.report_missing_topics(&mut writes, &mut plan.notes, now);
+        self.update_startup_wait(&chunks, now);
         self.wait_for_disk_topics(now);
-        self.let_deleted_go(&chunks, &mut writes, now);
+        self.expire_deleted_topics(&chunks, &mut writes, now);
         let mut kept = Vec::new();
-        for id in std::mem::take(&mut self.doomed) {
+        for id in std::mem::take(&mut self.pending_deletions) {
             self.record_deletion(id, &mut writes, now, &mut kept);
         }
         if let Some(cluster) = &self.cluster {
@@ -224,15 +224,17 @@ impl Controller {
             self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
         }
         // Retry soft deletions too.
-        let parting =
-            self.parting.keys().filter(|id| self.chunks.chunks_of(**id).any(|chunk| chunk == write.chunk));
-        self.doomed.extend(parting.copied());
+        let deleted_objects = self
+            .deleted_objects
+            .keys()
+            .filter(|id| self.chunks.chunks_of(**id).any(|chunk| chunk == write.chunk));
+        self.pending_deletions.extend(deleted_objects.copied());
         for id in write.spec.deleted.keys().filter_map(|id| Uuid::parse_str(id).ok()) {
             let has_partitions = self.chunks.chunks_of(id).any(|chunk| chunk == write.chunk);
             let is_recorded =
                 || self.chunks.objects().values().any(|object| object.deleted.contains_key(&id.to_string()));
-            if has_partitions || (self.was_seen_to_go(id) && !is_recorded()) {
-                self.doomed.insert(id);
+            if has_partitions || (self.deletion_was_observed(id) && !is_recorded()) {
+                self.pending_deletions.insert(id);
             }
         }
     }
@@ -262,7 +264,7 @@ impl Controller {
             held: self.chunks.objects().values().map(|object| object.held.len()).sum(),
             awaited: self.awaited(),
             evictable: self.evictable,
-            balance: self.by_load.standing(),
+            balance: self.load_balancer.standing(),
         }
     }
 
@@ -273,25 +275,25 @@ impl Controller {
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let is_paused = self.cluster.as_ref().is_some_and(|cluster| cluster.paused);
         let missing = self.orphans.values().flatten().filter(|_| !is_paused);
-        let kept = missing.filter_map(|since| since.0.checked_add(MISSING_KEPT).ok());
-        let gathering = self.gathering.deadline().filter(|_| !self.waiting.is_empty());
+        let kept = missing.filter_map(|since| since.0.checked_add(MISSING_TOPIC_RETENTION).ok());
+        let startup_wait = self.startup_wait.deadline().filter(|_| !self.waiting.is_empty());
         let disks = self.disks.deadline().filter(|_| !self.waiting.is_empty());
-        let deleted = self.next_to_go();
-        kept.chain(gathering)
+        let deleted = self.next_expiry();
+        kept.chain(startup_wait)
             .chain(disks)
             .chain(self.rebalance.deadline())
             .chain(deleted)
-            .chain(self.by_load.deadline())
+            .chain(self.load_balancer.deadline())
             .min()
     }
 
     /// Updates the first topics' wait for brokers, and reconciles them again when the wait ends.
-    fn gather(&mut self, chunks: &Chunks, now: Timestamp) {
+    fn update_startup_wait(&mut self, chunks: &Chunks, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
-        let before = self.gathering.deadline();
-        self.gathering =
-            self.gathering.update(&self.brokers, cluster.ids(), chunks.totals().partitions == 0, now);
-        if before.is_some() && self.gathering.deadline().is_none() {
+        let before = self.startup_wait.deadline();
+        self.startup_wait =
+            self.startup_wait.update(&self.brokers, cluster.ids(), chunks.totals().partitions == 0, now);
+        if before.is_some() && self.startup_wait.deadline().is_none() {
             self.dirty.extend(self.waiting.iter().cloned());
         }
     }
@@ -301,15 +303,15 @@ impl Controller {
             topic_id: id.as_hyphenated().to_string(),
             partitions: i32::try_from(self.chunks.partitions(id).len()).unwrap_or(i32::MAX),
             since: since.clone(),
-            keep_until: Time(since.0.checked_add(MISSING_KEPT).unwrap_or(Timestamp::MAX)),
+            keep_until: Time(since.0.checked_add(MISSING_TOPIC_RETENTION).unwrap_or(Timestamp::MAX)),
         }
     }
 
-    /// Reports missing topics. Their data is deleted only on request or after [`MISSING_KEPT`] (rule 12).
-    fn keep_missing(&mut self, writes: &mut Writes<'_>, notes: &mut Vec<Note>, now: Timestamp) {
+    /// Reports missing topics. Their data is deleted only on request or after [`MISSING_TOPIC_RETENTION`] (rule 12).
+    fn report_missing_topics(&mut self, writes: &mut Writes<'_>, notes: &mut Vec<Note>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         let for_good: BTreeSet<Uuid> =
-            self.orphans.keys().copied().filter(|id| self.was_for_good(*id)).collect();
+            self.orphans.keys().copied().filter(|id| self.was_deleted_permanently(*id)).collect();
         for (id, since) in &mut self.orphans {
             let reported = cluster.missing.get(id).cloned();
             let new = since.is_none() && reported.is_none();
@@ -322,7 +324,8 @@ impl Controller {
             if cluster.restored.is_some() && now.duration_since(since.0).as_hours() > 0 {
                 *since = Time(now);
             }
-            let is_over = cluster.lets_topics_expire() && now.duration_since(since.0) >= MISSING_KEPT;
+            let is_over =
+                cluster.lets_topics_expire() && now.duration_since(since.0) >= MISSING_TOPIC_RETENTION;
             if is_over || cluster.drop.contains(id) || for_good.contains(id) {
                 writes.delete(*id);
             }
@@ -330,8 +333,8 @@ impl Controller {
     }
 
     /// Runs elections in every object that changed or is affected by a broker change.
-    fn hold_elections(&mut self, writes: &mut Writes<'_>, asked: &Asked) -> Tally {
-        let mut tally = Tally::default();
+    fn hold_elections(&mut self, writes: &mut Writes<'_>, asked: &ElectionRequests) -> ElectionTally {
+        let mut tally = ElectionTally::default();
         for chunk in std::mem::take(&mut self.dirty_chunks) {
             let Some(before) = writes.before(chunk) else { continue };
             self.elect_in(chunk, before, writes, asked, &mut tally);
@@ -344,8 +347,8 @@ impl Controller {
         chunk: u32,
         before: &KafkaPartitionsSpec,
         writes: &mut Writes<'_>,
-        asked: &Asked,
-        tally: &mut Tally,
+        asked: &ElectionRequests,
+        tally: &mut ElectionTally,
     ) {
         let Some(held) = self.hold_restored(chunk, before, writes, asked, tally) else { return };
         let mut leaders = held.leaders;
@@ -361,13 +364,13 @@ impl Controller {
                 continue;
             }
             let elected_in = state.leader.and_then(|id| elected_in.get(&id)).copied();
-            let ballot = Ballot { key, state: &state, brokers: &self.brokers, elected_in };
+            let ballot = Election { key, state: &state, brokers: &self.brokers, elected_in };
             let mut found = ballot
                 .decide()
                 .or_else(|| Self::try_recovery(&ballot, &mut heard, &mut waiting))
                 .or_else(|| asked.hold(&ballot));
             let is_offline = match &found {
-                Some((_, why)) => *why == Why::Offline,
+                Some((_, why)) => *why == ElectionReason::Offline,
                 None => state.leader.is_none(),
             };
             if is_offline && !ballot.recovers_soon() && self.allows_unclean(key.topic_id) {

@@ -9,7 +9,7 @@ use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState, R
 
 use crate::broker::{Broker, Liveness};
 use crate::controller::Controller;
-use crate::election::{Ballot, Why};
+use crate::election::{Election, ElectionReason};
 
 /// The pending recovery election of one partition.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ fn epochs(state: &PartitionState) -> (i32, i32) {
     (state.leader_epoch, state.partition_epoch)
 }
 
-impl Ballot<'_> {
+impl Election<'_> {
     /// Returns whether the partition needs a recovery election: it has no leader, and the log generation of
     /// every ISR and ELR member is known to have changed.
     pub(crate) fn is_for_recovery(&self) -> bool {
@@ -77,7 +77,7 @@ impl Ballot<'_> {
     }
 
     /// Returns the result of the recovery election once all members have responded.
-    pub(crate) fn recover(&self, recovery: &Recovery) -> Option<(PartitionState, Why)> {
+    pub(crate) fn recover(&self, recovery: &Recovery) -> Option<(PartitionState, ElectionReason)> {
         let mut refused = self.state.leader_epoch;
         let mut candidates: Vec<(i32, Report)> = Vec::new();
         for member in &recovery.members {
@@ -93,9 +93,9 @@ impl Ballot<'_> {
                 candidates.push((id, *report));
             }
         }
-        let (elected, report) = furthest(&candidates)?;
+        let (elected, report) = longest_log(&candidates)?;
         self.brokers.get(&elected).filter(|broker| self.serves(broker))?;
-        Some((self.state.recover(elected, report.generation, refused).ok()?, Why::Recovered))
+        Some((self.state.recover(elected, report.generation, refused).ok()?, ElectionReason::Recovered))
     }
 }
 
@@ -103,7 +103,7 @@ impl Ballot<'_> {
 ///
 /// Retention deletes only committed records, so a log that ends before another log starts is shorter. This
 /// holds even if the other log is empty and has no last epoch to compare.
-fn furthest(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
+fn longest_log(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
     let floor = candidates.iter().map(|(_, report)| report.log_start).max()?;
     let reach = candidates.iter().filter(|(_, report)| report.log_end >= floor);
     reach.copied().rev().max_by_key(|(_, report)| report.end())
@@ -145,10 +145,10 @@ impl Controller {
     /// Runs the recovery election of a leaderless partition if all members have responded. The responses so
     /// far are kept in `waiting`.
     pub(crate) fn try_recovery(
-        ballot: &Ballot<'_>,
+        ballot: &Election<'_>,
         before: &mut BTreeMap<PartitionKey, Recovery>,
         waiting: &mut BTreeMap<PartitionKey, Recovery>,
-    ) -> Option<(PartitionState, Why)> {
+    ) -> Option<(PartitionState, ElectionReason)> {
         if !ballot.is_for_recovery() {
             return None;
         }

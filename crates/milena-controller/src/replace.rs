@@ -57,14 +57,14 @@ impl Controller {
                 lost_node: lost_node.map(str::to_owned),
             };
             return self
-                .can_spare(broker, lost_node.is_some())
+                .check_safe_to_replace(broker, lost_node.is_some())
                 .map_or_else(Step::Blocked, |()| Step::Remember(next));
         };
         // Claims that were created after the record are the new disks.
         let old: Vec<Claim> = claims.into_iter().filter(|claim| known.claims.contains(&claim.uid)).collect();
         if !old.is_empty() {
             return self
-                .can_spare(broker, lost_node.is_some())
+                .check_safe_to_replace(broker, lost_node.is_some())
                 .map_or_else(Step::Blocked, |()| Step::Delete(old));
         }
         let is_new = |generation: &Generation| {
@@ -81,7 +81,7 @@ impl Controller {
     }
 
     /// Checks that every partition on a broker is safe without its replica there.
-    fn can_spare(&self, broker: i32, is_lost: bool) -> Result<(), String> {
+    fn check_safe_to_replace(&self, broker: i32, is_lost: bool) -> Result<(), String> {
         if self.chunks.objects().values().any(|object| !object.held.is_empty()) {
             return Err("partition states are still being recovered after an etcd restore".to_owned());
         }
@@ -118,13 +118,16 @@ impl Controller {
             return None;
         }
         if !state.elr.is_empty() {
-            return Some(format!("too few replicas are in sync, so an ELR member may have to become the leader ({state})"));
+            return Some(format!(
+                "too few replicas are in sync, so an ELR member may have to become the leader ({state})"
+            ));
         }
         let others = self.others_in_sync(broker, state);
         // If `min.insync.replicas` requires all replicas, writes wait for the broker, as in any restart.
         let most = state.original().len().saturating_sub(1).max(1);
         let needed = self.min_in_sync(key, state).clamp(1, most);
-        (others < needed)
-            .then(|| format!("{others} other replicas are in sync and running, but {needed} are needed ({state})"))
+        (others < needed).then(|| {
+            format!("{others} other replicas are in sync and running, but {needed} are needed ({state})")
+        })
     }
 }

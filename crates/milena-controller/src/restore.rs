@@ -15,16 +15,16 @@ use milena_crds::KafkaPartitionsSpec;
 use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, MAX_REPLICAS, PartitionKey, PartitionState, Recollection};
 use milena_crds::restore::COPIED;
-use milena_internal::known_states::Asked as Question;
+use milena_internal::known_states::PartitionRequest;
 use uuid::Uuid;
 
 use crate::broker::Liveness;
-use crate::chunks::{Chunks, Found};
+use crate::chunks::{Chunks, StoredPartition};
 use crate::controller::Controller;
-use crate::election::{Ballot, Why};
-use crate::status::Standing;
-use crate::tally::Tally;
-use crate::wishes::Asked;
+use crate::election::{Election, ElectionReason};
+use crate::election_requests::ElectionRequests;
+use crate::status::TopicReadiness;
+use crate::tally::ElectionTally;
 use crate::writes::Writes;
 
 /// Upper bound on a partition's elections between a backup and its restore. The manifest in the bucket has
@@ -93,17 +93,18 @@ impl Restore {
     }
 
     /// Returns the latest state with higher epochs than any that were reported, after electing its leader.
-    fn put_back(&self, ballot: &Ballot<'_>) -> Option<(PartitionState, Why)> {
+    fn put_back(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
         let named = self.heard.values().flat_map(|(_, heard)| {
             let state = heard.state.as_ref().map(PartitionState::epochs);
             state.into_iter().chain([(heard.refuses, 0)])
         });
         let skipped = (ballot.state.leader_epoch.saturating_add(self.skipped_epochs), 0);
         let back = self.newest(ballot.state).put_back(named.chain([ballot.state.epochs(), skipped])).ok()?;
-        let elected = Ballot { state: &back, ..*ballot }.decide();
-        let why = if self.missing.is_empty() { Why::Restored } else { Why::RestoredWithout };
+        let elected = Election { state: &back, ..*ballot }.decide();
+        let why =
+            if self.missing.is_empty() { ElectionReason::Restored } else { ElectionReason::RestoredWithout };
         Some(match elected {
-            Some((next, Why::Recovered)) => (next, Why::Recovered),
+            Some((next, ElectionReason::Recovered)) => (next, ElectionReason::Recovered),
             Some((next, _)) => (next, why),
             None => (back, why),
         })
@@ -120,10 +121,10 @@ impl Controller {
         chunk: u32,
         object: &KafkaPartitionsSpec,
         writes: &mut Writes<'_>,
-        asked: &Asked,
-        tally: &mut Tally,
+        asked: &ElectionRequests,
+        tally: &mut ElectionTally,
     ) -> Option<Held> {
-        let older = self.find_older(chunk, object)?;
+        let older = self.find_stale_states(chunk, object)?;
         let declared = self.cluster.as_ref().and_then(|cluster| cluster.restored.as_ref());
         let declared = declared.map(|declared| declared.id.clone());
         let is_noted = declared.as_deref().unwrap_or_default() == object.restored;
@@ -147,7 +148,7 @@ impl Controller {
                 let has_bucket = self.cluster.as_ref().is_some_and(|cluster| cluster.has_bucket);
                 restore.skipped_epochs = if restore.is_copy && has_bucket { EPOCHS_SINCE_BACKUP } else { 0 };
                 let is_adopted = object.held.get(name).is_some_and(|why| why == ADOPTED);
-                let next = self.judge_restore(key, &state, &mut restore, is_adopted, asked);
+                let next = self.recover_state(key, &state, &mut restore, is_adopted, asked);
                 after.insert(key, restore);
                 next
             });
@@ -186,7 +187,7 @@ impl Controller {
         object: &KafkaPartitionsSpec,
         declared: Option<&str>,
         writes: &mut Writes<'_>,
-        tally: &mut Tally,
+        tally: &mut ElectionTally,
     ) {
         let now = Time(writes.now);
         let next = writes.object(chunk);
@@ -203,16 +204,16 @@ impl Controller {
 
     /// Returns the recovered state of a partition on hold, once every broker that may know a newer state has
     /// responded.
-    fn judge_restore(
+    fn recover_state(
         &self,
         key: PartitionKey,
         stored: &PartitionState,
         restore: &mut Restore,
         is_adopted: bool,
-        asked: &Asked,
-    ) -> Option<(PartitionState, Why)> {
+        asked: &ElectionRequests,
+    ) -> Option<(PartitionState, ElectionReason)> {
         let is_unknown = is_adopted && !restore.is_remembered();
-        restore.missing = self.missing_for(restore, restore.newest(stored), is_unknown);
+        restore.missing = self.awaited_brokers(restore, restore.newest(stored), is_unknown);
         let is_away = |id: &i32| self.brokers.get(id).is_none_or(|broker| broker.liveness == Liveness::Dead);
         let cluster = self.cluster.as_ref()?;
         let without = cluster.restored.as_ref().map(|declared| &declared.without);
@@ -222,9 +223,9 @@ impl Controller {
         if !restore.missing.iter().all(is_given_up) {
             return None;
         }
-        let found = is_unknown.then(|| self.state_of_logs(key, stored)).flatten();
+        let found = is_unknown.then(|| self.state_from_logs(key, stored)).flatten();
         let state = found.as_ref().unwrap_or(stored);
-        restore.put_back(&Ballot { key, state, brokers: &self.brokers, elected_in: None })
+        restore.put_back(&Election { key, state, brokers: &self.brokers, elected_in: None })
     }
 
     /// Returns the brokers that still have to respond: the replicas in the latest state, and all other live
@@ -232,7 +233,7 @@ impl Controller {
     ///
     /// All desired brokers must respond if the log could be on any of them. That is the case for an adopted
     /// partition whose replicas no broker knows, and for a backup copy of unknown age.
-    fn missing_for(&self, restore: &Restore, newest: &PartitionState, is_unknown: bool) -> BTreeSet<i32> {
+    fn awaited_brokers(&self, restore: &Restore, newest: &PartitionState, is_unknown: bool) -> BTreeSet<i32> {
         let alive = self.brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Alive);
         let wanted =
             self.cluster.iter().filter(|_| is_unknown || restore.is_copy).flat_map(|cluster| cluster.ids());
@@ -250,7 +251,7 @@ impl Controller {
 
     /// Builds a state for a partition that has logs but no known state, so that the longest log is elected
     /// (rule 8).
-    fn state_of_logs(&self, key: PartitionKey, stored: &PartitionState) -> Option<PartitionState> {
+    fn state_from_logs(&self, key: PartitionKey, stored: &PartitionState) -> Option<PartitionState> {
         let (replicas, leader_epoch) = self.disks.holders(key);
         let replicas: Vec<i32> = replicas.into_iter().take(MAX_REPLICAS).collect();
         (!replicas.is_empty()).then(|| PartitionState {
@@ -269,10 +270,10 @@ impl Controller {
     /// Returns the requests for last known states that the caller should send to each broker. Keep asking
     /// until the result is empty.
     #[must_use]
-    pub fn wanted_known_states(&self) -> BTreeMap<i32, Vec<(PartitionKey, Question)>> {
-        let mut wanted = self.wanted_for_older();
+    pub fn wanted_known_states(&self) -> BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> {
+        let mut wanted = self.stale_state_requests();
         for (key, restore) in self.restores.values().flatten() {
-            let question = Question { leader_epoch: restore.stored.0, refuse: true };
+            let question = PartitionRequest { leader_epoch: restore.stored.0, refuse: true };
             for id in restore.missing.iter().filter(|id| self.is_alive(**id)) {
                 wanted.entry(*id).or_default().push((*key, question));
             }
@@ -293,7 +294,7 @@ impl Controller {
         key: PartitionKey,
         known: Recollection,
     ) {
-        self.judge_older(broker, key, &known);
+        self.compare_known_state(broker, key, &known);
         for (chunk, restores) in &mut self.restores {
             let Some(restore) = restores.get_mut(&key) else { continue };
             if known.refuses >= restore.stored.0 {
@@ -316,8 +317,8 @@ impl Controller {
     /// KafkaTopics are restored next.
     pub fn forget_deletions(&mut self, copy: &KafkaPartitionsSpec) {
         for key in copy.partitions.keys().filter_map(|key| key.parse::<PartitionKey>().ok()) {
-            self.doomed.remove(&key.topic_id);
-            self.is_back(key.topic_id);
+            self.pending_deletions.remove(&key.topic_id);
+            self.forget_deletion(key.topic_id);
         }
     }
 
@@ -333,7 +334,12 @@ impl Controller {
     }
 
     /// Returns the not-ready status of a topic that has partitions on hold.
-    pub(crate) fn held_back(&self, id: Uuid, found: &[Found], chunks: &Chunks) -> Option<Standing> {
+    pub(crate) fn restore_readiness(
+        &self,
+        id: Uuid,
+        found: &[StoredPartition],
+        chunks: &Chunks,
+    ) -> Option<TopicReadiness> {
         let declared = self.cluster.as_ref().and_then(|cluster| cluster.restored.as_ref());
         let declared = declared.map(|declared| declared.id.as_str());
         let mut held: Vec<PartitionKey> = Vec::new();
@@ -368,7 +374,7 @@ impl Controller {
             "{why}: {count} of {all} partitions have no leader until every replica has reported its last known \
              state{waits}"
         );
-        Some(Standing::not_ready("Restoring", message))
+        Some(TopicReadiness::not_ready("Restoring", message))
     }
 }
 

@@ -8,7 +8,7 @@ use milena_crds::names;
 use crate::balance::all;
 use crate::broker::Liveness;
 use crate::controller::Controller;
-use crate::spare::Need;
+use crate::disruption::BlockingPartition;
 
 /// The state of a broker's pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Pods {
     }
 
     /// Returns the reason why this broker's pod blocks the restart of other brokers, if it does.
-    fn why_waited_for(&self, broker: i32) -> Option<String> {
+    fn blocking_reason(&self, broker: i32) -> Option<String> {
         let name = self.name_of(broker);
         match self.by_broker.get(&broker) {
             None => {
@@ -97,11 +97,10 @@ impl Controller {
             return Next::Restart(*id);
         }
         if self.chunks.objects().values().any(|object| !object.held.is_empty()) {
-            let why =
-                "partition states are still being recovered after an etcd restore; see the Restored condition";
+            let why = "partition states are still being recovered after an etcd restore; see the Restored condition";
             return Next::Wait(why.to_owned());
         }
-        if let Some(why) = pods.wanted.keys().find_map(|id| pods.why_waited_for(*id)) {
+        if let Some(why) = pods.wanted.keys().find_map(|id| pods.blocking_reason(*id)) {
             return Next::Wait(why);
         }
         // Restart unready brokers before ready brokers.
@@ -114,11 +113,14 @@ impl Controller {
             ));
         }
         if !pods.settled {
-            return Next::Wait("waiting for clients to discover a broker that has just become ready".to_owned());
+            return Next::Wait(
+                "waiting for clients to discover a broker that has just become ready".to_owned(),
+            );
         }
-        let needs = self.needs_of(&next);
+        let needs = self.blocking_partitions(&next);
         let spare = next.iter().find(|id| !needs.contains_key(id));
-        let mended = |id: &&i32| pods.stuck && needs.get(id).is_some_and(|need| self.is_hopeless(need));
+        let mended =
+            |id: &&i32| pods.stuck && needs.get(id).is_some_and(|need| self.waiting_cannot_help(need));
         match (spare.or_else(|| next.iter().find(mended)), needs.last_key_value()) {
             (Some(id), _) => Next::Restart(*id),
             (None, Some((id, need))) => Next::Wait(self.explain(*id, pods.name_of(*id), need)),
@@ -128,7 +130,7 @@ impl Controller {
 
     /// Returns whether waiting will not help a partition, so that the restart may be the fix: it already
     /// rejects `acks=all`, or all of its out-of-sync brokers are running.
-    fn is_hopeless(&self, need: &Need) -> bool {
+    fn waiting_cannot_help(&self, need: &BlockingPartition) -> bool {
         !need.is_writable || !need.missing.iter().any(|id| self.is_down(*id))
     }
 
@@ -139,11 +141,11 @@ impl Controller {
 
     /// Returns one blocking partition for each of these brokers that has any. Prefers a partition that
     /// waiting can help.
-    fn needs_of(&self, brokers: &[i32]) -> BTreeMap<i32, Need> {
-        let mut needs: BTreeMap<i32, Need> = BTreeMap::new();
+    fn blocking_partitions(&self, brokers: &[i32]) -> BTreeMap<i32, BlockingPartition> {
+        let mut needs: BTreeMap<i32, BlockingPartition> = BTreeMap::new();
         for (key, _, state) in all(&self.chunks) {
             for id in state.isr.iter().map(|member| member.broker).filter(|id| brokers.contains(id)) {
-                if needs.get(&id).is_some_and(|need| !self.is_hopeless(need)) {
+                if needs.get(&id).is_some_and(|need| !self.waiting_cannot_help(need)) {
                     continue;
                 }
                 if let Some(need) = self.need(id, key, &state) {
@@ -155,7 +157,7 @@ impl Controller {
     }
 
     /// Returns a message that explains why a broker cannot restart now and what to do.
-    fn explain(&self, broker: i32, pod: &str, need: &Need) -> String {
+    fn explain(&self, broker: i32, pod: &str, need: &BlockingPartition) -> String {
         let (topic, partition) = (self.owner_of(need.key), need.key.partition);
         let (down, behind): (Vec<i32>, Vec<i32>) = need.missing.iter().partition(|id| self.is_down(**id));
         let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 
 use milena_crds::KafkaSchema;
 use milena_crds::schema::{Compatibility, SchemaReference};
-use milena_internal::schemas::{Answer, Question};
+use milena_internal::schemas::{Request, Response};
 use serde_json::{Value, json};
 
 pub use status::status;
@@ -87,7 +87,7 @@ impl<'a> Registration<'a> {
 
     /// Returns the next request.
     #[must_use]
-    pub fn question(&self) -> Question {
+    pub fn question(&self) -> Request {
         let (spec, subject) = (&self.object.spec, escape(&self.subject));
         let query = if spec.normalize { "?normalize=true" } else { "" };
         let schema = || {
@@ -107,11 +107,11 @@ impl<'a> Registration<'a> {
             Stage::LookUp => ("POST", format!("/subjects/{subject}{query}"), schema()),
             Stage::Register => ("POST", format!("/subjects/{subject}/versions{query}"), schema()),
         };
-        Question { method: method.to_owned(), target, body }
+        Request { method: method.to_owned(), target, body }
     }
 
     /// Handles the response to [`Self::question`]. Returns `None` if more requests follow.
-    pub fn on_answer(&mut self, answer: &Answer) -> Option<Outcome> {
+    pub fn on_answer(&mut self, answer: &Response) -> Option<Outcome> {
         let body: Value = serde_json::from_str(&answer.body).unwrap_or_default();
         let text = |field: &str| body.get(field).and_then(Value::as_str);
         let number = |field: &str| i32::try_from(body.get(field)?.as_i64()?).ok();
@@ -151,7 +151,9 @@ impl<'a> Registration<'a> {
                 let is_new = matches!(self.stage, Stage::Register);
                 return Some(match (number("id"), number("version")) {
                     (Some(id), Some(version)) => Outcome::Registered { id, version, is_new },
-                    _ => Outcome::Unanswered("the registry's response lacks the schema id or version".to_owned()),
+                    _ => Outcome::Unanswered(
+                        "the registry's response lacks the schema id or version".to_owned(),
+                    ),
                 });
             }
             // Continue even if the schema is invalid, because the registration returns the reason.

@@ -9,7 +9,7 @@ use milena_crds::{KafkaTopic, names};
 use uuid::Uuid;
 
 use crate::broker::Brokers;
-use crate::chunks::Found;
+use crate::chunks::StoredPartition;
 use crate::election::explain;
 use crate::paused::is_paused;
 use crate::plan::Note;
@@ -23,7 +23,7 @@ const PAUSED: &str = "Paused";
 
 /// The result of reconciling a topic, from which its conditions are built.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct TopicReadiness {
     ready: bool,
     reason: &'static str,
     message: String,
@@ -33,7 +33,7 @@ pub(crate) struct Standing {
     held_back: Option<String>,
 }
 
-impl Standing {
+impl TopicReadiness {
     pub(crate) fn not_ready(reason: &'static str, message: String) -> Self {
         Self { ready: false, reason, message, new_id: None, held_back: None }
     }
@@ -78,26 +78,26 @@ pub(crate) fn note_earlier_records(name: &str, object: &KafkaTopic) -> Note {
 }
 
 /// Returns the readiness of a topic whose partitions all exist.
-pub(crate) fn of_partitions(topic_id: Uuid, found: &[Found], brokers: &Brokers) -> Standing {
-    let offline = |found: &&Found| found.state.as_ref().is_none_or(|state| state.leader.is_none());
+pub(crate) fn of_partitions(topic_id: Uuid, found: &[StoredPartition], brokers: &Brokers) -> TopicReadiness {
+    let offline = |found: &&StoredPartition| found.state.as_ref().is_none_or(|state| state.leader.is_none());
     let count = found.iter().filter(offline).count();
     let Some(first) = found.iter().find(offline) else {
         let message = match found.len() {
             1 => "1 partition has a leader".to_owned(),
             all => format!("all {all} partitions have a leader"),
         };
-        return Standing { ready: true, reason: "Ready", message, new_id: None, held_back: None };
+        return TopicReadiness { ready: true, reason: "Ready", message, new_id: None, held_back: None };
     };
     let key = PartitionKey { topic_id, partition: first.partition };
     let why = first.state.as_ref().map(|state| explain(key, state, brokers)).unwrap_or_default();
     let message =
         format!("{count} of {} partitions have no leader; partition {}: {why}", found.len(), first.partition);
-    Standing::not_ready("PartitionsOffline", message)
+    TopicReadiness::not_ready("PartitionsOffline", message)
 }
 
 /// Returns the readiness of a topic that was paused before its partitions were created.
-pub(crate) fn of_paused() -> Standing {
-    Standing::not_ready(
+pub(crate) fn of_paused() -> TopicReadiness {
+    TopicReadiness::not_ready(
         PAUSED,
         format!("partitions will be created once the annotation {} is removed", names::PAUSED),
     )
@@ -106,14 +106,17 @@ pub(crate) fn of_paused() -> Standing {
 /// Returns a reason and a message if the annotation that pins partitions is invalid.
 fn unreadable_pins(object: &KafkaTopic) -> Option<(&'static str, String)> {
     let error = object.metadata.annotations.as_ref()?.get(names::PINNED)?.parse::<Pinned>().err()?;
-    Some(("AllPinned", format!("the annotation {} is invalid: {error}; all partitions are treated as pinned", names::PINNED)))
+    Some((
+        "AllPinned",
+        format!("the annotation {} is invalid: {error}; all partitions are treated as pinned", names::PINNED),
+    ))
 }
 
 /// Builds a topic's status. `there` is the previous status.
 pub(crate) fn of_topic(
     object: &KafkaTopic,
-    found: &[Found],
-    standing: &Standing,
+    found: &[StoredPartition],
+    standing: &TopicReadiness,
     there: Option<&KafkaTopicStatus>,
     now: Timestamp,
 ) -> KafkaTopicStatus {
@@ -162,7 +165,7 @@ pub(crate) fn of_topic(
 
 /// Returns an Event if a topic becomes unready for a topic-specific reason. Offline partitions are reported
 /// in one Event for the whole cluster instead.
-pub(crate) fn note(name: &str, standing: &Standing, there: Option<&KafkaTopicStatus>) -> Option<Note> {
+pub(crate) fn note(name: &str, standing: &TopicReadiness, there: Option<&KafkaTopicStatus>) -> Option<Note> {
     let before = there.and_then(|there| condition(there, READY));
     let same = before.is_some_and(|condition| condition.reason == standing.reason);
     let quiet = ["PartitionsOffline", "ClusterNotFound", "WaitingForBrokers", PAUSED];

@@ -6,15 +6,15 @@ use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;
 
 use crate::controller::Controller;
-use crate::election::Why;
+use crate::election::ElectionReason;
 use crate::plan::Note;
 
 /// Maximum number of partitions listed in an Event. The rest are only counted.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// The elections of one plan.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct ElectionTally {
     counts: BTreeMap<&'static str, usize>,
     /// By topic and reason: partitions that may have lost records, with their leaders.
     losses: BTreeMap<(Uuid, &'static str), Vec<(i32, i32)>>,
@@ -26,23 +26,23 @@ pub(crate) struct Tally {
     pub(crate) changed: Vec<PartitionKey>,
 }
 
-impl Tally {
+impl ElectionTally {
     /// Records the change of one partition.
-    pub(crate) fn count(&mut self, key: PartitionKey, next: &PartitionState, why: Why) {
+    pub(crate) fn count(&mut self, key: PartitionKey, next: &PartitionState, why: ElectionReason) {
         self.changed.push(key);
         let mut lossy = |reason| {
             let leader = next.leader.unwrap_or_default();
             self.losses.entry((key.topic_id, reason)).or_default().push((key.partition, leader));
         };
         let reason = match why {
-            Why::Elected => "LeadersElected",
-            Why::Preferred => "PreferredLeadersElected",
-            Why::Restarted => "LeadersRestarted",
-            Why::Offline => "PartitionsOffline",
-            Why::Restored => "StatesRestored",
-            Why::RestoredWithout => return lossy("RestoredWithout"),
-            Why::Recovered => return lossy("PossibleLoss"),
-            Why::Unclean => return lossy("UncleanElection"),
+            ElectionReason::Elected => "LeadersElected",
+            ElectionReason::Preferred => "PreferredLeadersElected",
+            ElectionReason::Restarted => "LeadersRestarted",
+            ElectionReason::Offline => "PartitionsOffline",
+            ElectionReason::Restored => "StatesRestored",
+            ElectionReason::RestoredWithout => return lossy("RestoredWithout"),
+            ElectionReason::Recovered => return lossy("PossibleLoss"),
+            ElectionReason::Unclean => return lossy("UncleanElection"),
         };
         *self.counts.entry(reason).or_default() += 1;
     }
@@ -69,9 +69,10 @@ impl Tally {
                 "PartitionsOffline" => {
                     (true, format!("{count} partitions have no leader: no eligible replica is available"))
                 }
-                "LeadersRestarted" => {
-                    (false, format!("{count} partitions have a new leader epoch because their leader restarted"))
-                }
+                "LeadersRestarted" => (
+                    false,
+                    format!("{count} partitions have a new leader epoch because their leader restarted"),
+                ),
                 "StatesRestored" => {
                     let what = "recovered the latest state from the replicas";
                     (false, format!("{what} for {count} partitions"))
@@ -107,8 +108,7 @@ impl Tally {
             (count > 0).then_some(Note { topic: None, warning: true, reason, message })
         };
         let declared = held("RestoreDeclared", self.declared, "etcd was restored from a backup");
-        let older =
-            "brokers know newer partition states than the API server, possibly because etcd was restored from a backup";
+        let older = "brokers know newer partition states than the API server, possibly because etcd was restored from a backup";
         let older = held("OlderStates", self.found_older, older);
         let held = declared.into_iter().chain(older);
         self.counts.iter().map(count).chain(self.losses.iter().map(loss)).chain(held).collect()
@@ -118,9 +118,9 @@ impl Tally {
 /// Formats a list such as `partition 3 (broker 1)`, followed by the number of omitted partitions.
 fn named(partitions: &[(i32, i32)]) -> String {
     let name = |(partition, broker): &(i32, i32)| format!("{partition} (broker {broker})");
-    let names: Vec<String> = partitions.iter().take(NAMED).map(name).collect();
+    let names: Vec<String> = partitions.iter().take(MAX_LISTED).map(name).collect();
     let word = if partitions.len() == 1 { "partition" } else { "partitions" };
-    let more = match partitions.len().saturating_sub(NAMED) {
+    let more = match partitions.len().saturating_sub(MAX_LISTED) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };

@@ -1,23 +1,23 @@
 //! Tests the controller against an in-memory store that behaves like the API server.
 
+mod adoption;
 mod assignments;
-mod by_load;
 mod chunks;
 mod defaults;
 mod deleted;
-mod disks;
 mod elections;
 mod events;
 mod identity;
+mod isr_shrink;
 mod joining;
 mod lease;
+mod load_balancing;
 mod mirrors;
 mod moves;
 mod paused;
 mod placement;
 mod random;
 mod recovery;
-mod removal;
 mod replace;
 mod restore;
 mod roll;

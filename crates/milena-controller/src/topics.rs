@@ -12,14 +12,14 @@ use milena_crds::topic::{KafkaTopicStatus, MAX_PARTITIONS};
 use uuid::Uuid;
 
 use crate::broker::Liveness;
-use crate::chunks::{Chunks, Found};
-use crate::controller::{Controller, Entry};
-use crate::deleted::BroughtBack;
-use crate::gathering::{FIRST_BROKERS_TIMEOUT, alive};
+use crate::chunks::{Chunks, StoredPartition};
+use crate::controller::{CachedTopic, Controller};
+use crate::deleted::Undelete;
 use crate::paused::is_paused;
 use crate::plan::{Note, Plan, StatusWrite};
 use crate::restore::ADOPTED;
-use crate::status::{self, Standing};
+use crate::startup::{FIRST_BROKERS_TIMEOUT, alive};
+use crate::status::{self, TopicReadiness};
 use crate::writes::Writes;
 
 impl Controller {
@@ -59,8 +59,8 @@ impl Controller {
                             stuck
                         }
                         None => self
-                            .held_back(id, &found, chunks)
-                            .or_else(|| self.without_its_mirror(&found))
+                            .restore_readiness(id, &found, chunks)
+                            .or_else(|| self.missing_mirror_readiness(&found))
                             .unwrap_or_else(|| status::of_partitions(id, &found, &self.brokers)),
                     }
                 }
@@ -70,7 +70,7 @@ impl Controller {
                 }
             },
         };
-        let standing = standing.with_held_back(self.held_back_by_pause(&object, &found));
+        let standing = standing.with_held_back(self.deferred_by_pause(&object, &found));
         let names_ids = self.cluster.as_ref().is_some_and(|cluster| cluster.names_ids);
         let earlier = self.earlier_topic(&object, chunks);
         let Some(entry) = self.topics.get_mut(name) else { return };
@@ -83,17 +83,17 @@ impl Controller {
         name: &str,
         object: &KafkaTopic,
         id: Option<Uuid>,
-        found: &[Found],
+        found: &[StoredPartition],
         chunks: &Chunks,
         writes: &Writes<'_>,
-    ) -> Option<Standing> {
+    ) -> Option<TopicReadiness> {
         if self.cluster.is_none() {
             let message =
                 format!("KafkaCluster {} does not exist in this namespace; create it", object.cluster_name());
-            return no("ClusterNotFound", message);
+            return not_ready("ClusterNotFound", message);
         }
         let Some(id) = id else {
-            return no(
+            return not_ready(
                 "InvalidTopicId",
                 format!("the annotation {} is not a valid UUID; remove it", names::TOPIC_ID),
             );
@@ -109,22 +109,27 @@ impl Controller {
         id: Uuid,
         chunks: &Chunks,
         writes: &Writes<'_>,
-    ) -> Option<Standing> {
+    ) -> Option<TopicReadiness> {
         let topic = object.topic_name();
         if let Err(error) = check_topic_name(topic) {
-            return no("InvalidName", error.to_string());
+            return not_ready("InvalidName", error.to_string());
         }
         if let Some(holder) = self.first(self.claims.get(topic), chunks).filter(|first| *first != name) {
             let message =
                 format!("the topic {topic} belongs to the older KafkaTopic {holder}; delete one of the two");
-            return no("NameTaken", message);
+            return not_ready("NameTaken", message);
         }
         if let Some(holder) = self.first(self.ids.get(&id), chunks).filter(|first| *first != name) {
             let message = format!("the data of topic id {id} belongs to the KafkaTopic {holder}");
-            return Some(of_its_own(object, id, "TopicIdTaken", message));
+            return Some(with_new_id(object, id, "TopicIdTaken", message));
         }
         if object.own_id() != Some(id) && writes.is_deleted(id) {
-            return Some(of_its_own(object, id, "TopicDeleted", format!("the topic with id {id} was deleted")));
+            return Some(with_new_id(
+                object,
+                id,
+                "TopicDeleted",
+                format!("the topic with id {id} was deleted"),
+            ));
         }
         None
     }
@@ -156,13 +161,19 @@ impl Controller {
     }
 
     /// Creates a topic's missing partitions.
-    fn create(&self, id: Uuid, object: &KafkaTopic, found: &[Found], writes: &mut Writes<'_>) -> Created {
+    fn create(
+        &self,
+        id: Uuid,
+        object: &KafkaTopic,
+        found: &[StoredPartition],
+        writes: &mut Writes<'_>,
+    ) -> Created {
         let Some(cluster) = &self.cluster else { return Created::Nothing };
         if found.is_empty() {
-            match self.bring_back(id, object, writes) {
-                Some(BroughtBack::Now) => return Created::Some,
-                Some(BroughtBack::Paused) => return Created::Nothing,
-                Some(BroughtBack::Waits(standing)) => return Created::Wait(standing),
+            match self.undelete(id, object, writes) {
+                Some(Undelete::Now) => return Created::Some,
+                Some(Undelete::Paused) => return Created::Nothing,
+                Some(Undelete::Waits(standing)) => return Created::Wait(standing),
                 None => {}
             }
         }
@@ -178,7 +189,7 @@ impl Controller {
         }
         if cluster.restored.is_some() {
             let message = "partitions will be created once all partition states have been recovered after the etcd restore";
-            return Created::Wait(Standing::not_ready("Restoring", message.to_owned()));
+            return Created::Wait(TopicReadiness::not_ready("Restoring", message.to_owned()));
         }
         let replicas = cluster.replicas_for(object, found);
         if replicas > cluster.size() {
@@ -187,15 +198,15 @@ impl Controller {
                 "spec.replicas is {replicas}, but the cluster has only {brokers} broker(s); use at most {brokers} replicas or \
                  add brokers"
             );
-            return Created::Wait(Standing::not_ready("TooFewBrokers", message));
+            return Created::Wait(TopicReadiness::not_ready("TooFewBrokers", message));
         }
-        if self.gathering.deadline().is_some() {
+        if self.startup_wait.deadline().is_some() {
             let (alive, wanted) = (alive(&self.brokers, cluster.ids()), cluster.size());
             let message = format!(
                 "{alive} of {wanted} brokers are up; the first topics of a cluster wait up to {} s for all of them",
                 FIRST_BROKERS_TIMEOUT.as_secs()
             );
-            return Created::Wait(Standing::not_ready("WaitingForBrokers", message));
+            return Created::Wait(TopicReadiness::not_ready("WaitingForBrokers", message));
         }
         if let Some(standing) = found.is_empty().then(|| self.find_records(cluster, object, writes)).flatten()
         {
@@ -254,47 +265,53 @@ impl Controller {
 
 /// Returns the status of a KafkaTopic with a topic id that it cannot have, because it was copied from another
 /// KafkaTopic or re-created. The topic gets its own id and starts empty.
-fn of_its_own(object: &KafkaTopic, id: Uuid, reason: &'static str, message: String) -> Standing {
+fn with_new_id(object: &KafkaTopic, id: Uuid, reason: &'static str, message: String) -> TopicReadiness {
     match object.own_id().filter(|own| *own != id) {
-        Some(own) => Standing::not_ready(
+        Some(own) => TopicReadiness::not_ready(
             reason,
             format!("{message}; this KafkaTopic is a separate topic and gets a new id"),
         )
         .with_id(own),
-        None => Standing::not_ready(reason, message),
+        None => TopicReadiness::not_ready(reason, message),
     }
 }
 
-fn no(reason: &'static str, message: String) -> Option<Standing> {
-    Some(Standing::not_ready(reason, message))
+fn not_ready(reason: &'static str, message: String) -> Option<TopicReadiness> {
+    Some(TopicReadiness::not_ready(reason, message))
 }
 
 /// Returns the reason why a topic's spec cannot be applied, if there is one.
-fn refuse_spec(object: &KafkaTopic, id: Uuid, found: &[Found]) -> Option<Standing> {
+fn refuse_spec(object: &KafkaTopic, id: Uuid, found: &[StoredPartition]) -> Option<TopicReadiness> {
     let spec = &object.spec;
     if let Some(lost) = lost_partition(object, id, found) {
         let message = format!(
             "the state of partition {lost} is missing; restore the KafkaPartitions from a backup, or delete the topic"
         );
-        return no("StateLost", message);
+        return not_ready("StateLost", message);
     }
     if let Some(refused) = spec.replicas.and_then(refuse_replicas) {
         return Some(refused);
     }
     if let Err(error) = check_topic_config(&spec.config) {
-        return no("InvalidConfig", error.to_string());
+        return not_ready("InvalidConfig", error.to_string());
     }
     if !(1..=MAX_PARTITIONS).contains(&spec.partitions) {
-        return no("InvalidPartitions", format!("spec.partitions is {}, but must be between 1 and {MAX_PARTITIONS}", spec.partitions));
+        return not_ready(
+            "InvalidPartitions",
+            format!("spec.partitions is {}, but must be between 1 and {MAX_PARTITIONS}", spec.partitions),
+        );
     }
     None
 }
 
 /// Returns a not-ready status if the replication factor is out of range.
-fn refuse_replicas(replicas: i32) -> Option<Standing> {
+fn refuse_replicas(replicas: i32) -> Option<TopicReadiness> {
     let wanted = usize::try_from(replicas).unwrap_or_default();
     if !(1..=MAX_REPLICAS).contains(&wanted) {
-        return no("InvalidReplicas", format!("spec.replicas is {replicas}, but must be between 1 and {MAX_REPLICAS}"));
+        return not_ready(
+            "InvalidReplicas",
+            format!("spec.replicas is {replicas}, but must be between 1 and {MAX_REPLICAS}"),
+        );
     }
     None
 }
@@ -306,12 +323,12 @@ enum Created {
     /// New partitions are in this plan's writes.
     Some,
     /// The partitions cannot be created yet, for this reason.
-    Wait(Standing),
+    Wait(TopicReadiness),
 }
 
 /// Returns the first partition that should exist but whose state is missing or invalid. Re-creating it would
 /// reset its epochs.
-fn lost_partition(object: &KafkaTopic, id: Uuid, found: &[Found]) -> Option<i32> {
+fn lost_partition(object: &KafkaTopic, id: Uuid, found: &[StoredPartition]) -> Option<i32> {
     let status = object.status.as_ref();
     let same =
         status.and_then(|status| status.topic_id.as_deref()) == Some(id.as_hyphenated().to_string().as_str());
@@ -328,9 +345,9 @@ fn lost_partition(object: &KafkaTopic, id: Uuid, found: &[Found]) -> Option<i32>
 /// adds the topic id annotation once the topic has partitions.
 fn write_status(
     name: &str,
-    entry: &mut Entry,
-    found: &[Found],
-    (standing, earlier): (Standing, Option<String>),
+    entry: &mut CachedTopic,
+    found: &[StoredPartition],
+    (standing, earlier): (TopicReadiness, Option<String>),
     names_ids: bool,
     plan: &mut Plan,
     now: Timestamp,

@@ -7,14 +7,14 @@ use milena_crds::KafkaPartitionsSpec;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;
 
-use crate::chunks::{Chunks, Room};
-use crate::deleted::Away;
+use crate::chunks::{ChunkAllocator, Chunks};
+use crate::deleted::SoftDeletedTopic;
 use crate::placement::Load;
 use crate::plan::ChunkWrite;
 
 /// How long a deleted topic's id stays recorded. A broker that was down for longer sets the topic's logs
 /// aside instead of deleting them.
-const DELETED_KEPT: SignedDuration = SignedDuration::from_hours(7 * 24);
+const DELETION_RECORD_RETENTION: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Maximum number of deleted topic ids per object. The oldest are dropped first.
 const MAX_DELETED: usize = 512;
 
@@ -25,7 +25,7 @@ pub(crate) struct Writes<'a> {
     pub(crate) now: Timestamp,
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
     /// Initialized when the first partition is placed.
-    room: Option<Room>,
+    room: Option<ChunkAllocator>,
     load: Option<Load>,
 }
 
@@ -73,8 +73,8 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns the allocator for new partitions, taking this plan's changes into account.
-    pub(crate) fn room(&mut self) -> &mut Room {
-        self.room.get_or_insert_with(|| Room::new(self.chunks))
+    pub(crate) fn room(&mut self) -> &mut ChunkAllocator {
+        self.room.get_or_insert_with(|| ChunkAllocator::new(self.chunks))
     }
 
     /// Returns the brokers' replica and leader counts, taking this plan's changes into account.
@@ -122,7 +122,7 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns the soft-deleted topic with this id.
-    pub(crate) fn deleted(&self, topic: Uuid) -> Option<&'a Away> {
+    pub(crate) fn deleted(&self, topic: Uuid) -> Option<&'a SoftDeletedTopic> {
         self.chunks.deleted().get(topic)
     }
 
@@ -148,7 +148,7 @@ impl<'a> Writes<'a> {
 
 fn forget_old(deleted: &mut BTreeMap<String, String>, now: Timestamp) {
     let when = |text: &String| text.parse::<Timestamp>().unwrap_or(Timestamp::MIN);
-    deleted.retain(|_, time| now.duration_since(when(time)) < DELETED_KEPT);
+    deleted.retain(|_, time| now.duration_since(when(time)) < DELETION_RECORD_RETENTION);
     while deleted.len() > MAX_DELETED {
         let oldest = deleted.iter().min_by_key(|(_, time)| when(time)).map(|(id, _)| id.clone());
         let Some(oldest) = oldest else { return };

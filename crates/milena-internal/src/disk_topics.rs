@@ -12,13 +12,13 @@ use milena_crds::partition::Generation;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::frame::{self, unreadable};
-use crate::{MAX_FRAME, Unreadable};
+use crate::frame::{self, malformed};
+use crate::{DecodeError, MAX_FRAME};
 
 /// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4c;
 /// Bytes reserved for the parts of a response other than its topics.
-const AROUND: usize = 256;
+const OVERHEAD: usize = 256;
 
 /// A topic that is in a broker's log directories but that the broker does not serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub struct DiskTopic {
 
 /// A request for the topics that a broker has on disk but does not serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {
+pub struct Request {
     /// Pagination cursor. Only topics with a higher id are listed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Uuid>,
@@ -50,7 +50,7 @@ pub struct Question {
 
 /// One page of the topics that a broker has on disk but does not serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// Id of the responding broker.
     pub broker: i32,
     /// The broker epoch.
@@ -64,7 +64,7 @@ pub struct Answer {
 }
 
 #[derive(Serialize, Deserialize)]
-struct AnswerJson {
+struct ResponseJson {
     broker: i32,
     epoch: i64,
     generation: String,
@@ -74,7 +74,7 @@ struct AnswerJson {
     more: bool,
 }
 
-impl Question {
+impl Request {
     /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -85,17 +85,17 @@ impl Question {
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         frame::decode(KEY, frame)
     }
 }
 
-impl Answer {
+impl Response {
     /// Encodes the response as a frame with its length prefix. If not all topics fit, omits the rest and sets
     /// `more`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut room = MAX_FRAME.saturating_sub(AROUND);
+        let mut room = MAX_FRAME.saturating_sub(OVERHEAD);
         let mut fits = |(id, topic): &(&Uuid, &DiskTopic)| {
             // Serializing strings, numbers and maps cannot fail.
             let size = serde_json::to_vec(&(id, topic)).map_or(0, |json| json.len());
@@ -108,7 +108,7 @@ impl Answer {
         let all = self.topics.as_ref().map(BTreeMap::len) == topics.as_ref().map(BTreeMap::len);
         frame::encode(
             KEY,
-            &AnswerJson {
+            &ResponseJson {
                 broker: self.broker,
                 epoch: self.epoch,
                 generation: self.generation.to_string(),
@@ -122,12 +122,20 @@ impl Answer {
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
-        let AnswerJson { broker, epoch, generation, topics, more } = frame::decode(KEY, frame)?;
-        let generation = generation.parse().map_err(|_| unreadable(&generation))?;
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        let ResponseJson { broker, epoch, generation, topics, more } = frame::decode(KEY, frame)?;
+        let generation = generation.parse().map_err(|_| malformed(&generation))?;
         Ok(Self { broker, epoch, generation, topics, more })
     }
 }
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`Response`].
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer = Response;
 
 #[cfg(test)]
 mod tests {
@@ -143,42 +151,42 @@ mod tests {
         }
     }
 
-    fn answer(topics: Option<BTreeMap<Uuid, DiskTopic>>) -> Answer {
+    fn response(topics: Option<BTreeMap<Uuid, DiskTopic>>) -> Response {
         let generation = Generation { disk: 0xa, unclean_starts: 2 };
-        Answer { broker: 2, epoch: 7, generation, topics, more: false }
+        Response { broker: 2, epoch: 7, generation, topics, more: false }
     }
 
     #[test]
-    fn what_is_written_is_read() {
-        for question in [Question::default(), Question { after: Some(Uuid::from_u128(7)) }] {
-            let frame = question.encode();
-            assert_eq!(Question::decode(&frame[4..]).unwrap(), question);
-            assert!((0..frame.len() - 4).all(|cut| Question::decode(&frame[4..4 + cut]).is_err()));
+    fn encoding_round_trips() {
+        for request in [Request::default(), Request { after: Some(Uuid::from_u128(7)) }] {
+            let frame = request.encode();
+            assert_eq!(Request::decode(&frame[4..]).unwrap(), request);
+            assert!((0..frame.len() - 4).all(|cut| Request::decode(&frame[4..4 + cut]).is_err()));
         }
         for topics in [None, Some(BTreeMap::new()), Some([(Uuid::from_u128(7), topic(3))].into())] {
-            let answer = answer(topics);
-            assert_eq!(Answer::decode(&answer.encode()[4..]).unwrap(), answer);
+            let response = response(topics);
+            assert_eq!(Response::decode(&response.encode()[4..]).unwrap(), response);
         }
     }
 
     #[test]
-    fn topics_that_do_not_fit_are_in_the_next_answer() {
+    fn topics_that_do_not_fit_are_on_the_next_page() {
         let all: BTreeMap<Uuid, DiskTopic> =
             (0..60).map(|index| (Uuid::from_u128(index), topic(10_000))).collect();
-        let (mut seen, mut question, mut answers) = (BTreeMap::new(), Question::default(), 0);
+        let (mut seen, mut request, mut responses) = (BTreeMap::new(), Request::default(), 0);
         loop {
-            let rest = all.iter().filter(|(id, _)| question.after.is_none_or(|after| **id > after));
+            let rest = all.iter().filter(|(id, _)| request.after.is_none_or(|after| **id > after));
             let rest = rest.map(|(id, topic)| (*id, topic.clone())).collect();
-            let frame = answer(Some(rest)).encode();
+            let frame = response(Some(rest)).encode();
             assert!(frame.len() <= MAX_FRAME);
-            let read = Answer::decode(&frame[4..]).unwrap();
+            let read = Response::decode(&frame[4..]).unwrap();
             seen.extend(read.topics.unwrap());
-            answers += 1;
+            responses += 1;
             if !read.more {
                 break;
             }
-            question.after = seen.keys().next_back().copied();
+            request.after = seen.keys().next_back().copied();
         }
-        assert!(seen == all && answers > 1);
+        assert!(seen == all && responses > 1);
     }
 }

@@ -5,8 +5,8 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::frame::unreadable;
-use crate::{PublicKey, Unreadable};
+use crate::frame::malformed;
+use crate::{DecodeError, PublicKey};
 
 /// The internal port and public key of a broker. Text form: `port=9091 key=…`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl Endpoint {
     /// Parses the annotation. Returns `None` if it is malformed or belongs to another broker epoch.
     #[must_use]
     pub fn read(annotation: &str, epoch: i32) -> Option<Self> {
-        annotation.parse().ok().filter(|_| is_of(annotation, epoch))
+        annotation.parse().ok().filter(|_| has_epoch(annotation, epoch))
     }
 }
 
@@ -38,12 +38,12 @@ impl fmt::Display for Endpoint {
 }
 
 impl FromStr for Endpoint {
-    type Err = Unreadable;
+    type Err = DecodeError;
 
-    fn from_str(text: &str) -> Result<Self, Unreadable> {
+    fn from_str(text: &str) -> Result<Self, DecodeError> {
         let port = field(text, "port").and_then(|port| port.parse().ok()).filter(|port| *port > 0);
         let key = field(text, "key").and_then(|key| key.parse().ok());
-        port.zip(key).map(|(port, key)| Self { port, key }).ok_or_else(|| unreadable(text))
+        port.zip(key).map(|(port, key)| Self { port, key }).ok_or_else(|| malformed(text))
     }
 }
 
@@ -57,10 +57,10 @@ pub fn operator_annotation(key: PublicKey, epoch: i32) -> String {
 /// broker epoch.
 #[must_use]
 pub fn read_operator(annotation: &str, epoch: i32) -> Option<PublicKey> {
-    field(annotation, "key")?.parse().ok().filter(|_| is_of(annotation, epoch))
+    field(annotation, "key")?.parse().ok().filter(|_| has_epoch(annotation, epoch))
 }
 
-fn is_of(annotation: &str, epoch: i32) -> bool {
+fn has_epoch(annotation: &str, epoch: i32) -> bool {
     field(annotation, "epoch").is_some_and(|text| text.parse() == Ok(epoch))
 }
 
@@ -75,7 +75,7 @@ mod tests {
     use crate::KeyPair;
 
     #[test]
-    fn what_is_written_is_read_in_the_same_life_alone() {
+    fn annotation_is_valid_only_for_its_broker_epoch() {
         let key = KeyPair::generate().unwrap().public();
         let endpoint = Endpoint { port: 9091, key };
         let text = endpoint.annotation(7);

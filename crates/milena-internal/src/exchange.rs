@@ -5,7 +5,7 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::introduction::MAX_INTRODUCTION;
-use crate::{Introduction, Reception};
+use crate::{Introduction, IntroductionResponse};
 
 /// Reads one frame and returns it without its length prefix.
 ///
@@ -34,9 +34,11 @@ pub async fn introduce(
     stream.write_all(&introduction.encode()).await?;
     stream.flush().await?;
     let frame = read_frame(stream, MAX_INTRODUCTION).await?;
-    let Reception { broker, encrypt, refused } = Reception::decode(&frame).map_err(invalid)?;
+    let IntroductionResponse { broker, encrypt, refused } =
+        IntroductionResponse::decode(&frame).map_err(invalid)?;
     if broker != introduction.to {
-        let text = format!("expected broker {} at this address, but broker {broker} responded", introduction.to);
+        let text =
+            format!("expected broker {} at this address, but broker {broker} responded", introduction.to);
         return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
     }
     match refused {
@@ -58,7 +60,7 @@ mod tests {
     use crate::{KeyPair, Member, Tls, tls::proven_key};
 
     #[tokio::test]
-    async fn both_ends_prove_their_keys_and_may_go_on_without_tls() {
+    async fn peers_prove_their_keys_and_can_continue_in_plaintext() {
         let keys = [KeyPair::generate().unwrap(), KeyPair::generate().unwrap()];
         let [one, other] = [&keys[0], &keys[1]].map(|key| Tls::new(key).unwrap());
         let (here, there) = duplex(4096);
@@ -76,7 +78,7 @@ mod tests {
             assert_eq!(proven_key(stream.get_ref().1.peer_certificates().unwrap()), Some(keys[0].public()));
             let frame = read_frame(&mut stream, MAX_INTRODUCTION).await.unwrap();
             assert_eq!(Introduction::decode(&frame), Ok(introduction));
-            let welcome = Reception { broker: 2, encrypt: false, refused: None };
+            let welcome = IntroductionResponse { broker: 2, encrypt: false, refused: None };
             stream.write_all(&welcome.encode()).await.unwrap();
             stream.flush().await.unwrap();
             let mut text = String::new();
@@ -87,20 +89,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_and_another_broker_are_told_apart() {
+    async fn rejection_and_wrong_broker_are_different_errors() {
         let introduction = Introduction { from: Member::Operator, to: 2, encrypt: true };
         for (broker, refused, kind) in [
             (2, Some("no".to_owned()), io::ErrorKind::PermissionDenied),
             (3, None, io::ErrorKind::AddrNotAvailable),
         ] {
             let (mut here, mut there) = duplex(4096);
-            there.write_all(&Reception { broker, encrypt: true, refused }.encode()).await.unwrap();
+            there.write_all(&IntroductionResponse { broker, encrypt: true, refused }.encode()).await.unwrap();
             assert_eq!(introduce(&mut here, introduction).await.unwrap_err().kind(), kind);
         }
     }
 
     #[tokio::test]
-    async fn a_frame_that_is_announced_too_long_or_ends_early_is_refused() {
+    async fn oversized_or_truncated_frame_is_rejected() {
         for (bytes, kind) in [
             (&[0, 0, 4, 1, 0][..], io::ErrorKind::InvalidData),
             (&[0, 0, 0, 9, 0], io::ErrorKind::UnexpectedEof),

@@ -13,8 +13,8 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Unreadable;
-use crate::frame::{self, unreadable};
+use crate::DecodeError;
+use crate::frame::{self, malformed};
 
 /// API key of the request and the response, far above Kafka's range.
 const KEY: i16 = 0x4d4d;
@@ -40,14 +40,14 @@ impl fmt::Display for Member {
 }
 
 impl FromStr for Member {
-    type Err = Unreadable;
+    type Err = DecodeError;
 
-    fn from_str(text: &str) -> Result<Self, Unreadable> {
+    fn from_str(text: &str) -> Result<Self, DecodeError> {
         if text == "operator" {
             return Ok(Self::Operator);
         }
         let id = text.strip_prefix("broker-").and_then(|id| id.parse().ok()).filter(|id: &i32| *id >= 0);
-        id.map(Self::Broker).ok_or_else(|| unreadable(text))
+        id.map(Self::Broker).ok_or_else(|| malformed(text))
     }
 }
 
@@ -64,7 +64,7 @@ pub struct Introduction {
 
 /// The handshake response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reception {
+pub struct IntroductionResponse {
     /// Id of the responding broker.
     pub broker: i32,
     /// Whether the rest of the connection is encrypted. True if either peer wants encryption.
@@ -95,13 +95,13 @@ impl Introduction {
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         let IntroductionJson { from, to, encrypt } = frame::decode(KEY, frame)?;
         Ok(Self { from: from.parse()?, to, encrypt })
     }
 }
 
-impl Reception {
+impl IntroductionResponse {
     /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -112,17 +112,21 @@ impl Reception {
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         frame::decode(KEY, frame)
     }
 }
+
+/// Deprecated name of [`IntroductionResponse`].
+#[deprecated(note = "renamed to `IntroductionResponse`")]
+pub type Reception = IntroductionResponse;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn encoding_round_trips() {
         for from in [Member::Operator, Member::Broker(0), Member::Broker(17)] {
             let introduction = Introduction { from, to: 2, encrypt: true };
             let frame = introduction.encode();
@@ -130,13 +134,13 @@ mod tests {
             assert!(frame.len() < MAX_INTRODUCTION);
         }
         for refused in [None, Some("no".to_owned())] {
-            let reception = Reception { broker: 2, encrypt: false, refused };
-            assert_eq!(Reception::decode(&reception.encode()[4..]), Ok(reception));
+            let reception = IntroductionResponse { broker: 2, encrypt: false, refused };
+            assert_eq!(IntroductionResponse::decode(&reception.encode()[4..]), Ok(reception));
         }
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn malformed_input_is_rejected() {
         let frame = Introduction { from: Member::Broker(1), to: 2, encrypt: false }.encode();
         for end in 4..frame.len() {
             assert!(Introduction::decode(&frame[4..end]).is_err());

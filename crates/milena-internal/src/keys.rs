@@ -29,7 +29,9 @@ pub struct NoKey;
 
 /// The error for a key pair that could not be generated or loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot create an Ed25519 key pair: the system's random number generator failed, or the key data is invalid")]
+#[error(
+    "cannot create an Ed25519 key pair: the system's random number generator failed, or the key data is invalid"
+)]
 pub struct NoKeyPair;
 
 impl PublicKey {
@@ -131,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_the_same_as_text_in_tls_and_from_its_file() {
+    fn key_round_trips_through_text_spki_and_pkcs8() {
         let pair = KeyPair::generate().unwrap();
         let key = pair.public();
         assert_eq!(key.to_string().parse(), Ok(key));
@@ -142,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused() {
+    fn invalid_key_is_rejected() {
         let digits = |count| "5c".repeat(count);
         for wrong in [
             String::new(),

@@ -11,20 +11,20 @@ use std::collections::BTreeMap;
 use milena_crds::partition::{Generation, PartitionKey, Recollection};
 use serde::{Deserialize, Serialize};
 
-use crate::frame::{self, unreadable};
-use crate::{MAX_FRAME, Unreadable};
+use crate::frame::{self, malformed};
+use crate::{DecodeError, MAX_FRAME};
 
 /// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4b;
 /// Maximum number of partitions in one request.
-pub const MAX_ASKED: usize = 250;
+pub const MAX_PARTITIONS: usize = 250;
 /// Upper bound on the size of one partition's entry in a response, excluding its state, in bytes.
-const AROUND: usize = 128;
+const OVERHEAD: usize = 128;
 
 /// The request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Asked {
+pub struct PartitionRequest {
     /// The stored leader epoch.
     pub leader_epoch: i32,
     /// Whether the broker must from now on reject the stored epoch, every epoch that it knows, and all lower
@@ -34,14 +34,14 @@ pub struct Asked {
 
 /// A request for a broker's last known states of some partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Question {
+pub struct Request {
     /// The requested partitions.
-    pub partitions: BTreeMap<PartitionKey, Asked>,
+    pub partitions: BTreeMap<PartitionKey, PartitionRequest>,
 }
 
 /// A broker's last known partition states.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// Id of the responding broker.
     pub broker: i32,
     /// The broker's log generation.
@@ -51,24 +51,24 @@ pub struct Answer {
 }
 
 #[derive(Serialize, Deserialize)]
-struct RecollectionJson {
+struct KnownStateJson {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     state: Option<String>,
     refuses: i32,
 }
 
 #[derive(Serialize, Deserialize)]
-struct AnswerJson {
+struct ResponseJson {
     broker: i32,
     generation: String,
-    partitions: BTreeMap<String, RecollectionJson>,
+    partitions: BTreeMap<String, KnownStateJson>,
 }
 
-impl Question {
+impl Request {
     /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let texts: BTreeMap<String, Asked> =
+        let texts: BTreeMap<String, PartitionRequest> =
             self.partitions.iter().map(|(key, asked)| (key.to_string(), *asked)).collect();
         frame::encode(KEY, &texts)
     }
@@ -76,55 +76,78 @@ impl Question {
     /// Decodes a request from a frame without its length prefix.
     ///
     /// # Errors
-    /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_ASKED`]
+    /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_PARTITIONS`]
     /// partitions.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
-        let texts: BTreeMap<String, Asked> = frame::decode(KEY, frame)?;
-        if texts.len() > MAX_ASKED {
-            return Err(Unreadable(format!("the request lists {} partitions; the limit is {MAX_ASKED}", texts.len())));
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        let texts: BTreeMap<String, PartitionRequest> = frame::decode(KEY, frame)?;
+        if texts.len() > MAX_PARTITIONS {
+            return Err(DecodeError(format!(
+                "the request lists {} partitions; the limit is {MAX_PARTITIONS}",
+                texts.len()
+            )));
         }
         let partitions = texts.into_iter().map(|(key, asked)| Ok((frame::partition(&key)?, asked)));
-        Ok(Self { partitions: partitions.collect::<Result<_, Unreadable>>()? })
+        Ok(Self { partitions: partitions.collect::<Result<_, DecodeError>>()? })
     }
 }
 
-impl Answer {
+impl Response {
     /// Encodes the response as a frame with its length prefix. Omits partitions that do not fit; the operator
     /// requests them again.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut room = MAX_FRAME.saturating_sub(AROUND);
+        let mut room = MAX_FRAME.saturating_sub(OVERHEAD);
         let mut partitions = BTreeMap::new();
         for (key, Recollection { state, refuses }) in &self.partitions {
             let state = state.as_ref().map(ToString::to_string);
-            let size = state.as_ref().map_or(0, String::len).saturating_add(AROUND);
+            let size = state.as_ref().map_or(0, String::len).saturating_add(OVERHEAD);
             if size > room {
                 break;
             }
             room = room.saturating_sub(size);
-            partitions.insert(key.to_string(), RecollectionJson { state, refuses: *refuses });
+            partitions.insert(key.to_string(), KnownStateJson { state, refuses: *refuses });
         }
         let generation = self.generation.to_string();
-        frame::encode(KEY, &AnswerJson { broker: self.broker, generation, partitions })
+        frame::encode(KEY, &ResponseJson { broker: self.broker, generation, partitions })
     }
 
     /// Decodes a response from a frame without its length prefix.
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
-        let answer: AnswerJson = frame::decode(KEY, frame)?;
-        let recollection = |(key, json): (String, RecollectionJson)| {
-            let state = json.state.map(|text| text.parse().map_err(|_| unreadable(&text))).transpose()?;
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        let response: ResponseJson = frame::decode(KEY, frame)?;
+        let recollection = |(key, json): (String, KnownStateJson)| {
+            let state = json.state.map(|text| text.parse().map_err(|_| malformed(&text))).transpose()?;
             Ok((frame::partition(&key)?, Recollection { state, refuses: json.refuses }))
         };
         Ok(Self {
-            broker: answer.broker,
-            generation: answer.generation.parse().map_err(|_| unreadable(&answer.generation))?,
-            partitions: answer.partitions.into_iter().map(recollection).collect::<Result<_, Unreadable>>()?,
+            broker: response.broker,
+            generation: response.generation.parse().map_err(|_| malformed(&response.generation))?,
+            partitions: response
+                .partitions
+                .into_iter()
+                .map(recollection)
+                .collect::<Result<_, DecodeError>>()?,
         })
     }
 }
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`Response`].
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer = Response;
+
+/// Deprecated name of [`PartitionRequest`].
+#[deprecated(note = "renamed to `PartitionRequest`")]
+pub type Asked = PartitionRequest;
+
+/// Deprecated name of [`MAX_PARTITIONS`].
+#[deprecated(note = "renamed to `MAX_PARTITIONS`")]
+pub const MAX_ASKED: usize = MAX_PARTITIONS;
 
 #[cfg(test)]
 mod tests {
@@ -136,39 +159,39 @@ mod tests {
         PartitionKey { topic_id: Uuid::from_u128(7), partition }
     }
 
-    fn answer(partitions: impl IntoIterator<Item = (PartitionKey, Recollection)>) -> Answer {
+    fn response(partitions: impl IntoIterator<Item = (PartitionKey, Recollection)>) -> Response {
         let generation = Generation { disk: 0xa, unclean_starts: 2 };
-        Answer { broker: 2, generation, partitions: partitions.into_iter().collect() }
+        Response { broker: 2, generation, partitions: partitions.into_iter().collect() }
     }
 
     #[test]
-    fn what_is_written_is_read() {
-        let asked = Asked { leader_epoch: 3, refuse: true };
-        let question = Question { partitions: [(key(0), asked), (key(1), asked)].into() };
-        let frame = question.encode();
-        assert_eq!(Question::decode(&frame[4..]).unwrap(), question);
+    fn encoding_round_trips() {
+        let asked = PartitionRequest { leader_epoch: 3, refuse: true };
+        let request = Request { partitions: [(key(0), asked), (key(1), asked)].into() };
+        let frame = request.encode();
+        assert_eq!(Request::decode(&frame[4..]).unwrap(), request);
         let text = "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
-        let answer = answer([
+        let response = response([
             (key(5), Recollection { state: Some(text.parse().unwrap()), refuses: 4 }),
             (key(6), Recollection { state: None, refuses: -1 }),
         ]);
-        assert_eq!(Answer::decode(&answer.encode()[4..]).unwrap(), answer);
+        assert_eq!(Response::decode(&response.encode()[4..]).unwrap(), response);
     }
 
     #[test]
-    fn anything_else_is_refused() {
-        let asked = Asked { leader_epoch: 3, refuse: false };
-        let frame = Question { partitions: [(key(0), asked)].into() }.encode();
+    fn malformed_input_is_rejected() {
+        let asked = PartitionRequest { leader_epoch: 3, refuse: false };
+        let frame = Request { partitions: [(key(0), asked)].into() }.encode();
         for cut in 0..frame.len() - 4 {
-            assert!(Question::decode(&frame[4..4 + cut]).is_err());
-            assert!(Answer::decode(&frame[4..4 + cut]).is_err());
+            assert!(Request::decode(&frame[4..4 + cut]).is_err());
+            assert!(Response::decode(&frame[4..4 + cut]).is_err());
         }
-        let many = Question { partitions: (0..251).map(|index| (key(index), asked)).collect() };
-        assert!(Question::decode(&many.encode()[4..]).is_err());
+        let many = Request { partitions: (0..251).map(|index| (key(index), asked)).collect() };
+        assert!(Request::decode(&many.encode()[4..]).is_err());
     }
 
     #[test]
-    fn an_answer_that_is_too_long_says_what_fits() {
+    fn oversized_response_omits_partitions() {
         let isr: Vec<String> = (0..64).map(|id| format!("{id}.0000000a-4000000000")).collect();
         let ids: Vec<String> = (0..64).map(|id| id.to_string()).collect();
         let text = format!(
@@ -178,9 +201,9 @@ mod tests {
         );
         let state: milena_crds::partition::PartitionState = text.parse().unwrap();
         let long = |index| (key(index), Recollection { state: Some(state.clone()), refuses: 4 });
-        let frame = answer((0..2000).map(long)).encode();
+        let frame = response((0..2000).map(long)).encode();
         assert!(frame.len() <= MAX_FRAME);
-        let read = Answer::decode(&frame[4..]).unwrap();
-        assert!(read.partitions.len() > MAX_ASKED && read.partitions.len() < 2000);
+        let read = Response::decode(&frame[4..]).unwrap();
+        assert!(read.partitions.len() > MAX_PARTITIONS && read.partitions.len() < 2000);
     }
 }

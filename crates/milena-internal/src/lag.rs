@@ -11,7 +11,7 @@ use crate::frame;
 /// API key of the request, far above Kafka's range.
 const KEY: i16 = 0x4d60;
 /// Maximum size of a response, in bytes.
-pub const MAX_ANSWER: usize = 16 * 1024 * 1024;
+pub const MAX_RESPONSE: usize = 16 * 1024 * 1024;
 
 /// Identifies a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub enum GroupName {
 /// The request for one of the two steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum Question {
+pub enum Request {
     /// Requests a group's committed offsets.
     Offsets {
         /// The group.
@@ -59,7 +59,7 @@ pub struct Position {
 /// A broker's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum Answer {
+pub enum Response {
     /// The broker does not coordinate such a group.
     NoGroup,
     /// The broker coordinates the group.
@@ -84,8 +84,27 @@ pub enum Answer {
 
 /// Returns whether a frame without its length prefix is a lag request.
 #[must_use]
-pub fn is_question(frame: &[u8]) -> bool {
+pub fn is_request(frame: &[u8]) -> bool {
     frame::api_key(frame) == Some(KEY)
 }
 
-frame::plain_frames!(KEY, Question, Answer);
+frame::plain_frames!(KEY, Request, Response);
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`Response`].
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer = Response;
+
+/// Deprecated name of [`MAX_RESPONSE`].
+#[deprecated(note = "renamed to `MAX_RESPONSE`")]
+pub const MAX_ANSWER: usize = MAX_RESPONSE;
+
+/// Deprecated name of [`is_request`].
+#[deprecated(note = "renamed to `is_request`")]
+#[must_use]
+pub fn is_question(frame: &[u8]) -> bool {
+    is_request(frame)
+}

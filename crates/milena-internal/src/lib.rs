@@ -25,8 +25,8 @@ pub mod usage;
 
 pub use endpoint::{Endpoint, operator_annotation, read_operator};
 pub use exchange::{introduce, read_frame};
-pub use frame::{MAX_FRAME, Unreadable};
-pub use introduction::{Introduction, Member, Reception};
+pub use frame::{DecodeError, MAX_FRAME};
+pub use introduction::{Introduction, IntroductionResponse, Member};
 pub use keys::{KeyPair, PublicKey};
 pub use tls::Tls;
 
@@ -45,57 +45,69 @@ pub const VERSION: u32 = 6;
 
 /// A request from the operator to a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum Request {
     /// Log end offsets, for recovery elections.
-    LogEnds(log_ends::Question),
+    LogEnds(log_ends::Request),
     /// The last known partition states.
-    KnownStates(known_states::Question),
+    KnownStates(known_states::Request),
     /// Topics that are on disk but not served.
-    DiskTopics(disk_topics::Question),
+    DiskTopics(disk_topics::Request),
     /// Disk usage and traffic.
-    Usage(usage::Question),
+    Usage(usage::Request),
     /// The progress of mirrors.
-    Mirrors(mirrors::Question),
+    Mirrors(mirrors::Request),
 }
 
-impl Question {
+impl Request {
     /// Decodes a frame without its length prefix. Returns `None` for any other API key, such as that of a
     /// Kafka client's request.
     ///
     /// # Errors
     /// Fails if the request is malformed or lists too many partitions.
-    pub fn decode(frame: &[u8]) -> Option<Result<Self, Unreadable>> {
+    pub fn decode(frame: &[u8]) -> Option<Result<Self, DecodeError>> {
         Some(match frame::api_key(frame)? {
-            log_ends::KEY => log_ends::Question::decode(frame).map(Self::LogEnds),
-            known_states::KEY => known_states::Question::decode(frame).map(Self::KnownStates),
-            disk_topics::KEY => disk_topics::Question::decode(frame).map(Self::DiskTopics),
-            usage::KEY => usage::Question::decode(frame).map(Self::Usage),
-            mirrors::KEY => mirrors::Question::decode(frame).map(Self::Mirrors),
+            log_ends::KEY => log_ends::Request::decode(frame).map(Self::LogEnds),
+            known_states::KEY => known_states::Request::decode(frame).map(Self::KnownStates),
+            disk_topics::KEY => disk_topics::Request::decode(frame).map(Self::DiskTopics),
+            usage::KEY => usage::Request::decode(frame).map(Self::Usage),
+            mirrors::KEY => mirrors::Request::decode(frame).map(Self::Mirrors),
             _ => return None,
         })
     }
 }
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`IntroductionResponse`].
+#[deprecated(note = "renamed to `IntroductionResponse`")]
+pub type Reception = IntroductionResponse;
+
+/// Deprecated name of [`DecodeError`].
+#[deprecated(note = "renamed to `DecodeError`")]
+pub type Unreadable = DecodeError;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_question_is_told_from_others_and_from_requests_of_clients() {
-        let asked = log_ends::Question::default();
-        assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::LogEnds(asked))));
-        let asked = known_states::Question::default();
-        assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::KnownStates(asked))));
-        let asked = disk_topics::Question::default();
-        assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::DiskTopics(asked))));
-        let asked = usage::Question {};
-        assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::Usage(asked))));
-        let asked = mirrors::Question {};
-        assert_eq!(Question::decode(&asked.encode()[4..]), Some(Ok(Question::Mirrors(asked))));
+    fn requests_are_dispatched_by_api_key() {
+        let asked = log_ends::Request::default();
+        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::LogEnds(asked))));
+        let asked = known_states::Request::default();
+        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::KnownStates(asked))));
+        let asked = disk_topics::Request::default();
+        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::DiskTopics(asked))));
+        let asked = usage::Request {};
+        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::Usage(asked))));
+        let asked = mirrors::Request {};
+        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::Mirrors(asked))));
         for request in [&[][..], &[0], &[0, 18, 0, 4], &[0, 3, 0, 12, 0, 0, 0, 1]] {
-            assert_eq!(Question::decode(request), None);
+            assert_eq!(Request::decode(request), None);
         }
-        let cut = log_ends::Question::default().encode();
-        assert!(Question::decode(&cut[4..6]).is_some_and(|question| question.is_err()));
+        let cut = log_ends::Request::default().encode();
+        assert!(Request::decode(&cut[4..6]).is_some_and(|request| request.is_err()));
     }
 }

@@ -10,24 +10,24 @@ use std::collections::BTreeMap;
 use milena_crds::partition::{PartitionKey, Report};
 use serde::{Deserialize, Serialize};
 
-use crate::Unreadable;
-use crate::frame::{self, unreadable};
+use crate::DecodeError;
+use crate::frame::{self, malformed};
 
 /// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4a;
 /// Maximum number of partitions in one request.
-pub const MAX_ASKED: usize = 1000;
+pub const MAX_PARTITIONS: usize = 1000;
 
 /// A request for the log end offsets of some partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Question {
+pub struct Request {
     /// By partition: the highest leader epoch that the broker must reject from now on.
     pub partitions: BTreeMap<PartitionKey, i32>,
 }
 
 /// A broker's log end offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// Id of the responding broker.
     pub broker: i32,
     /// The log position of each partition that the broker can report.
@@ -45,12 +45,12 @@ struct ReportJson {
 }
 
 #[derive(Serialize, Deserialize)]
-struct AnswerJson {
+struct ResponseJson {
     broker: i32,
     reports: BTreeMap<String, ReportJson>,
 }
 
-impl Question {
+impl Request {
     /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -62,19 +62,22 @@ impl Question {
     /// Decodes a request from a frame without its length prefix.
     ///
     /// # Errors
-    /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_ASKED`]
+    /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_PARTITIONS`]
     /// partitions.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         let texts: BTreeMap<String, i32> = frame::decode(KEY, frame)?;
-        if texts.len() > MAX_ASKED {
-            return Err(Unreadable(format!("the request lists {} partitions; the limit is {MAX_ASKED}", texts.len())));
+        if texts.len() > MAX_PARTITIONS {
+            return Err(DecodeError(format!(
+                "the request lists {} partitions; the limit is {MAX_PARTITIONS}",
+                texts.len()
+            )));
         }
         let partitions = texts.into_iter().map(|(key, epoch)| Ok((frame::partition(&key)?, epoch)));
-        Ok(Self { partitions: partitions.collect::<Result<_, Unreadable>>()? })
+        Ok(Self { partitions: partitions.collect::<Result<_, DecodeError>>()? })
     }
 }
 
-impl Answer {
+impl Response {
     /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -86,24 +89,36 @@ impl Answer {
             refuses: report.refuses,
         };
         let reports = self.reports.iter().map(|(key, report)| (key.to_string(), json(report))).collect();
-        frame::encode(KEY, &AnswerJson { broker: self.broker, reports })
+        frame::encode(KEY, &ResponseJson { broker: self.broker, reports })
     }
 
     /// Decodes a response from a frame without its length prefix.
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
-        let answer: AnswerJson = frame::decode(KEY, frame)?;
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        let response: ResponseJson = frame::decode(KEY, frame)?;
         let report = |(key, json): (String, ReportJson)| {
-            let generation = json.generation.parse().map_err(|_| unreadable(&json.generation))?;
+            let generation = json.generation.parse().map_err(|_| malformed(&json.generation))?;
             let ReportJson { last_epoch, log_start, log_end, refuses, .. } = json;
             Ok((frame::partition(&key)?, Report { generation, last_epoch, log_start, log_end, refuses }))
         };
-        let reports = answer.reports.into_iter().map(report);
-        Ok(Self { broker: answer.broker, reports: reports.collect::<Result<_, Unreadable>>()? })
+        let reports = response.reports.into_iter().map(report);
+        Ok(Self { broker: response.broker, reports: reports.collect::<Result<_, DecodeError>>()? })
     }
 }
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`Response`].
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer = Response;
+
+/// Deprecated name of [`MAX_PARTITIONS`].
+#[deprecated(note = "renamed to `MAX_PARTITIONS`")]
+pub const MAX_ASKED: usize = MAX_PARTITIONS;
 
 #[cfg(test)]
 mod tests {
@@ -119,31 +134,31 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
-        let question = Question { partitions: [(key(0), 3), (key(1), 9)].into() };
-        let frame = question.encode();
+    fn encoding_round_trips() {
+        let request = Request { partitions: [(key(0), 3), (key(1), 9)].into() };
+        let frame = request.encode();
         let length = u32::from_be_bytes(frame[..4].try_into().unwrap());
         assert_eq!(usize::try_from(length).unwrap(), frame.len() - 4);
-        assert_eq!(Question::decode(&frame[4..]).unwrap(), question);
+        assert_eq!(Request::decode(&frame[4..]).unwrap(), request);
         let generation = Generation { disk: 0xa, unclean_starts: 2 };
         let report =
             Report { generation, last_epoch: -1, log_start: i64::MAX, log_end: i64::MAX, refuses: 4 };
-        let answer = Answer { broker: 2, reports: [(key(5), report)].into() };
-        assert_eq!(Answer::decode(&answer.encode()[4..]).unwrap(), answer);
-        assert!(answer.encode().len() < MAX_FRAME / MAX_ASKED, "the largest response fits");
+        let response = Response { broker: 2, reports: [(key(5), report)].into() };
+        assert_eq!(Response::decode(&response.encode()[4..]).unwrap(), response);
+        assert!(response.encode().len() < MAX_FRAME / MAX_PARTITIONS, "the largest response fits");
     }
 
     #[test]
-    fn anything_else_is_refused() {
-        let frame = Question { partitions: [(key(0), 3)].into() }.encode();
+    fn malformed_input_is_rejected() {
+        let frame = Request { partitions: [(key(0), 3)].into() }.encode();
         for cut in 0..frame.len() - 4 {
-            assert!(Question::decode(&frame[4..4 + cut]).is_err());
-            assert!(Answer::decode(&frame[4..4 + cut]).is_err());
+            assert!(Request::decode(&frame[4..4 + cut]).is_err());
+            assert!(Response::decode(&frame[4..4 + cut]).is_err());
         }
-        let many = Question { partitions: (0..1001).map(|index| (key(index), 0)).collect() };
-        assert!(Question::decode(&many.encode()[4..]).is_err());
+        let many = Request { partitions: (0..1001).map(|index| (key(index), 0)).collect() };
+        assert!(Request::decode(&many.encode()[4..]).is_err());
         let mut other = frame;
         other[7] = 2;
-        assert!(Question::decode(&other[4..]).is_err());
+        assert!(Request::decode(&other[4..]).is_err());
     }
 }

@@ -11,19 +11,31 @@ use crate::frame;
 /// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4f;
 /// Maximum size of a response, in bytes. A response lists every ready partition and the lag of every topic.
-pub const MAX_ANSWER: usize = 32 * 1024 * 1024;
+pub const MAX_RESPONSE: usize = 32 * 1024 * 1024;
 
 /// A request for the progress of all mirrors on a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {}
+pub struct Request {}
 
 /// The progress of a broker's mirrors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct Response {
     /// Id of the responding broker.
     pub broker: i32,
     /// One report for each mirror plan that the broker has.
     pub mirrors: Vec<MirrorReport>,
 }
 
-frame::plain_frames!(KEY, Question, Answer);
+frame::plain_frames!(KEY, Request, Response);
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`Response`].
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer = Response;
+
+/// Deprecated name of [`MAX_RESPONSE`].
+#[deprecated(note = "renamed to `MAX_RESPONSE`")]
+pub const MAX_ANSWER: usize = MAX_RESPONSE;

@@ -12,7 +12,7 @@ const KEY: i16 = 0x4d70;
 /// The request for one step. The `u64` is the attempt's sequence number, which increases with every attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Question {
+pub enum Request {
     /// Checks that the broker can take part, so that an attempt that must fail delays no transaction.
     Prepare,
     /// Holds back the markers of new commits and waits for those of earlier commits. Returns the coordinator partitions.
@@ -48,7 +48,7 @@ pub struct LedPartition {
 /// The response to a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Answer {
+pub enum Response {
     /// The step succeeded.
     Done(Vec<LedPartition>),
     /// The step failed for this reason.
@@ -59,8 +59,23 @@ pub enum Answer {
 
 /// Returns whether a frame without its length prefix is a restore point request.
 #[must_use]
-pub fn is_question(frame: &[u8]) -> bool {
+pub fn is_request(frame: &[u8]) -> bool {
     frame::api_key(frame) == Some(KEY)
 }
 
-frame::plain_frames!(KEY, Question, Answer);
+frame::plain_frames!(KEY, Request, Response);
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`Response`].
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer = Response;
+
+/// Deprecated name of [`is_request`].
+#[deprecated(note = "renamed to `is_request`")]
+#[must_use]
+pub fn is_question(frame: &[u8]) -> bool {
+    is_request(frame)
+}

@@ -11,11 +11,11 @@ use crate::frame;
 /// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d50;
 /// Maximum size of a response, in bytes.
-pub const MAX_ANSWER: usize = 32 * 1024 * 1024;
+pub const MAX_RESPONSE: usize = 32 * 1024 * 1024;
 
 /// A schema registry request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {
+pub struct Request {
     /// `GET`, `POST`, `PUT` or `DELETE`.
     pub method: String,
     /// Path and query, percent-encoded.
@@ -27,7 +27,7 @@ pub struct Question {
 
 /// A schema registry response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct Response {
     /// The HTTP status code. Codes of 500 and above are retriable.
     pub status: u16,
     /// The JSON body. For an error: `{"error_code": 409, "message": "…"}`.
@@ -36,8 +36,27 @@ pub struct Answer {
 
 /// Returns whether a frame without its length prefix is a schema registry request.
 #[must_use]
-pub fn is_question(frame: &[u8]) -> bool {
+pub fn is_request(frame: &[u8]) -> bool {
     frame::api_key(frame) == Some(KEY)
 }
 
-frame::plain_frames!(KEY, Question, Answer);
+frame::plain_frames!(KEY, Request, Response);
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`Response`].
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer = Response;
+
+/// Deprecated name of [`MAX_RESPONSE`].
+#[deprecated(note = "renamed to `MAX_RESPONSE`")]
+pub const MAX_ANSWER: usize = MAX_RESPONSE;
+
+/// Deprecated name of [`is_request`].
+#[deprecated(note = "renamed to `is_request`")]
+#[must_use]
+pub fn is_question(frame: &[u8]) -> bool {
+    is_request(frame)
+}

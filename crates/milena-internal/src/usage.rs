@@ -14,7 +14,7 @@ use milena_crds::partition::PartitionKey;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::Unreadable;
+use crate::DecodeError;
 use crate::frame;
 
 /// API key of the request, far above Kafka's range.
@@ -24,11 +24,11 @@ pub const HEAVIEST: usize = 128;
 
 /// A request for a broker's disk usage and traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {}
+pub struct Request {}
 
 /// A broker's disk usage and traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct Response {
     /// Id of the responding broker.
     pub broker: i32,
     /// The broker epoch.
@@ -136,9 +136,9 @@ pub fn heaviest(mut partitions: Vec<PartitionUsage>) -> Vec<PartitionUsage> {
     kept
 }
 
-frame::plain_frames!(KEY, Question);
+frame::plain_frames!(KEY, Request);
 
-impl Answer {
+impl Response {
     /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -150,14 +150,22 @@ impl Answer {
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode(frame: &[u8]) -> Result<Self, Unreadable> {
-        let mut answer: Self = frame::decode(KEY, frame)?;
-        if answer.partitions.len() > 2 * HEAVIEST {
-            answer.partitions = heaviest(answer.partitions);
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        let mut response: Self = frame::decode(KEY, frame)?;
+        if response.partitions.len() > 2 * HEAVIEST {
+            response.partitions = heaviest(response.partitions);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
+
+/// Deprecated name of [`Request`].
+#[deprecated(note = "renamed to `Request`")]
+pub type Question = Request;
+
+/// Deprecated name of [`Response`].
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer = Response;
 
 #[cfg(test)]
 mod tests {
@@ -179,36 +187,36 @@ mod tests {
     }
 
     #[test]
-    fn origins_are_named_that_save_most_or_are_of_heavy_partitions() {
+    fn origins_cover_largest_savings_and_heaviest_partitions() {
         let all = (0..5_000u16).map(|index| origin(index.into(), index.into())).collect();
         let named: Vec<i32> = notable(all, &[partition(2, 1, 1)]).iter().map(|one| one.partition).collect();
         assert_eq!(named, (4_872..5_000).rev().chain([2]).collect::<Vec<_>>());
     }
 
     #[test]
-    fn what_is_written_is_read() {
-        assert_eq!(Question::decode(&Question {}.encode()[4..]), Ok(Question {}));
+    fn encoding_round_trips() {
+        assert_eq!(Request::decode(&Request {}.encode()[4..]), Ok(Request {}));
         let (disks, partitions) = (vec![Disk { size: 1000, used: 400 }], vec![partition(3, 200, 70)]);
         let origins = vec![origin(3, 50)];
-        let answer =
-            Answer { broker: 1, epoch: 7, disks, full: true, logs: 380, traffic: 90, partitions, origins };
-        let frame = answer.encode();
-        assert_eq!(Answer::decode(&frame[4..]), Ok(answer));
-        assert!((0..frame.len() - 4).all(|cut| Answer::decode(&frame[4..4 + cut]).is_err()));
+        let response =
+            Response { broker: 1, epoch: 7, disks, full: true, logs: 380, traffic: 90, partitions, origins };
+        let frame = response.encode();
+        assert_eq!(Response::decode(&frame[4..]), Ok(response));
+        assert!((0..frame.len() - 4).all(|cut| Response::decode(&frame[4..4 + cut]).is_err()));
     }
 
     #[test]
-    fn an_answer_is_small_however_many_partitions_there_are() {
+    fn response_size_is_bounded() {
         // The larger a partition, the less traffic it has.
         let weighed = |index: u16| partition(index.into(), u64::MAX - u64::from(index), index.into());
         let all: Vec<PartitionUsage> = (0..5_000).map(weighed).collect();
         let partitions = heaviest(all.clone());
         let numbers: Vec<i32> = partitions.iter().map(|one| one.partition).collect();
         assert_eq!(numbers, (0..128).chain((4_872..5_000).rev()).collect::<Vec<_>>());
-        let answer = Answer { partitions, ..Answer::default() };
-        assert!(answer.encode().len() < 32 * 1024);
-        let long = Answer { partitions: all, ..Answer::default() }.encode();
-        assert_eq!(Answer::decode(&long[4..]), Ok(answer));
+        let response = Response { partitions, ..Response::default() };
+        assert!(response.encode().len() < 32 * 1024);
+        let long = Response { partitions: all, ..Response::default() }.encode();
+        assert_eq!(Response::decode(&long[4..]), Ok(response));
         assert_eq!(heaviest(vec![partition(0, 0, 0)]), [], "an empty partition weighs nothing");
     }
 }

@@ -49,7 +49,7 @@ pub struct Successor {
 
 /// The leader's response to a [`FollowerFetch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum LeaderAnswer {
+pub enum LeaderResponse {
     /// The fetch was rejected.
     Refused(Refusal),
     /// The logs diverge. The follower truncates to the end of `epoch` in the leader's log or in its own log,

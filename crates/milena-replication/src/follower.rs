@@ -2,8 +2,8 @@
 
 use milena_crds::partition::Member;
 
-use crate::exchange::{FollowerFetch, LeaderAnswer, LogView};
-use crate::rules::{Rule, holds};
+use crate::exchange::{FollowerFetch, LeaderResponse, LogView};
+use crate::rules::{Rule, is_enabled};
 
 /// The state of a replica that follows a leader.
 #[derive(Clone, Debug)]
@@ -60,27 +60,29 @@ impl Follower {
 
     /// Decides how to handle the response to the fetch `asked`. Late and duplicate responses are ignored, as
     /// are responses from another leader epoch.
-    pub fn apply_answer(
+    pub fn apply_response(
         &mut self,
         asked: &FollowerFetch,
-        answer: &LeaderAnswer,
+        answer: &LeaderResponse,
         log: &impl LogView,
     ) -> FollowerStep {
         let asks = self.next_fetch(log);
-        let leader_epoch = if holds(Rule::RefuseLower) { asks.leader_epoch } else { asked.leader_epoch };
+        let leader_epoch = if is_enabled(Rule::RefuseLower) { asks.leader_epoch } else { asked.leader_epoch };
         if *asked != (FollowerFetch { leader_epoch, ..asks }) {
             return FollowerStep::Ignore;
         }
         match *answer {
-            LeaderAnswer::Refused(_) => FollowerStep::Ignore,
-            LeaderAnswer::Records { .. } => FollowerStep::Append,
-            LeaderAnswer::StartsLater { log_start } if log_start >= log.log_end() || asked.last_epoch < 0 => {
+            LeaderResponse::Refused(_) => FollowerStep::Ignore,
+            LeaderResponse::Records { .. } => FollowerStep::Append,
+            LeaderResponse::StartsLater { log_start }
+                if log_start >= log.log_end() || asked.last_epoch < 0 =>
+            {
                 // Records below the leader's log start offset were committed.
                 self.high_watermark = self.high_watermark.max(log_start);
                 FollowerStep::StartAt(log_start)
             }
-            LeaderAnswer::StartsLater { .. } => FollowerStep::Ignore,
-            LeaderAnswer::Diverging { epoch, end_offset } => {
+            LeaderResponse::StartsLater { .. } => FollowerStep::Ignore,
+            LeaderResponse::Diverging { epoch, end_offset } => {
                 let own = log.epoch_end(epoch).map_or(log.log_start(), |(_, end)| end);
                 // The leader does not have the last record. Remove at least that record, or the same response
                 // would repeat forever.

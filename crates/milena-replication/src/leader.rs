@@ -4,12 +4,12 @@ mod isr;
 
 use milena_crds::partition::{Generation, Member, PartitionState};
 
-use crate::exchange::{FollowerFetch, LeaderAnswer, LogView, Refusal};
+use crate::exchange::{FollowerFetch, LeaderResponse, LogView, Refusal};
 use crate::replica::Conditions;
-use crate::rules::{Rule, holds};
+use crate::rules::{Rule, is_enabled};
 use isr::Pending;
 
-pub use isr::{Belief, Change, Outcome};
+pub use isr::{Change, Outcome, PeerHealth};
 
 /// How a broker became the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ struct Position {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Served {
     /// The response for the follower.
-    pub answer: LeaderAnswer,
+    pub answer: LeaderResponse,
     /// Whether the high watermark advanced.
     pub moved: bool,
     /// Whether the follower may join the ISR. If so, call [`Leader::propose`].
@@ -80,7 +80,7 @@ impl Leader {
         conditions: &Conditions,
     ) -> Option<Leader> {
         let Conditions { log_end, durable_end, high_watermark, min_in_sync, now_ms } = *conditions;
-        let named = state.isr.contains(&me) || !holds(Rule::OwnGeneration);
+        let named = state.isr.contains(&me) || !is_enabled(Rule::OwnGeneration);
         if state.leader != Some(me.broker) || !named {
             return None;
         }
@@ -119,8 +119,8 @@ impl Leader {
 
     /// Returns whether the latest offset may be reported to clients. Once this is true, the reported offset
     /// cannot go backward (rule 4).
-    pub fn tells_latest(&self) -> bool {
-        self.high_watermark >= self.start || !holds(Rule::TellsFromStart)
+    pub fn can_report_latest_offset(&self) -> bool {
+        self.high_watermark >= self.start || !is_enabled(Rule::TellsFromStart)
     }
 
     /// Returns whether enough replicas are in sync to accept `acks=all` writes. As in Kafka, a topic with
@@ -167,7 +167,7 @@ impl Leader {
 
     /// Restarts the leader's log at `offset`, because all earlier records are committed and stored in the
     /// bucket (rule 20).
-    pub fn go_on_from(&mut self, offset: i64) {
+    pub fn restart_log_at(&mut self, offset: i64) {
         (self.start, self.log_end, self.durable_end, self.high_watermark) = (offset, offset, offset, offset);
     }
 
@@ -180,28 +180,28 @@ impl Leader {
         let current = self.epoch();
         let broker = fetch.replica.broker;
         if broker == self.me || !self.state.replicas.contains(&broker) {
-            return nothing(LeaderAnswer::Refused(Refusal::NotReplica));
+            return nothing(LeaderResponse::Refused(Refusal::NotReplica));
         }
-        if fetch.leader_epoch < current && holds(Rule::RefuseLower) {
-            return nothing(LeaderAnswer::Refused(Refusal::LowerEpoch { current }));
+        if fetch.leader_epoch < current && is_enabled(Rule::RefuseLower) {
+            return nothing(LeaderResponse::Refused(Refusal::LowerEpoch { current }));
         }
         if fetch.leader_epoch > current {
-            return nothing(LeaderAnswer::Refused(Refusal::HigherEpoch { current }));
+            return nothing(LeaderResponse::Refused(Refusal::HigherEpoch { current }));
         }
-        if let Some(answer) = difference(fetch, log) {
+        if let Some(answer) = check_divergence(fetch, log) {
             return nothing(answer);
         }
-        self.note_position(fetch, now_ms);
+        self.update_position(fetch, now_ms);
         let moved = self.advance();
         let (high_watermark, log_start) = (self.high_watermark, log.log_start());
         Served {
-            answer: LeaderAnswer::Records { high_watermark, log_start },
+            answer: LeaderResponse::Records { high_watermark, log_start },
             moved,
             may_join: self.may_join(broker).is_some(),
         }
     }
 
-    fn note_position(&mut self, fetch: &FollowerFetch, now_ms: i64) {
+    fn update_position(&mut self, fetch: &FollowerFetch, now_ms: i64) {
         let (log_end, leader_end) = (fetch.offset.min(self.log_end), self.log_end);
         let generation = fetch.replica.generation;
         let at = self.followers.iter().position(|(id, _)| *id == fetch.replica.broker);
@@ -240,13 +240,13 @@ impl Leader {
     /// It does not advance while the ELR has members, because they can be elected. The ISR size check does
     /// not cover this: `min.insync.replicas` may have been lowered to the size of the ISR (KIP-966).
     fn advance(&mut self) -> bool {
-        if !self.has_enough_in_sync() && holds(Rule::WaitsBelowMin) {
+        if !self.has_enough_in_sync() && is_enabled(Rule::WaitsBelowMin) {
             return false;
         }
-        if !self.state.elr.is_empty() && holds(Rule::WaitsForElr) && holds(Rule::WaitsBelowMin) {
+        if !self.state.elr.is_empty() && is_enabled(Rule::WaitsForElr) && is_enabled(Rule::WaitsBelowMin) {
             return false;
         }
-        let Some(reached) = self.reached() else { return false };
+        let Some(reached) = self.min_isr_log_end() else { return false };
         let moved = reached > self.high_watermark;
         self.high_watermark = self.high_watermark.max(reached);
         moved
@@ -254,24 +254,24 @@ impl Leader {
 
     /// Returns the lowest log end offset in the maximal ISR: the committed members plus those of a pending
     /// change. Returns `None` if a member's position is unknown.
-    fn reached(&self) -> Option<i64> {
+    fn min_isr_log_end(&self) -> Option<i64> {
         let pending = || self.pending.iter().map(|pending| &pending.change.new);
-        let proposed = pending().filter(|_| holds(Rule::MaximalIsr)).flat_map(|new| &new.isr);
+        let proposed = pending().filter(|_| is_enabled(Rule::MaximalIsr)).flat_map(|new| &new.isr);
         let removed = |member: &&Member| pending().any(|new| new.in_isr(member.broker).is_none());
-        let committed = self.state.isr.iter().filter(|m| holds(Rule::ShrinkSucceeds) || !removed(m));
+        let committed = self.state.isr.iter().filter(|m| is_enabled(Rule::ShrinkSucceeds) || !removed(m));
         let mut reached = self.durable_end;
         for member in committed.chain(proposed) {
             reached = reached.min(self.position(*member)?);
         }
         if self.leadership == Leadership::Resumed {
             for replica in self.state.replicas.iter().filter(|id| **id != self.me) {
-                reached = reached.min(self.known(*replica)?.log_end);
+                reached = reached.min(self.follower(*replica)?.log_end);
             }
         }
         Some(reached)
     }
 
-    fn known(&self, broker: i32) -> Option<&Position> {
+    fn follower(&self, broker: i32) -> Option<&Position> {
         self.followers.iter().find(|(id, _)| *id == broker).map(|(_, position)| position)
     }
 
@@ -280,8 +280,8 @@ impl Leader {
         if member.broker == self.me {
             return Some(self.durable_end);
         }
-        let position = self.known(member.broker)?;
-        let same = position.generation == member.generation || !holds(Rule::FetchGeneration);
+        let position = self.follower(member.broker)?;
+        let same = position.generation == member.generation || !is_enabled(Rule::FetchGeneration);
         same.then_some(position.log_end)
     }
 
@@ -296,26 +296,26 @@ impl Leader {
 
     /// Returns the log end offset that a follower reported in this epoch, with any log generation.
     pub fn follower_end(&self, broker: i32) -> Option<i64> {
-        self.known(broker).map(|position| position.log_end)
+        self.follower(broker).map(|position| position.log_end)
     }
 }
 
 /// Returns the response for a follower whose log is not a prefix of `log`, or `None` if it is a prefix.
-fn difference(fetch: &FollowerFetch, log: &impl LogView) -> Option<LeaderAnswer> {
+fn check_divergence(fetch: &FollowerFetch, log: &impl LogView) -> Option<LeaderResponse> {
     let (log_start, log_end) = (log.log_start(), log.log_end());
     if fetch.last_epoch < 0 {
         // An empty log cannot diverge, but its offset must be in the range of the leader's log.
         let fits = (log_start..=log_end).contains(&fetch.offset);
-        return (!fits).then_some(LeaderAnswer::StartsLater { log_start });
+        return (!fits).then_some(LeaderResponse::StartsLater { log_start });
     }
     // The leader cannot verify records below its log start offset. If the follower's log ends exactly there,
     // its last records may never have been committed. They are safe only if this leader wrote them, or if the
     // leader's log starts in the same epoch.
     let vouched = fetch.last_epoch == fetch.leader_epoch || log.epoch_at(log_start) == Some(fetch.last_epoch);
     if fetch.offset < log_start || (fetch.offset == log_start && !vouched) {
-        return Some(LeaderAnswer::StartsLater { log_start });
+        return Some(LeaderResponse::StartsLater { log_start });
     }
     let (epoch, end_offset) = log.epoch_end(fetch.last_epoch).unwrap_or((-1, log_start));
     let fits = epoch == fetch.last_epoch && fetch.offset <= end_offset;
-    (!fits).then_some(LeaderAnswer::Diverging { epoch, end_offset })
+    (!fits).then_some(LeaderResponse::Diverging { epoch, end_offset })
 }

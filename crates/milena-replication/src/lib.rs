@@ -18,6 +18,7 @@
 //!
 //! Rule numbers refer to `docs/rules.md`.
 
+mod deprecated;
 mod exchange;
 mod follower;
 mod leader;
@@ -29,8 +30,10 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
-pub use exchange::{FollowerFetch, LeaderAnswer, LogView, Refusal, Successor};
+#[allow(deprecated)]
+pub use deprecated::{Belief, LeaderAnswer};
+pub use exchange::{FollowerFetch, LeaderResponse, LogView, Refusal, Successor};
 pub use follower::{Follower, FollowerStep};
-pub use leader::{Belief, Change, Leader, Leadership, Outcome, Served};
+pub use leader::{Change, Leader, Leadership, Outcome, PeerHealth, Served};
 pub use milena_crds::partition::Report;
 pub use replica::{Conditions, Learned, Replica, Role, Source};

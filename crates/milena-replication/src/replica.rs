@@ -3,10 +3,10 @@
 use milena_crds::partition::{Member, PartitionState, Report};
 
 use crate::{
-    exchange::{FollowerFetch, LeaderAnswer, LogView, Refusal},
+    exchange::{FollowerFetch, LeaderResponse, LogView, Refusal},
     follower::Follower,
     leader::{Change, Leader, Leadership, Outcome, Served},
-    rules::{Rule, holds},
+    rules::{Rule, is_enabled},
 };
 
 /// One replica of a partition, for the lifetime of one broker process.
@@ -195,7 +195,7 @@ impl Replica {
             Some(leader) if leader == self.me.broker => {
                 // If a previous incarnation may have led in this epoch, its ISR changes may still be in
                 // flight (rule 10).
-                let former = state.leader_epoch <= self.former && holds(Rule::ResumesWaiting);
+                let former = state.leader_epoch <= self.former && is_enabled(Rule::ResumesWaiting);
                 let how = if former { Leadership::Resumed } else { Leadership::Elected };
                 Leader::new(self.me, state, how, &conditions)
                     .map_or(Role::Idle, |leader| Role::Leader(Box::new(leader)))
@@ -256,13 +256,13 @@ impl Replica {
     pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
         if let Role::Leader(leader) = &mut self.role {
             let served = leader.fetch(fetch, log, now_ms);
-            if matches!(served.answer, LeaderAnswer::Refused(Refusal::HigherEpoch { .. })) {
+            if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
                 self.saw_epoch(fetch.leader_epoch);
             }
             return served;
         }
         self.saw_epoch(fetch.leader_epoch);
-        Served { answer: LeaderAnswer::Refused(Refusal::NotLeader), moved: false, may_join: false }
+        Served { answer: LeaderResponse::Refused(Refusal::NotLeader), moved: false, may_join: false }
     }
 
     /// Handles the outcome of writing an ISR change. Returns whether the high watermark advanced.
@@ -305,7 +305,7 @@ impl Replica {
     /// was recovered from the first response may be on its way, and the replica may already have seen its
     /// epoch ([`Replica::saw_epoch`]).
     pub fn freeze(&mut self, stored: i32) -> i32 {
-        if !holds(Rule::ReportFreezes) {
+        if !is_enabled(Rule::ReportFreezes) {
             return self.lowest.max(stored);
         }
         let acted_in = self.state.as_ref().map_or(self.former, |state| self.former.max(state.leader_epoch));

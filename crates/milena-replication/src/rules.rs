@@ -36,23 +36,23 @@ pub(crate) enum Rule {
 
 /// Returns whether a rule is enabled.
 #[cfg(not(test))]
-pub(crate) const fn holds(_: Rule) -> bool {
+pub(crate) const fn is_enabled(_: Rule) -> bool {
     true
 }
 
 #[cfg(test)]
 thread_local! {
-    static BROKEN: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+    static DISABLED: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
 }
 
 /// Returns whether a rule is enabled.
 #[cfg(test)]
-pub(crate) fn holds(rule: Rule) -> bool {
-    BROKEN.get() != Some(rule)
+pub(crate) fn is_enabled(rule: Rule) -> bool {
+    DISABLED.get() != Some(rule)
 }
 
 /// Disables `rule` on this thread and enables all other rules.
 #[cfg(test)]
-pub(crate) fn switch_off(rule: Option<Rule>) {
-    BROKEN.set(rule);
+pub(crate) fn disable(rule: Option<Rule>) {
+    DISABLED.set(rule);
 }

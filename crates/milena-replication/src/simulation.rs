@@ -4,8 +4,9 @@
 //! To replay a run with a trace:
 //! `MILENA_SIM_SEED=17 cargo test -p milena-replication simulation::tests::replay -- --nocapture`
 
+mod checker;
 mod exchange;
-mod ghost;
+mod faults;
 mod heal;
 mod log;
 mod moves;
@@ -17,21 +18,20 @@ mod recovery;
 mod restore;
 mod rng;
 mod rules;
-mod stages;
+mod scenarios;
 mod store;
 #[cfg(test)]
 mod tests;
-mod trouble;
 mod world;
 
-use ghost::Violation;
+use checker::Violation;
 use profile::Profile;
 use rng::Rng;
 use rules::{Broken, Case};
 use world::World;
 
 /// The result of a run.
-struct Ended {
+struct RunResult {
     found: Option<(Violation, String)>,
     acknowledgements: u64,
     troubles: u32,
@@ -39,11 +39,11 @@ struct Ended {
     /// Number of partition states recovered after an etcd restore.
     put_back: u32,
     /// Number of times that a broker changed a restored state before any operator could detect the restore.
-    in_the_dark: u32,
+    undetected_restores: u32,
 }
 
 /// Runs the profile's number of steps, then heals all faults. Stops at the first violation.
-fn run(seed: u64, case: Option<&Case>, trace: bool) -> Ended {
+fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
     let broken = case.map(|case| case.broken);
     let rule = match broken {
         Some(Broken::Machine(rule)) => Some(rule),
@@ -51,7 +51,7 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> Ended {
         Some(Broken::ElrCleared) => Some(crate::rules::Rule::WaitsForElr),
         _ => None,
     };
-    crate::rules::switch_off(rule);
+    crate::rules::disable(rule);
     let mut rng = Rng::new(seed);
     let profile = case.map_or_else(|| Profile::random(&mut rng), |case| case.profile);
     let mut world = World::new(profile, rng, broken, trace);
@@ -60,20 +60,20 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> Ended {
     }
     for _ in 0..profile.steps {
         world.step();
-        if world.ghost.found().is_some() || world.is_over() {
+        if world.checker.found().is_some() || world.is_stuck() {
             break;
         }
     }
-    if world.ghost.found().is_none() {
+    if world.checker.found().is_none() {
         world.heal();
     }
-    crate::rules::switch_off(None);
-    Ended {
-        found: world.ghost.found().cloned(),
-        acknowledgements: world.ghost.acknowledgements,
+    crate::rules::disable(None);
+    RunResult {
+        found: world.checker.found().cloned(),
+        acknowledgements: world.checker.acknowledgements,
         troubles: world.troubles,
-        cuts: world.ghost.cuts,
+        cuts: world.checker.cuts,
         put_back: world.put_back,
-        in_the_dark: world.in_the_dark,
+        undetected_restores: world.undetected_restores,
     }
 }

@@ -3,14 +3,14 @@
 use milena_crds::mirror::{MirrorPlan, MirrorRecord, MirrorRecords, Patterns, Phase};
 use milena_crds::names;
 
-use super::scene::Scene;
+use super::snapshot::MirrorSnapshot;
 use super::{Obstacle, WantedMirror, name_of};
 
 /// Returns the mirror's record updated from its spec, and the reason if the spec is rejected. A running
 /// mirror with a rejected spec keeps its previous record.
 pub(super) fn admit(
     mirror: &WantedMirror,
-    scene: &Scene<'_>,
+    snapshot: &MirrorSnapshot<'_>,
     records: &MirrorRecords,
 ) -> (Option<MirrorRecord>, Option<Obstacle>) {
     let (spec, name) = (&mirror.object.spec, name_of(&mirror.object));
@@ -19,7 +19,7 @@ pub(super) fn admit(
         let goes_on = if known.is_some() { ". The mirror keeps running with its previous spec" } else { "" };
         (known.cloned(), Some(Obstacle::new(reason, message + goes_on)))
     };
-    if !scene.has_cluster {
+    if !snapshot.has_cluster {
         let message = format!("KafkaCluster {} does not exist in this namespace; create it", spec.cluster);
         return (known.cloned(), Some(Obstacle::new("ClusterNotFound", message)));
     }
@@ -27,17 +27,17 @@ pub(super) fn admit(
         Ok(client) => client.clone(),
         Err(why) => return refuse("InvalidSource", why.clone()),
     };
-    if let Some(id) = scene.too_old.first() {
+    if let Some(id) = snapshot.too_old.first() {
         let message =
             format!("broker {id} runs a release that cannot serve mirrored partitions; upgrade the brokers");
         return refuse("BrokersTooOld", message);
     }
-    if known.is_none() && !scene.has_brokers() {
+    if known.is_none() && !snapshot.has_brokers() {
         return refuse("WaitingForBrokers", "no broker is running".to_owned());
     }
     if known.is_none_or(|known| known.plan.topics != spec.topics) {
         let claims = |other: &MirrorPlan| Some((other.name.clone(), other.topics.common_name(&spec.topics)?));
-        if let Some((other, topic)) = others_before_their_cut(name, records).find_map(claims) {
+        if let Some((other, topic)) = others_before_cutover(name, records).find_map(claims) {
             let topic = topic.replace('~', "*");
             let message = format!(
                 "the KafkaMirror {other} already mirrors the topics \"{topic}\"; change spec.topics so that no topic matches both \
@@ -46,7 +46,7 @@ pub(super) fn admit(
             return refuse("TopicsClaimedTwice", message);
         }
     }
-    let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, scene));
+    let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, snapshot));
     let uid = mirror.object.metadata.uid.clone().unwrap_or_default();
     // A re-created KafkaMirror inherits the record, which may be past the decision to cut over.
     record.has_stale_spec |= record.plan.uid != uid && (record.decided || record.plan.phase == Phase::Here);
@@ -71,14 +71,14 @@ pub(super) fn admit(
 
 /// Creates a mirror's record. The previous record may have been lost or the KafkaMirror re-created, and that
 /// must not make topics that were cut over follow the source again.
-fn first_record(mirror: &WantedMirror, scene: &Scene<'_>) -> MirrorRecord {
+fn first_record(mirror: &WantedMirror, snapshot: &MirrorSnapshot<'_>) -> MirrorRecord {
     let status = mirror.object.status.as_ref();
-    let was_cut = match scene.partitions.is_empty() {
+    let was_cut = match snapshot.partitions.is_empty() {
         true => status.is_some_and(|status| status.phase == Phase::Here),
-        false => scene.following().next().is_none(),
+        false => snapshot.following().next().is_none(),
     };
     // Start above any round that brokers may still be in.
-    let round = scene.reports().map(|report| report.round.saturating_add(1)).max().unwrap_or_default();
+    let round = snapshot.reports().map(|report| report.round.saturating_add(1)).max().unwrap_or_default();
     let may_be_missing =
         status.filter(|_| was_cut).map(|status| status.may_be_missing.clone()).unwrap_or_default();
     let (phase, without_source) =
@@ -95,7 +95,7 @@ pub(super) fn shared_groups(name: &str, records: &MirrorRecords) -> Option<Obsta
         other.groups.common_name(&own.groups).is_some()
             || other.transactional_ids.common_name(&own.transactional_ids).is_some()
     };
-    let other = &others_before_their_cut(name, records).find(shares)?.name;
+    let other = &others_before_cutover(name, records).find(shares)?.name;
     let message = format!(
         "the KafkaMirror {other} matches some of the same groups or transactional ids, but each can be mirrored from only one \
          source; make spec.groups and spec.transactionalIds of the two mirrors disjoint"
@@ -103,7 +103,7 @@ pub(super) fn shared_groups(name: &str, records: &MirrorRecords) -> Option<Obsta
     Some(Obstacle::new("GroupsClaimedTwice", message))
 }
 
-fn others_before_their_cut<'a>(
+fn others_before_cutover<'a>(
     name: &'a str,
     records: &'a MirrorRecords,
 ) -> impl Iterator<Item = &'a MirrorPlan> {

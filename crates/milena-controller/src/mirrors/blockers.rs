@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_crds::mirror::{Blocker, MirrorRecord, Patterns, Phase};
 
 use super::Obstacle;
-use super::scene::Scene;
+use super::snapshot::MirrorSnapshot;
 
 /// Maximum number of blockers stored in a mirror's record.
 const MAX_STORED: usize = 200;
@@ -14,24 +14,29 @@ const MAX_LISTED: usize = 1_500;
 
 /// Stores the blockers that concern a topic's data, because the broker that reported one forgets it when it restarts. A stored
 /// blocker is removed when its topic is deleted or cut over.
-pub(super) fn store_topic_blockers(record: &mut MirrorRecord, scene: &Scene<'_>) {
+pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let MirrorRecord { plan, topic_blockers: stored, .. } = record;
-    for blocker in scene.blockers(plan).filter(|blocker| blocker.topic_id.is_some()) {
+    for blocker in snapshot.blockers(plan).filter(|blocker| blocker.topic_id.is_some()) {
         let is_stored = |one: &Blocker| (one.topic_id, &one.reason) == (blocker.topic_id, &blocker.reason);
         if stored.len() < MAX_STORED && !stored.iter().any(is_stored) {
             stored.push(blocker.clone());
         }
     }
     if !stored.is_empty() {
-        let topics: BTreeSet<_> = scene.partitions.iter().map(|partition| partition.key.topic_id).collect();
+        let topics: BTreeSet<_> =
+            snapshot.partitions.iter().map(|partition| partition.key.topic_id).collect();
         stored.retain(|one| plan.phase != Phase::Here && one.topic_id.is_some_and(|id| topics.contains(&id)));
     }
 }
 
 /// Returns one obstacle per reason. Each lists the failed checks that `skipped` does not match.
-pub(super) fn obstacles(record: &MirrorRecord, scene: &Scene<'_>, skipped: &Patterns) -> Vec<Obstacle> {
+pub(super) fn obstacles(
+    record: &MirrorRecord,
+    snapshot: &MirrorSnapshot<'_>,
+    skipped: &Patterns,
+) -> Vec<Obstacle> {
     let mut by_reason = BTreeMap::<&str, BTreeMap<&str, &str>>::new();
-    let reported: Vec<&Blocker> = scene.blockers(&record.plan).collect();
+    let reported: Vec<&Blocker> = snapshot.blockers(&record.plan).collect();
     for Blocker { reason, check, message, .. } in record.topic_blockers.iter().chain(reported) {
         if !skipped.matches(check) {
             by_reason.entry(reason).or_default().entry(check).or_insert(message);

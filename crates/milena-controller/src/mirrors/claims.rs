@@ -13,7 +13,7 @@ use milena_crds::mirror::{ClaimOutcome, Claims, MirrorPlan, Phase};
 use uuid::Uuid;
 
 use super::Switch;
-use super::scene::{Partition, Scene};
+use super::snapshot::{MirrorSnapshot, Partition};
 
 /// Maximum number of topics per attempt. It bounds the size of the plan and the time for which writes are blocked.
 const MAX_TOPICS: usize = 200;
@@ -37,17 +37,22 @@ pub(super) struct Claimer {
 
 impl Claimer {
     /// Advances the claims in the plan, and returns the partitions that should get `mirror=`.
-    pub(super) fn advance(&mut self, plan: &mut MirrorPlan, scene: &Scene<'_>, now: Duration) -> Vec<Switch> {
+    pub(super) fn advance(
+        &mut self,
+        plan: &mut MirrorPlan,
+        snapshot: &MirrorSnapshot<'_>,
+        now: Duration,
+    ) -> Vec<Switch> {
         let claims = &mut plan.claims;
         if plan.phase != Phase::Following {
             *claims = Claims { round: claims.round, ..Claims::default() };
             return Vec::new();
         }
         if claims.topics.is_empty() {
-            self.begin(claims, scene, now);
+            self.begin(claims, snapshot, now);
             return Vec::new();
         }
-        let outcomes = outcomes(claims, scene);
+        let outcomes = outcomes(claims, snapshot);
         if claims.decided {
             claims.topics.retain(|id| outcomes.get(id).is_some_and(|all| !is_finished(all)));
         } else {
@@ -74,13 +79,13 @@ impl Claimer {
         now.saturating_sub(self.attempt.get_or_insert((claims.round, now)).1)
     }
 
-    fn begin(&self, claims: &mut Claims, scene: &Scene<'_>, now: Duration) {
-        if now < self.retry_at || !scene.too_old.is_empty() {
+    fn begin(&self, claims: &mut Claims, snapshot: &MirrorSnapshot<'_>, now: Duration) {
+        if now < self.retry_at || !snapshot.too_old.is_empty() {
             return;
         }
         // A report may still name topics that the previous attempt claimed.
-        let claimed: BTreeSet<Uuid> = scene.fully_following_topics();
-        let reports = || scene.reports().map(|report| &report.found.topics);
+        let claimed: BTreeSet<Uuid> = snapshot.fully_following_topics();
+        let reports = || snapshot.reports().map(|report| &report.found.topics);
         let candidates = reports().flat_map(|report| &report.candidates).filter(|id| !claimed.contains(*id));
         let topics: BTreeSet<Uuid> = candidates.take(MAX_TOPICS).copied().collect();
         if !topics.is_empty() {
@@ -106,9 +111,9 @@ impl Claimer {
     }
 }
 
-fn outcomes<'a>(claims: &Claims, scene: &'a Scene<'a>) -> Outcomes<'a> {
+fn outcomes<'a>(claims: &Claims, snapshot: &'a MirrorSnapshot<'a>) -> Outcomes<'a> {
     let mut reported = BTreeMap::new();
-    for (broker, report) in scene.reports_by_broker() {
+    for (broker, report) in snapshot.reports_by_broker() {
         let report = &report.found.topics;
         if report.claim_round == claims.round {
             reported
@@ -116,7 +121,7 @@ fn outcomes<'a>(claims: &Claims, scene: &'a Scene<'a>) -> Outcomes<'a> {
         }
     }
     let mut outcomes = Outcomes::new();
-    for partition in &scene.claimed {
+    for partition in &snapshot.claimed {
         let outcome = partition.leadership().and_then(|leadership| reported.get(&leadership).copied());
         outcomes.entry(partition.key.topic_id).or_default().push((partition, outcome));
     }

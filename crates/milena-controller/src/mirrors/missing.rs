@@ -6,24 +6,24 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::mirror::MissingRecords;
 
-use super::scene::Scene;
+use super::snapshot::MirrorSnapshot;
 use super::status::furthest_behind;
 
 /// Maximum total size of the offset lists, in bytes. They are stored in a Secret and in the status.
 const MAX_OFFSETS_TEXT: usize = 64 * 1024;
 
 /// Returns the topics with the highest lag, with the end offsets that their leaders reported in this round.
-pub(super) fn list(scene: &Scene<'_>, round: i64, now: Timestamp) -> Vec<MissingRecords> {
-    let reported = scene.reports().filter(|report| report.round == round).flat_map(|report| &report.ends);
+pub(super) fn list(snapshot: &MirrorSnapshot<'_>, round: i64, now: Timestamp) -> Vec<MissingRecords> {
+    let reported = snapshot.reports().filter(|report| report.round == round).flat_map(|report| &report.ends);
     let ends: HashMap<_, _> = reported.map(|(id, partition, end)| ((*id, *partition), *end)).collect();
     let mut by_topic: BTreeMap<&str, BTreeMap<i32, Option<&i64>>> = BTreeMap::new();
-    for one in &scene.partitions {
+    for one in &snapshot.partitions {
         let end = ends.get(&(one.key.topic_id, one.key.partition));
         by_topic.entry(one.topic).or_default().insert(one.key.partition, end);
     }
     let mut room = MAX_OFFSETS_TEXT;
     let mut all = Vec::new();
-    for (topic, lag) in furthest_behind(scene) {
+    for (topic, lag) in furthest_behind(snapshot) {
         let offset = |(partition, end): (&i32, &Option<&i64>)| match end {
             Some(end) => format!("{partition}:{end}"),
             None => format!("{partition}:unknown"),
@@ -47,7 +47,8 @@ pub(super) fn list(scene: &Scene<'_>, round: i64, now: Timestamp) -> Vec<Missing
 pub(super) fn summary(all: &[MissingRecords]) -> String {
     let known = all.iter().fold(0_i64, |sum, topic| sum.saturating_add(topic.records));
     let since = all.iter().map(|topic| topic.since.as_ref().map(|time| time.0)).min().flatten();
-    let later = since.map_or_else(|| "more".to_owned(), |since| format!("records that the source accepted after {since}"));
+    let later = since
+        .map_or_else(|| "more".to_owned(), |since| format!("records that the source accepted after {since}"));
     format!(
         "cut over without the source cluster: {known} records are known to be missing, and {later} may be missing. See \
          status.mayBeMissing for the offsets"

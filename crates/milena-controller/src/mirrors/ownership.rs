@@ -5,7 +5,7 @@ use milena_crds::KafkaMirrorSpec;
 use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
 
 use super::MirrorNote;
-use super::scene::Scene;
+use super::snapshot::MirrorSnapshot;
 
 /// Maximum number of topics with diverged partitions in a plan. The plans of a cluster share one Secret.
 const MAX_DIVERGED_TOPICS: usize = 5_000;
@@ -14,22 +14,22 @@ const MAX_DIVERGED_TOPICS: usize = 5_000;
 pub(super) fn reconcile(
     record: &mut MirrorRecord,
     spec: &KafkaMirrorSpec,
-    scene: &Scene<'_>,
+    snapshot: &MirrorSnapshot<'_>,
 ) -> Option<MirrorNote> {
-    let note = detect_cutover(record, scene);
-    resume_failback(record, scene);
-    track_diverged(record, scene);
+    let note = detect_cutover(record, snapshot);
+    resume_failback(record, snapshot);
+    track_diverged(record, snapshot);
     // Once a spec that requests no failback has been seen, a later failback request is known to be new.
     record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
     note
 }
 
 /// A broker has to confirm the cutover, because this operator's partition states may be older than a failback.
-fn detect_cutover(record: &mut MirrorRecord, scene: &Scene<'_>) -> Option<MirrorNote> {
+fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> Option<MirrorNote> {
     let plan = &mut record.plan;
     let is_before_cutover = !matches!(plan.phase, Phase::Here | Phase::Returning) && !record.decided;
-    let is_local = !scene.partitions.is_empty() && scene.following().next().is_none();
-    let is_confirmed = scene.reports().any(|it| it.round == plan.round && it.found.topics.all_cut_over);
+    let is_local = !snapshot.partitions.is_empty() && snapshot.following().next().is_none();
+    let is_confirmed = snapshot.reports().any(|it| it.round == plan.round && it.found.topics.all_cut_over);
     if !is_before_cutover || plan.without_source || !is_local || !is_confirmed {
         return None;
     }
@@ -42,12 +42,12 @@ fn detect_cutover(record: &mut MirrorRecord, scene: &Scene<'_>) -> Option<Mirror
 
 /// Returns to the failback phase if a topic joined the mirror just before the failback ended. Brokers stay in
 /// that phase until the topic follows the source too.
-fn resume_failback(record: &mut MirrorRecord, scene: &Scene<'_>) {
+fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let round = record.plan.round;
     if record.plan.phase == Phase::Following
-        && scene.not_following().next().is_some()
-        && scene.following().next().is_some()
-        && scene.reports().any(|report| (report.phase, report.round) == (Some(Phase::Returning), round))
+        && snapshot.not_following().next().is_some()
+        && snapshot.following().next().is_some()
+        && snapshot.reports().any(|report| (report.phase, report.round) == (Some(Phase::Returning), round))
     {
         (record.plan.phase, record.decided) = (Phase::Returning, true);
     }
@@ -56,15 +56,15 @@ fn resume_failback(record: &mut MirrorRecord, scene: &Scene<'_>) {
 /// Records diverged partitions in the plan. Once the source has expired the offsets that differ, no
 /// comparison shows the divergence. Without this list, a new leader would mistake it for retention and empty
 /// the log.
-fn track_diverged(record: &mut MirrorRecord, scene: &Scene<'_>) {
+fn track_diverged(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let plan = &mut record.plan;
     // A change of the plan would restart the brokers' work on a round.
     if !matches!(plan.phase, Phase::Following | Phase::Here) {
         return;
     }
-    let reports: Vec<_> = scene.reports().map(|report| &report.found.topics).collect();
+    let reports: Vec<_> = snapshot.reports().map(|report| &report.found.topics).collect();
     let mut diverged = PartitionSet::default();
-    for key in scene.following().map(|partition| partition.key) {
+    for key in snapshot.following().map(|partition| partition.key) {
         let (topic, index) = (key.topic_id, key.partition);
         let is_reported = reports.iter().any(|report| report.diverged.contains(topic, index));
         let is_listed = plan.diverged.contains(topic, index)

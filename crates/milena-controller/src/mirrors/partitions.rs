@@ -8,9 +8,9 @@ use milena_crds::mirror::{MirrorRecords, Phase};
 use milena_crds::partition::PartitionKey;
 
 use super::advice_without_mirror;
-use crate::chunks::{Chunks, Found};
+use crate::chunks::{Chunks, StoredPartition};
 use crate::controller::Controller;
-use crate::status::Standing;
+use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
 /// A partition to switch between mirrored and local.
@@ -82,7 +82,11 @@ impl Controller {
     }
 
     /// Returns the mirror that a topic's new partitions follow.
-    pub(crate) fn mirror_of_new_partitions(&self, object: &KafkaTopic, found: &[Found]) -> Option<Arc<str>> {
+    pub(crate) fn mirror_of_new_partitions(
+        &self,
+        object: &KafkaTopic,
+        found: &[StoredPartition],
+    ) -> Option<Arc<str>> {
         if !found.is_empty() {
             return followed(found).cloned();
         }
@@ -94,14 +98,14 @@ impl Controller {
     }
 
     /// Returns the not-ready status of a topic whose KafkaMirror was deleted.
-    pub(crate) fn without_its_mirror(&self, found: &[Found]) -> Option<Standing> {
+    pub(crate) fn missing_mirror_readiness(&self, found: &[StoredPartition]) -> Option<TopicReadiness> {
         let name = followed(found)?;
         let is_missing = !self.mirrored.source_serves.as_ref()?.contains_key(name.as_ref());
         let message = || format!("the topic rejects writes because {}", advice_without_mirror(name));
-        is_missing.then(|| Standing::not_ready("MirrorMissing", message()))
+        is_missing.then(|| TopicReadiness::not_ready("MirrorMissing", message()))
     }
 }
 
-fn followed(found: &[Found]) -> Option<&Arc<str>> {
+fn followed(found: &[StoredPartition]) -> Option<&Arc<str>> {
     found.iter().find_map(|found| found.state.as_ref()?.mirror.as_ref())
 }

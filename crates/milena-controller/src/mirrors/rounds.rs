@@ -12,24 +12,24 @@ use std::time::Duration;
 use milena_crds::mirror::{Lag, MirrorRecord, Phase, Serving};
 use milena_crds::{KafkaMirror, names};
 
-use super::scene::Scene;
-use super::{CALM_LOOK, MirrorNote, Now, Obstacle, Switch, blockers, missing};
+use super::snapshot::MirrorSnapshot;
+use super::{IDLE_POLL_INTERVAL, MirrorNote, Now, Obstacle, Switch, blockers, missing};
 
 /// Shortest poll interval while clients are waiting. In a longer phase, the interval is a tenth of the
 /// phase's age.
-pub(super) const QUICK_LOOK: Duration = Duration::from_millis(10);
+pub(super) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Poll interval while a round is waiting to start, and the longest interval during a round.
-const WAITING_LOOK: Duration = Duration::from_millis(200);
+const WAITING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time after the start of a round during which statuses are not written.
-const HURRY: Duration = Duration::from_secs(1);
+const STATUS_DELAY: Duration = Duration::from_secs(1);
 /// Timeout of a phase in the first round. It grows by the same amount with each further round.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum timeout of a phase. Clients time out after 30 s, and a broker may hold a request for a whole
 /// phase.
-const LONGEST_PHASE: Duration = Duration::from_secs(25);
-/// Backoff after the first aborted round. It doubles up to [`LONGEST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_PHASE_TIMEOUT: Duration = Duration::from_secs(25);
+/// Backoff after the first aborted round. It doubles up to [`MAX_BACKOFF`].
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Time that a forced cutover waits for the brokers' reports.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lag in records that always counts as caught up.
@@ -63,7 +63,7 @@ pub(super) struct Outcome {
 /// The inputs and the mutable state of one step of one mirror.
 pub(super) struct Round<'a> {
     pub(super) object: &'a KafkaMirror,
-    pub(super) scene: &'a Scene<'a>,
+    pub(super) snapshot: &'a MirrorSnapshot<'a>,
     pub(super) record: &'a mut MirrorRecord,
     pub(super) progress: &'a mut Progress,
     pub(super) now: Now,
@@ -78,28 +78,29 @@ pub(super) fn is_caught_up(lag: Lag) -> bool {
 impl Round<'_> {
     /// Advances the record to the next phase if that phase is due.
     pub(super) fn advance(mut self) -> Outcome {
-        self.start_waits();
+        self.update_timers();
         let obstacle = match (self.record.plan.phase, self.record.decided, self.object.spec.serving) {
             (Phase::Following, _, Serving::Source) => self.unhealthy(),
-            (Phase::Following, _, Serving::Here) => self.begin_cut(),
-            (Phase::Holding, true, _) => self.finish_cut(),
+            (Phase::Following, _, Serving::Here) => self.begin_cutover(),
+            (Phase::Holding, true, _) => self.finish_cutover(),
             (Phase::Draining | Phase::Holding, _, Serving::Source) => self.enter(Phase::Following),
-            (Phase::Draining | Phase::Holding, _, Serving::Here) => self.continue_cut(),
-            (Phase::Here, _, Serving::Here) => self.scene.stopping_trouble(&self.record.plan),
-            (Phase::Here, _, Serving::Source) => self.begin_return(),
-            (Phase::Returning, true, _) => self.finish_return(),
+            (Phase::Draining | Phase::Holding, _, Serving::Here) => self.continue_cutover(),
+            (Phase::Here, _, Serving::Here) => self.snapshot.blocking_problem(&self.record.plan),
+            (Phase::Here, _, Serving::Source) => self.begin_failback(),
+            (Phase::Returning, true, _) => self.finish_failback(),
             (Phase::Returning, false, Serving::Here) => self.enter(Phase::Here),
-            (Phase::Returning, false, Serving::Source) => self.continue_return(),
+            (Phase::Returning, false, Serving::Source) => self.continue_failback(),
         };
-        self.start_waits();
+        self.update_timers();
         let (switches, is_in_round) = (self.switches(), self.is_in_round());
         let next_look = match &obstacle {
-            _ if is_in_round => (self.age() / 10).clamp(QUICK_LOOK, WAITING_LOOK),
-            Some(_) if self.age() < LONGEST_PAUSE => WAITING_LOOK,
-            _ if !switches.is_empty() => WAITING_LOOK,
-            _ => CALM_LOOK,
+            _ if is_in_round => (self.age() / 10).clamp(MIN_POLL_INTERVAL, WAITING_POLL_INTERVAL),
+            Some(_) if self.age() < MAX_BACKOFF => WAITING_POLL_INTERVAL,
+            _ if !switches.is_empty() => WAITING_POLL_INTERVAL,
+            _ => IDLE_POLL_INTERVAL,
         };
-        let is_hurried = is_in_round && self.now.monotonic.saturating_sub(self.progress.round_begun) < HURRY;
+        let is_hurried =
+            is_in_round && self.now.monotonic.saturating_sub(self.progress.round_begun) < STATUS_DELAY;
         Outcome { switches, obstacle, next_look, is_hurried }
     }
 
@@ -108,16 +109,16 @@ impl Round<'_> {
     }
 
     /// Restarts the timers if the phase, the round or `spec.serving` has changed.
-    fn start_waits(&mut self) {
-        let (plan, wish, now) = (&self.record.plan, self.object.spec.serving, self.now.monotonic);
-        let before = self.progress.seen.replace((plan.phase, plan.round, wish));
+    fn update_timers(&mut self) {
+        let (plan, serving, now) = (&self.record.plan, self.object.spec.serving, self.now.monotonic);
+        let before = self.progress.seen.replace((plan.phase, plan.round, serving));
         if before != self.progress.seen {
             self.progress.since = now;
         }
         if before.is_none_or(|(_, round, _)| round != plan.round) {
             self.progress.round_begun = now;
         }
-        if before.is_none_or(|(.., before)| before != wish) {
+        if before.is_none_or(|(.., before)| before != serving) {
             (self.progress.failures, self.progress.given_up) = (0, None);
         }
     }
@@ -128,18 +129,18 @@ impl Round<'_> {
 
     /// Returns the switches for the partitions whose `mirror=` mark does not match the record.
     fn switches(&self) -> Vec<Switch> {
-        let (plan, scene) = (&self.record.plan, self.scene);
+        let (plan, snapshot) = (&self.record.plan, self.snapshot);
         let name = Arc::from(plan.name.as_str());
         match (plan.phase, self.record.decided) {
             (Phase::Holding, true) | (Phase::Here, _) => {
-                scene.following().map(|one| one.switch(None)).collect()
+                snapshot.following().map(|one| one.switch(None)).collect()
             }
             // A broker from an older release could not parse the state.
-            _ if !scene.too_old.is_empty() => Vec::new(),
+            _ if !snapshot.too_old.is_empty() => Vec::new(),
             // A leader that was elected after the decision may have accepted records before it saw the plan.
             (Phase::Returning, true) => {
-                let ready = scene.ready(plan);
-                scene
+                let ready = snapshot.ready(plan);
+                snapshot
                     .not_following()
                     .filter(|one| ready.has(one))
                     .map(|one| one.switch(Some(&name)))
@@ -151,90 +152,93 @@ impl Round<'_> {
     }
 
     fn unhealthy(&self) -> Option<Obstacle> {
-        let (plan, scene) = (&self.record.plan, self.scene);
-        scene
-            .stopping_trouble(plan)
-            .or_else(|| scene.unheard_broker(plan))
-            .or_else(|| scene.offline_partition(false))
+        let (plan, snapshot) = (&self.record.plan, self.snapshot);
+        snapshot
+            .blocking_problem(plan)
+            .or_else(|| snapshot.unreported_broker(plan))
+            .or_else(|| snapshot.offline_partition(false))
     }
 
     /// Returns the reason why a round cannot succeed now and would only block clients.
-    fn why_no_round(&self, with_coordinators: bool) -> Option<Obstacle> {
+    fn start_blocker(&self, with_coordinators: bool) -> Option<Obstacle> {
         let pause = self.progress.given_up.as_ref().filter(|(_, until)| self.now.monotonic < *until);
         let awaited = || {
-            let behind = (!is_caught_up(self.scene.lag()))
+            let behind = (!is_caught_up(self.snapshot.lag()))
                 .then_some("the switchover starts once the mirror has nearly caught up");
-            let message = behind.or_else(|| self.scene.awaited())?;
-            let cause = self.scene.troubles(&self.record.plan).find(|trouble| trouble.message == message);
+            let message = behind.or_else(|| self.snapshot.awaited())?;
+            let cause = self.snapshot.troubles(&self.record.plan).find(|trouble| trouble.message == message);
             Some(Obstacle::new(cause.map_or("CatchingUp", |trouble| trouble.reason.as_str()), message))
         };
         self.unhealthy()
-            .or_else(|| self.scene.offline_partition(with_coordinators))
+            .or_else(|| self.snapshot.offline_partition(with_coordinators))
             .or_else(|| pause.map(|(why, _)| why.clone()))
             .or_else(awaited)
     }
 
-    fn may_do_without_source(&self) -> bool {
+    fn may_force_cutover(&self) -> bool {
         let annotations = self.object.metadata.annotations.as_ref();
         annotations.and_then(|all| all.get(names::CUT_WITHOUT_SOURCE)).is_some_and(|value| value == "true")
     }
 
     /// Returns the first failed check. A forced cutover ignores them all, and still gets the source's last records if it can.
     fn blocker(&self) -> Option<Obstacle> {
-        let is_forced = self.object.spec.serving == Serving::Here && self.may_do_without_source();
-        let all = blockers::obstacles(self.record, self.scene, &self.object.spec.skip_checks);
+        let is_forced = self.object.spec.serving == Serving::Here && self.may_force_cutover();
+        let all = blockers::obstacles(self.record, self.snapshot, &self.object.spec.skip_checks);
         all.into_iter().next().filter(|_| !is_forced)
     }
 
     /// Starts a cutover. A normal round is tried first if it can succeed, so that a leftover annotation for a
     /// forced cutover loses no records.
-    fn begin_cut(&mut self) -> Option<Obstacle> {
-        let Some(obstacle) = self.why_no_round(true) else {
+    fn begin_cutover(&mut self) -> Option<Obstacle> {
+        let Some(obstacle) = self.start_blocker(true) else {
             return self.blocker().or_else(|| self.begin_round(Phase::Draining));
         };
-        let is_heard = self.scene.unheard_broker(&self.record.plan).is_none() || self.age() >= REPORT_TIMEOUT;
-        if self.may_do_without_source() && is_heard {
-            return self.begin_cut_without_source();
+        let is_heard =
+            self.snapshot.unreported_broker(&self.record.plan).is_none() || self.age() >= REPORT_TIMEOUT;
+        if self.may_force_cutover() && is_heard {
+            return self.begin_forced_cutover();
         }
         Some(obstacle)
     }
 
-    fn begin_cut_without_source(&mut self) -> Option<Obstacle> {
+    fn begin_forced_cutover(&mut self) -> Option<Obstacle> {
         self.record.plan.without_source = true;
         self.begin_round(Phase::Holding)
     }
 
-    fn continue_cut(&mut self) -> Option<Obstacle> {
+    fn continue_cutover(&mut self) -> Option<Obstacle> {
         if self.record.plan.without_source {
-            return self.continue_cut_without_source();
+            return self.continue_forced_cutover();
         }
         let plan = &self.record.plan;
-        let unfinished = self.scene.unfinished(plan);
-        match (self.why_give_up(unfinished.as_deref()), unfinished) {
-            (Some(_), _) if self.may_do_without_source() => self.begin_cut_without_source(),
-            (Some(why), _) => {
-                self.give_up(Phase::Following, "CutGivenUp", &format!("{why}. The source cluster continues to serve clients"))
-            }
+        let unfinished = self.snapshot.unfinished(plan);
+        match (self.abort_reason(unfinished.as_deref()), unfinished) {
+            (Some(_), _) if self.may_force_cutover() => self.begin_forced_cutover(),
+            (Some(why), _) => self.abort(
+                Phase::Following,
+                "CutGivenUp",
+                &format!("{why}. The source cluster continues to serve clients"),
+            ),
             (None, Some(unfinished)) => Some(Obstacle::new("Cutting", unfinished)),
             (None, None) if plan.phase == Phase::Draining => self.enter(Phase::Holding),
             (None, None) => self.decide(),
         }
     }
 
-    fn continue_cut_without_source(&mut self) -> Option<Obstacle> {
-        if !self.may_do_without_source() {
+    fn continue_forced_cutover(&mut self) -> Option<Obstacle> {
+        if !self.may_force_cutover() {
             return self.enter(Phase::Following);
         }
-        if !self.scene.have_all_seen(&self.record.plan) && self.age() < REPORT_TIMEOUT {
-            return self.under_way();
+        if !self.snapshot.have_all_seen(&self.record.plan) && self.age() < REPORT_TIMEOUT {
+            return self.in_progress();
         }
-        self.record.may_be_missing = missing::list(self.scene, self.record.plan.round, self.now.wall);
+        self.record.may_be_missing = missing::list(self.snapshot, self.record.plan.round, self.now.wall);
         self.decide()
     }
 
-    fn finish_cut(&mut self) -> Option<Obstacle> {
-        if self.scene.following().next().is_some() {
-            return self.under_way();
+    fn finish_cutover(&mut self) -> Option<Obstacle> {
+        if self.snapshot.following().next().is_some() {
+            return self.in_progress();
         }
         if self.record.plan.without_source {
             self.note(true, "CutWithoutSource", missing::summary(&self.record.may_be_missing));
@@ -244,9 +248,9 @@ impl Round<'_> {
         self.enter(Phase::Here)
     }
 
-    fn begin_return(&mut self) -> Option<Obstacle> {
+    fn begin_failback(&mut self) -> Option<Obstacle> {
         let keeps_source_in_step = self.record.plan.keep_source_in_step;
-        if self.scene.partitions.is_empty() && (!keeps_source_in_step || self.record.has_stale_spec) {
+        if self.snapshot.partitions.is_empty() && (!keeps_source_in_step || self.record.has_stale_spec) {
             return self.enter(Phase::Following);
         }
         if !keeps_source_in_step {
@@ -259,46 +263,51 @@ impl Round<'_> {
                            cluster keeps serving them. Set spec.serving: Here. To fail back, set it to Source after that";
             return Some(Obstacle::new("AlreadyCutOver", message));
         }
-        self.why_no_round(false).or_else(|| self.blocker()).or_else(|| self.begin_round(Phase::Returning))
+        self.start_blocker(false).or_else(|| self.blocker()).or_else(|| self.begin_round(Phase::Returning))
     }
 
-    fn continue_return(&mut self) -> Option<Obstacle> {
-        let unfinished = self.scene.unfinished(&self.record.plan);
-        match (self.why_give_up(unfinished.as_deref()), unfinished) {
-            (Some(why), _) => {
-                self.give_up(Phase::Here, "ReturnGivenUp", &format!("{why}. This cluster continues to serve clients"))
-            }
+    fn continue_failback(&mut self) -> Option<Obstacle> {
+        let unfinished = self.snapshot.unfinished(&self.record.plan);
+        match (self.abort_reason(unfinished.as_deref()), unfinished) {
+            (Some(why), _) => self.abort(
+                Phase::Here,
+                "ReturnGivenUp",
+                &format!("{why}. This cluster continues to serve clients"),
+            ),
             (None, Some(unfinished)) => Some(Obstacle::new("Returning", unfinished)),
             (None, None) => self.decide(),
         }
     }
 
-    fn finish_return(&mut self) -> Option<Obstacle> {
-        if self.scene.not_following().next().is_none() {
-            self.note(false, "ReturnDone", format!("failback completed: the source cluster serves {}", self.extent()));
+    fn finish_failback(&mut self) -> Option<Obstacle> {
+        if self.snapshot.not_following().next().is_none() {
+            self.note(
+                false,
+                "ReturnDone",
+                format!("failback completed: the source cluster serves {}", self.extent()),
+            );
             return self.enter(Phase::Following);
         }
         // The source may have become unavailable during the failback.
-        if self.object.spec.serving == Serving::Here && self.may_do_without_source() {
-            return self.begin_cut_without_source();
+        if self.object.spec.serving == Serving::Here && self.may_force_cutover() {
+            return self.begin_forced_cutover();
         }
-        self.scene.stopping_trouble(&self.record.plan).or_else(|| self.under_way())
+        self.snapshot.blocking_problem(&self.record.plan).or_else(|| self.in_progress())
     }
 
-    fn why_give_up(&self, unfinished: Option<&str>) -> Option<String> {
+    fn abort_reason(&self, unfinished: Option<&str>) -> Option<String> {
         let timeout =
-            PHASE_TIMEOUT.saturating_mul(self.progress.failures.saturating_add(1)).min(LONGEST_PHASE);
+            PHASE_TIMEOUT.saturating_mul(self.progress.failures.saturating_add(1)).min(MAX_PHASE_TIMEOUT);
         let overdue = unfinished.filter(|_| self.age() >= timeout);
         let overdue = overdue.map(|unfinished| format!("after {} s, {unfinished}", timeout.as_secs()));
-        let trouble = self.scene.stopping_trouble(&self.record.plan).or_else(|| self.blocker());
+        let trouble = self.snapshot.blocking_problem(&self.record.plan).or_else(|| self.blocker());
         trouble.map(|trouble| trouble.message.trim_end_matches('.').to_owned()).or(overdue)
     }
 
-    fn give_up(&mut self, back_to: Phase, reason: &str, why: &str) -> Option<Obstacle> {
+    fn abort(&mut self, back_to: Phase, reason: &str, why: &str) -> Option<Obstacle> {
         let pause =
-            FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.progress.failures)).min(LONGEST_PAUSE);
-        let obstacle =
-            Obstacle::new(reason, format!("{why}; retrying in {} s", pause.as_secs()));
+            INITIAL_BACKOFF.saturating_mul(2_u32.saturating_pow(self.progress.failures)).min(MAX_BACKOFF);
+        let obstacle = Obstacle::new(reason, format!("{why}; retrying in {} s", pause.as_secs()));
         self.note(true, reason, obstacle.message.clone());
         self.enter(back_to);
         self.progress.failures = self.progress.failures.saturating_add(1);
@@ -317,16 +326,16 @@ impl Round<'_> {
             self.record.plan.without_source = false;
             self.record.may_be_missing.clear();
         }
-        self.under_way()
+        self.in_progress()
     }
 
     fn decide(&mut self) -> Option<Obstacle> {
         self.record.decided = true;
-        self.under_way()
+        self.in_progress()
     }
 
     /// Returns the in-progress status, or `None` if the phase already matches `spec.serving`.
-    fn under_way(&self) -> Option<Obstacle> {
+    fn in_progress(&self) -> Option<Obstacle> {
         match (self.record.plan.phase, self.object.spec.serving) {
             (Phase::Following, Serving::Source) | (Phase::Here, Serving::Here) => None,
             (Phase::Here | Phase::Returning, _) => {
@@ -338,7 +347,7 @@ impl Round<'_> {
 
     fn extent(&self) -> String {
         let took = self.now.monotonic.saturating_sub(self.progress.round_begun).as_millis();
-        format!("{} partitions; the round took {took} ms", self.scene.partitions.len())
+        format!("{} partitions; the round took {took} ms", self.snapshot.partitions.len())
     }
 
     fn note(&mut self, warning: bool, reason: &str, message: String) {

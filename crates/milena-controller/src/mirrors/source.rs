@@ -48,7 +48,7 @@ pub fn client_properties(
                 .to_owned(),
         );
     }
-    add_what_goes_without_saying(&mut all);
+    add_defaults(&mut all);
     if all.iter().map(|(name, value)| name.len().saturating_add(value.len())).sum::<usize>() > MAX_BYTES {
         return Err(format!(
             "the source's configuration and certificates exceed {MAX_BYTES} bytes; include only the source cluster's CA certificate"
@@ -88,8 +88,9 @@ fn overlay(all: &mut BTreeMap<String, String>, later: BTreeMap<String, String>) 
 
 fn settings_of(data: &SecretData) -> Result<BTreeMap<String, String>, String> {
     let text = |key: &str| {
-        let text =
-            data.get(key).map(|bytes| str::from_utf8(bytes).map_err(|_| format!("has invalid UTF-8 in the key {key}")));
+        let text = data
+            .get(key)
+            .map(|bytes| str::from_utf8(bytes).map_err(|_| format!("has invalid UTF-8 in the key {key}")));
         // Strip the byte order mark and the trailing newline that editors may add.
         Ok::<_, String>(
             text.transpose()?.map(|text| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])),
@@ -110,7 +111,7 @@ fn settings_of(data: &SecretData) -> Result<BTreeMap<String, String>, String> {
 
 /// Adds defaults for `security.protocol` and `sasl.mechanism`. A password is never sent in plaintext unless
 /// the configuration requests it.
-fn add_what_goes_without_saying(all: &mut BTreeMap<String, String>) {
+fn add_defaults(all: &mut BTreeMap<String, String>) {
     let has = |prefix: &str| all.keys().any(|name| name.starts_with(prefix));
     let protocol = if has("sasl.") { Some("SASL_SSL") } else { has("ssl.").then_some("SSL") };
     let is_scram = all.get("sasl.jaas.config").is_some_and(|jaas| jaas.contains("ScramLoginModule"));

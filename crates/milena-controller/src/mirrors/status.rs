@@ -10,7 +10,7 @@ use milena_crds::mirror::{Lag, MirrorRecord, MirroredTopic, Phase, Serving};
 use milena_crds::{KafkaMirror, KafkaMirrorStatus};
 
 use super::rounds::is_caught_up;
-use super::scene::Scene;
+use super::snapshot::MirrorSnapshot;
 use super::{MirrorNote, Obstacle, blockers, missing};
 
 /// Maximum number of topics listed in a status.
@@ -20,19 +20,19 @@ const MAX_TROUBLES: usize = 16;
 /// Maximum length of a condition message, in characters.
 const MAX_MESSAGE: usize = 2048;
 /// Minimum interval between status writes that change only numbers and messages.
-const FIGURES_INTERVAL: Duration = Duration::from_secs(5);
+const MIN_STATUS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Builds a mirror's status. `obstacle` is the reason why the mirror is not ready, and `warning` is a problem
 /// that does not affect readiness.
 pub(super) fn of_mirror(
     object: &KafkaMirror,
     record: Option<&MirrorRecord>,
-    scene: &Scene<'_>,
+    snapshot: &MirrorSnapshot<'_>,
     obstacle: Option<Obstacle>,
     warning: Option<Obstacle>,
     now: Timestamp,
 ) -> KafkaMirrorStatus {
-    let was_cut = !scene.partitions.is_empty() && scene.following().next().is_none();
+    let was_cut = !snapshot.partitions.is_empty() && snapshot.following().next().is_none();
     let phase =
         record.map_or(if was_cut { Phase::Here } else { Phase::Following }, |record| record.plan.phase);
     let serving =
@@ -42,41 +42,55 @@ pub(super) fn of_mirror(
     };
     let mut conditions = vec![match (&obstacle, serving) {
         (Some(obstacle), _) => condition("Ready", false, &obstacle.reason, &obstacle.message),
-        (None, Serving::Source) => {
-            condition("Ready", true, "Following", "the source cluster serves clients, and this cluster mirrors it")
-        }
+        (None, Serving::Source) => condition(
+            "Ready",
+            true,
+            "Following",
+            "the source cluster serves clients, and this cluster mirrors it",
+        ),
         (None, Serving::Here) => condition("Ready", true, "Here", "this cluster serves clients"),
     }];
-    let lag = scene.lag();
-    let blocked =
-        record.map(|record| blockers::obstacles(record, scene, &object.spec.skip_checks)).unwrap_or_default();
+    let lag = snapshot.lag();
+    let blocked = record
+        .map(|record| blockers::obstacles(record, snapshot, &object.spec.skip_checks))
+        .unwrap_or_default();
     let mut told: BTreeMap<&str, String> =
         warning.iter().chain(&blocked).map(|one| (one.reason.as_str(), one.message.clone())).collect();
     if let Some(MirrorRecord { plan, may_be_missing, .. }) = record {
         if serving == Serving::Source || plan.keep_source_in_step {
-            let is_known = scene.stopping_trouble(plan).or_else(|| scene.offline_partition(false)).is_none()
-                && (scene.unheard_broker(plan).is_none() || !matches!(phase, Phase::Following | Phase::Here));
-            let is_behind = !is_caught_up(lag) || phase == Phase::Following && scene.awaited().is_some();
+            let is_known =
+                snapshot.blocking_problem(plan).or_else(|| snapshot.offline_partition(false)).is_none()
+                    && (snapshot.unreported_broker(plan).is_none()
+                        || !matches!(phase, Phase::Following | Phase::Here));
+            let is_behind = !is_caught_up(lag) || phase == Phase::Following && snapshot.awaited().is_some();
             conditions.push(match (is_known, is_behind) {
-                (false, _) => condition("CaughtUp", false, "NotKnown", "the lag is unknown; see the Ready condition"),
-                (true, true) => {
-                    condition("CaughtUp", false, "CatchingUp", "a change of spec.serving would wait for the mirror to catch up")
+                (false, _) => {
+                    condition("CaughtUp", false, "NotKnown", "the lag is unknown; see the Ready condition")
                 }
+                (true, true) => condition(
+                    "CaughtUp",
+                    false,
+                    "CatchingUp",
+                    "a change of spec.serving would wait for the mirror to catch up",
+                ),
                 (true, false) if !blocked.is_empty() => condition(
                     "CaughtUp",
                     true,
                     "CaughtUp",
                     "the lag is low, but a failed check blocks a change of spec.serving",
                 ),
-                (true, false) => {
-                    condition("CaughtUp", true, "CaughtUp", "a change of spec.serving would start immediately")
-                }
+                (true, false) => condition(
+                    "CaughtUp",
+                    true,
+                    "CaughtUp",
+                    "a change of spec.serving would start immediately",
+                ),
             });
         }
         if plan.without_source && serving == Serving::Here {
             told.insert("CutWithoutSource", missing::summary(may_be_missing));
         }
-        for trouble in scene.troubles(plan) {
+        for trouble in snapshot.troubles(plan) {
             told.entry(&trouble.reason).or_insert_with(|| trouble.message.clone());
         }
     }
@@ -95,15 +109,15 @@ pub(super) fn of_mirror(
         serving,
         records_behind: lag.records,
         seconds_behind: lag.seconds,
-        topic_count: i32::try_from(scene.lag_by_topic().len()).unwrap_or(i32::MAX),
-        topics: furthest_behind(scene).into_iter().map(topic).collect(),
+        topic_count: i32::try_from(snapshot.lag_by_topic().len()).unwrap_or(i32::MAX),
+        topics: furthest_behind(snapshot).into_iter().map(topic).collect(),
         may_be_missing: record.map(|record| record.may_be_missing.clone()).unwrap_or_default(),
     }
 }
 
 /// Returns up to [`MAX_TOPICS`] topics, sorted by descending lag and then by name.
-pub(super) fn furthest_behind<'a>(scene: &Scene<'a>) -> Vec<(&'a str, Option<Lag>)> {
-    let mut topics: Vec<_> = scene.lag_by_topic().into_iter().collect();
+pub(super) fn furthest_behind<'a>(snapshot: &MirrorSnapshot<'a>) -> Vec<(&'a str, Option<Lag>)> {
+    let mut topics: Vec<_> = snapshot.lag_by_topic().into_iter().collect();
     topics.sort_by_key(|(_, lag)| Reverse(lag.map_or((0, 0), |lag| (lag.seconds, lag.records))));
     topics.truncate(MAX_TOPICS);
     topics
@@ -176,5 +190,5 @@ pub fn is_status_due(old: Option<&KafkaMirrorStatus>, new: &KafkaMirrorStatus, a
             status.conditions.iter().map(|one| (one.type_.clone(), one.status.clone(), one.reason.clone()));
         (status.observed_generation, status.phase, status.topic_count, conditions.collect::<Vec<_>>())
     };
-    old.is_none_or(|old| gist(old) != gist(new) || old != new && age >= FIGURES_INTERVAL)
+    old.is_none_or(|old| gist(old) != gist(new) || old != new && age >= MIN_STATUS_INTERVAL)
 }

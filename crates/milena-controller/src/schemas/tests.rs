@@ -19,9 +19,9 @@ fn play(object: &mut KafkaSchema, script: &[(&str, u16, Value)]) -> Outcome {
     let (mut registration, mut outcome) = (Registration::new(object), None);
     for (request, status, body) in script {
         assert_eq!(outcome, None, "the registration ended before {request}");
-        let Question { method, target, .. } = registration.question();
+        let Request { method, target, .. } = registration.question();
         assert_eq!(format!("{method} {target}"), *request);
-        outcome = registration.on_answer(&Answer { status: *status, body: body.to_string() });
+        outcome = registration.on_answer(&Response { status: *status, body: body.to_string() });
     }
     let (outcome, compatibility) = (outcome.unwrap(), registration.compatibility());
     object.status = Some(status(object, &outcome, compatibility, at(1)));
@@ -50,7 +50,7 @@ fn subjects_are_named_by_the_topic_or_the_object() {
 }
 
 #[test]
-fn a_level_is_set_once_and_taken_back_only_if_it_is_still_the_objects() {
+fn compatibility_is_set_once_and_reset_only_if_unchanged() {
     let level = |name: &str| ("GET /config/a", 200, json!({ "compatibilityLevel": name }));
     let mut one = object("a", json!({ "compatibility": "FULL" }));
     play(&mut one, &[("GET /config/a", 404, json!({})), ("PUT /config/a", 200, json!({})), found()]);
@@ -62,7 +62,7 @@ fn a_level_is_set_once_and_taken_back_only_if_it_is_still_the_objects() {
 }
 
 #[test]
-fn a_refusal_keeps_the_version_and_an_absent_registry_keeps_the_verdict() {
+fn rejection_keeps_version_and_unavailable_registry_keeps_condition() {
     let reason = |one: &KafkaSchema| one.status.as_ref().unwrap().conditions[0].reason.clone();
     let away = [("POST /subjects/a", 503, json!({ "message": "no leader" }))];
     let mut one = object("a", json!({}));
@@ -91,7 +91,7 @@ fn references_are_found_first_and_registered_first() {
     let user = object("a", uses("b"));
     let mut registration = Registration::new(&user);
     assert_eq!(registration.question().target, "/subjects/b/versions/latest");
-    assert_eq!(registration.on_answer(&Answer { status: 200, body: r#"{"version":3}"#.to_owned() }), None);
+    assert_eq!(registration.on_answer(&Response { status: 200, body: r#"{"version":3}"#.to_owned() }), None);
     let body: Value = serde_json::from_str(&registration.question().body).unwrap();
     assert_eq!(body["references"], json!([{ "name": "N", "subject": "b", "version": 3 }]));
 
@@ -108,7 +108,7 @@ fn references_are_found_first_and_registered_first() {
 }
 
 #[test]
-fn a_namespace_has_the_subjects_of_its_topics_and_of_its_name() {
+fn namespace_may_use_subjects_of_its_topics_or_with_its_prefix() {
     let is_allowed =
         |subject: &str| refuse_foreign_subject(subject, "shop", |topic| topic == "baskets").is_none();
     assert!(["baskets-value", "baskets-key", "shop.Money", "shop_money"].into_iter().all(is_allowed));

@@ -47,7 +47,7 @@ fn new_partitions_go_where_the_annotation_says() {
 }
 
 #[test]
-fn a_wrong_annotation_is_a_condition_until_it_is_right() {
+fn invalid_assignment_is_reported_until_corrected() {
     let mut world = World::new(3);
     create(&mut world, 1, 2, "");
     for (wrong, why) in [
@@ -95,7 +95,7 @@ fn a_partition_waits_for_one_of_its_brokers() {
 }
 
 #[test]
-fn a_number_of_replicas_of_its_own_stays_until_the_topic_asks_for_another() {
+fn per_partition_replica_count_stays_until_spec_changes() {
     let mut world = World::new(3);
     create(&mut world, 2, 2, "0=2;1=1,0");
     annotate(&mut world, "a", &[(names::OWN_REPLICAS, "2=0")]);

@@ -3,14 +3,14 @@ use std::collections::BTreeMap;
 use milena_crds::partitions::{MAX_PARTITIONS_PER_OBJECT, RUN};
 use proptest::prelude::*;
 
-use crate::chunks::{Chunks, Room};
+use crate::chunks::{ChunkAllocator, Chunks};
 
 proptest! {
     /// However topics are created and grown, every partition is assigned exactly once and no object exceeds
     /// its limit.
     #[test]
     fn objects_stay_in_their_bounds(steps in prop::collection::vec((0..8usize, 1..150i32), 1..60)) {
-        let mut room = Room::new(&Chunks::default());
+        let mut room = ChunkAllocator::new(&Chunks::default());
         let mut used: BTreeMap<u32, usize> = BTreeMap::new();
         let mut topics: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
         for (topic, more) in steps {

@@ -34,7 +34,7 @@ fn counts(world: &World, name: &str) -> Vec<usize> {
 }
 
 #[test]
-fn a_topic_has_what_the_cluster_says_when_it_is_made() {
+fn new_topic_gets_default_replication_factor() {
     for (brokers, set, replicas) in
         [(1, None, 1), (2, None, 1), (3, None, 3), (5, None, 3), (3, Some("2"), 2), (3, Some("1"), 1)]
     {
@@ -45,7 +45,7 @@ fn a_topic_has_what_the_cluster_says_when_it_is_made() {
 }
 
 #[test]
-fn what_exists_stays_as_it_is() {
+fn existing_topic_ignores_changed_default() {
     let mut world = world(3, Some("1"));
     create(&mut world, "a");
     set_default(&mut world, None);
@@ -63,7 +63,7 @@ fn what_exists_stays_as_it_is() {
 }
 
 #[test]
-fn a_broker_that_restarts_keeps_no_topic_from_being_made() {
+fn topic_is_created_while_a_broker_is_down() {
     let mut world = world(3, None);
     world.kill(1);
     assert_eq!(create(&mut world, "a"), [3; 2]);

@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::jiff::SignedDuration;
-use milena_crds::deleted::{DeletedTopic, ForGood};
-use milena_crds::{KafkaTopicSpec, names};
+use milena_crds::{
+    KafkaTopicSpec,
+    deleted::{DeletedTopic, ForGood},
+    names,
+};
 use uuid::Uuid;
 
 use super::World;
@@ -43,7 +46,7 @@ fn is_recorded(world: &World, id: Uuid) -> bool {
 }
 
 #[test]
-fn a_deleted_topic_comes_back_in_epochs_that_no_broker_knows() {
+fn soft_deleted_topic_is_restored_with_higher_epochs() {
     let mut world = keeping();
     let before = world.states("a");
     let id = delete(&mut world, "a");
@@ -97,7 +100,7 @@ fn restored_topic_keeps_its_origin_only_if_it_was_cut_over() {
 }
 
 #[test]
-fn large_topics_keep_their_places() {
+fn restored_large_topic_keeps_its_replicas_and_objects() {
     let mut world = keeping();
     world.create("large", 300);
     world.settle();
@@ -117,7 +120,7 @@ fn large_topics_keep_their_places() {
 }
 
 #[test]
-fn a_topic_made_anew_is_empty_and_says_that_the_former_one_can_be_brought_back() {
+fn recreated_topic_is_empty_and_mentions_soft_deleted_topic() {
     let mut world = keeping();
     let old = delete(&mut world, "a");
     world.create_with("a", three_replicas(1), None);
@@ -139,7 +142,7 @@ fn a_topic_made_anew_is_empty_and_says_that_the_former_one_can_be_brought_back()
 }
 
 #[test]
-fn it_takes_the_place_of_another_one_which_can_then_be_brought_back_itself() {
+fn restoring_over_a_topic_soft_deletes_that_topic() {
     let mut world = keeping();
     let old = delete(&mut world, "a");
     world.create_with("a", three_replicas(2), None);
@@ -162,7 +165,7 @@ fn it_takes_the_place_of_another_one_which_can_then_be_brought_back_itself() {
 }
 
 #[test]
-fn it_goes_for_good_when_its_time_is_up_or_somebody_says_so() {
+fn soft_deleted_topic_is_removed_on_expiry_or_request() {
     let mut world = keeping();
     let id = delete(&mut world, "a");
     let due = world.controller.next_deadline().unwrap();
@@ -193,7 +196,7 @@ fn deletes_for_a_client(world: &mut World, topic: Uuid, uid: Uuid) {
 }
 
 #[test]
-fn what_a_client_deletes_goes_at_once_whichever_is_heard_first() {
+fn deletion_by_client_is_permanent_in_either_event_order() {
     for said_first in [true, false] {
         let mut world = keeping();
         let id = world.id("a");
@@ -209,7 +212,7 @@ fn what_a_client_deletes_goes_at_once_whichever_is_heard_first() {
 }
 
 #[test]
-fn a_deletion_by_kubectl_is_not_taken_for_an_earlier_one_by_a_client() {
+fn earlier_client_deletion_does_not_make_kubectl_deletion_permanent() {
     let mut world = keeping();
     let id = delete(&mut world, "a");
     world.create_with("a", three_replicas(2), Some(id));
@@ -223,7 +226,7 @@ fn a_deletion_by_kubectl_is_not_taken_for_an_earlier_one_by_a_client() {
 }
 
 #[test]
-fn nothing_is_kept_before_every_broker_can_or_where_the_cluster_says_so() {
+fn no_soft_deletion_with_old_brokers_or_zero_retention() {
     let mut world = keeping();
     let old = Broker { keeps_deleted: false, liveness: Liveness::Dead, ..world.brokers[&2].clone() };
     world.set_broker(2, old);
@@ -238,7 +241,7 @@ fn nothing_is_kept_before_every_broker_can_or_where_the_cluster_says_so() {
 }
 
 #[test]
-fn a_write_that_failed_puts_the_topic_away_with_the_next_one() {
+fn failed_soft_deletion_is_retried() {
     let mut world = keeping();
     let id = world.id("a");
     world.delete("a", Removal::Seen);
@@ -251,7 +254,7 @@ fn a_write_that_failed_puts_the_topic_away_with_the_next_one() {
 }
 
 #[test]
-fn one_that_is_made_anew_with_its_id_before_the_operator_looks_goes_on() {
+fn topic_recreated_with_its_id_before_next_plan_is_unchanged() {
     let mut world = keeping();
     let (id, before) = (world.id("a"), world.states("a"));
     world.create_with("a", three_replicas(2), Some(id));

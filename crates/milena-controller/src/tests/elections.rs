@@ -44,7 +44,7 @@ fn is_led_by_first(state: &PartitionState) -> bool {
 }
 
 #[test]
-fn the_first_replica_leads_where_a_person_asks() {
+fn annotation_triggers_preferred_leader_election() {
     let mut world = world(3);
     let first = world.states("a")[0].leader.unwrap();
     fail_over(&mut world, first);
@@ -60,7 +60,7 @@ fn the_first_replica_leads_where_a_person_asks() {
 }
 
 #[test]
-fn an_election_is_held_only_in_the_epoch_that_it_was_asked_for() {
+fn election_request_applies_only_to_its_leader_epoch() {
     let mut world = world(1);
     let first = world.states("a")[0].leader.unwrap();
     fail_over(&mut world, first);
@@ -79,7 +79,7 @@ fn an_election_is_held_only_in_the_epoch_that_it_was_asked_for() {
 }
 
 #[test]
-fn what_cannot_be_held_is_told() {
+fn failed_election_request_is_reported() {
     let mut world = world(1);
     let first = world.states("a")[0].leader.unwrap();
     world.kill(first);
@@ -120,7 +120,7 @@ fn lost(world: &mut World) -> (i32, i32) {
 }
 
 #[test]
-fn an_unclean_election_is_held_only_by_name_and_told_as_loss() {
+fn unclean_election_needs_request_and_reports_loss() {
     let mut world = world(1);
     let (leader, other) = lost(&mut world);
     assert_eq!((world.states("a")[0].leader, world.unclean), (None, 0));
@@ -137,7 +137,7 @@ fn an_unclean_election_is_held_only_by_name_and_told_as_loss() {
 }
 
 #[test]
-fn an_unclean_election_prefers_who_lacks_least() {
+fn unclean_election_skips_replica_with_offline_log() {
     let mut world = world(1);
     let (leader, _) = lost(&mut world);
     // Its machine lost power. It still has its disk but is no longer eligible for a clean election.
@@ -153,7 +153,7 @@ fn an_unclean_election_prefers_who_lacks_least() {
 }
 
 #[test]
-fn unclean_elections_by_setting() {
+fn unclean_election_follows_topic_and_cluster_config() {
     for (topic, cluster) in
         [(None, None), (Some("true"), None), (None, Some("true")), (Some("false"), Some("true"))]
     {
@@ -178,7 +178,7 @@ fn unclean_elections_by_setting() {
 }
 
 #[test]
-fn nobody_is_elected_by_setting_while_a_member_may_turn_up() {
+fn no_automatic_unclean_election_while_liveness_is_unknown() {
     let mut world = world(1);
     world.change("a", |object| {
         object.spec.config.insert("unclean.leader.election.enable".to_owned(), "true".into());
@@ -193,7 +193,7 @@ fn nobody_is_elected_by_setting_while_a_member_may_turn_up() {
 }
 
 #[test]
-fn leadership_goes_back_after_a_while() {
+fn auto_rebalance_restores_preferred_leaders() {
     let mut world = world(6);
     let mut cluster = world.cluster.clone().unwrap();
     cluster.config.clear();
@@ -216,7 +216,7 @@ fn leadership_goes_back_after_a_while() {
 }
 
 #[test]
-fn leadership_stays_where_it_is_if_so_set() {
+fn leaders_stay_if_auto_rebalance_is_disabled() {
     let mut world = world(6);
     fail_over(&mut world, 0);
     assert_eq!(world.controller.next_deadline(), None);

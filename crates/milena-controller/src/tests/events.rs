@@ -45,7 +45,7 @@ fn a_dead_broker_takes_its_partitions_offline_and_brings_them_back() {
 }
 
 #[test]
-fn nobody_acts_on_a_broker_that_was_not_heard_of_yet() {
+fn unknown_liveness_causes_no_election() {
     let mut world = World::new(1);
     world.create("a", 1);
     world.settle();
@@ -71,7 +71,7 @@ fn a_machine_that_lost_power_is_recovered_from_and_reported() {
 }
 
 #[test]
-fn another_disk_stays_offline_until_a_person_decides() {
+fn partition_stays_offline_after_its_only_disk_is_replaced() {
     let mut world = World::new(1);
     world.create("a", 1);
     world.settle();
@@ -109,7 +109,7 @@ fn five_thousand_partitions_fail_over_in_twenty_writes() {
 }
 
 #[test]
-fn what_a_broker_cannot_serve_is_led_by_nobody_until_it_can() {
+fn partition_has_no_leader_while_its_log_is_offline() {
     let mut world = World::new(1);
     world.create("a", 2);
     world.settle();

@@ -27,7 +27,7 @@ fn noted(world: &World, name: &str) -> Option<String> {
 }
 
 #[test]
-fn a_topic_that_has_partitions_names_its_id_in_one_write() {
+fn topic_id_annotation_is_written_once() {
     let mut world = world();
     assert_eq!(noted(&world, "a"), Some(world.id("a").to_string()));
     assert_eq!(world.writes, (1, 1));
@@ -66,7 +66,7 @@ fn a_restored_object_has_its_partitions() {
 }
 
 #[test]
-fn a_restored_object_without_partitions_has_what_brokers_remember() {
+fn restored_topic_without_states_recovers_them_from_brokers() {
     let mut world = world();
     let (id, states) = (world.id("a"), world.states("a"));
     world.chunks.clear();
@@ -111,7 +111,7 @@ fn change_in_sync(world: &mut World) {
 /// Simulates `kubectl get -o yaml` and `kubectl replace --force`, so the new resource has the deleted topic's
 /// id.
 #[test]
-fn a_topic_that_is_deleted_and_made_anew_is_empty() {
+fn recreated_topic_with_deleted_id_starts_empty() {
     for is_seen_to_go in [false, true] {
         for restarts in [false, true] {
             let mut world = world();

@@ -46,7 +46,7 @@ fn a_new_broker_takes_its_share_a_bit_at_a_time_and_then_nothing_moves() {
 }
 
 #[test]
-fn partitions_stay_where_people_put_them() {
+fn manual_assignments_are_not_rebalanced() {
     let mut world = World::new(3);
     create(&mut world, "a", 12, 1);
     let all: Vec<(i32, &[i32])> = (0..12).map(|partition| (partition, &[2][..])).collect();
@@ -70,7 +70,7 @@ fn partitions_stay_where_people_put_them() {
 }
 
 #[test]
-fn the_next_operator_goes_on() {
+fn joining_continues_across_operator_restarts() {
     let mut world = World::new(3);
     create(&mut world, "a", 40, 2);
     // No operator is running when the broker count increases.
@@ -91,7 +91,7 @@ fn the_next_operator_goes_on() {
 }
 
 #[test]
-fn a_broker_that_was_emptied_takes_its_share_when_it_is_let_back() {
+fn drained_broker_gets_its_share_when_draining_ends() {
     let mut world = World::new(3);
     create(&mut world, "a", 12, 2);
     set_brokers(&mut world, 3, &[1]);
@@ -117,7 +117,7 @@ fn a_broker_that_lost_nothing_does_not_join() {
 }
 
 #[test]
-fn who_joins_evens_out_leaders_and_replicas() {
+fn new_brokers_even_out_leaders_and_replicas() {
     for (partitions, wide, before, after) in [
         (12, 3, 3, 4),
         (12, 3, 3, 6),
@@ -176,7 +176,7 @@ fn replicas_stay_in_different_racks() {
 }
 
 #[test]
-fn who_joins_while_another_is_on_its_way_takes_only_its_own_share() {
+fn new_broker_takes_only_its_share_while_another_is_starting() {
     let mut world = World::new(3);
     create(&mut world, "a", 20, 3);
     set_brokers(&mut world, 5, &[]);
@@ -189,7 +189,7 @@ fn who_joins_while_another_is_on_its_way_takes_only_its_own_share() {
 }
 
 #[test]
-fn what_is_even_enough_stays() {
+fn nothing_moves_if_already_balanced() {
     let mut world = World::new(3);
     create(&mut world, "a", 3, 1);
     set_brokers(&mut world, 4, &[]);
@@ -200,7 +200,7 @@ fn what_is_even_enough_stays() {
 }
 
 #[test]
-fn each_operator_counts_what_has_moved_and_what_is_to_go() {
+fn progress_counts_survive_operator_restarts() {
     let mut world = World::new(3);
     create(&mut world, "a", 60, 1);
     set_brokers(&mut world, 3, &[1]);
@@ -225,7 +225,7 @@ fn each_operator_counts_what_has_moved_and_what_is_to_go() {
 }
 
 #[test]
-fn a_topic_that_is_to_be_left_alone_keeps_a_broker_from_being_emptied() {
+fn paused_topic_blocks_draining() {
     let mut world = World::new(2);
     create(&mut world, "a", 4, 1);
     world.change("a", |topic| {

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::Liveness::{Alive, Dead, Unknown};
-use crate::lease::{Leases, Sight, Verdict};
+use crate::lease::{LeaseSnapshot, Leases, Verdict};
 
 const DURATION: Duration = Duration::from_secs(3);
 
@@ -10,8 +10,8 @@ fn at(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-fn sight(epoch: i64, stamp: &str) -> Sight<'_> {
-    Sight { epoch, stamp, duration: DURATION }
+fn sight(epoch: i64, stamp: &str) -> LeaseSnapshot<'_> {
+    LeaseSnapshot { epoch, stamp, duration: DURATION }
 }
 
 fn believed<const N: usize>(brokers: [(i32, crate::Liveness); N]) -> Verdict {
@@ -19,7 +19,7 @@ fn believed<const N: usize>(brokers: [(i32, crate::Liveness); N]) -> Verdict {
 }
 
 #[test]
-fn a_listed_lease_says_nothing_until_it_changes() {
+fn listed_lease_is_unknown_until_renewed() {
     let mut leases = Leases::default();
     leases.observe(0, &sight(1, "a"), false, at(0));
     assert_eq!(leases.judge(at(1000)), believed([(0, Unknown)]));
@@ -40,7 +40,7 @@ fn a_new_broker_is_alive_at_once() {
 }
 
 #[test]
-fn a_broken_watch_begins_the_wait_anew() {
+fn watch_failure_restarts_expiry_timer() {
     let mut leases = Leases::default();
     leases.observe(0, &sight(1, "a"), true, at(0));
     leases.watch_broken(at(2900));
@@ -65,7 +65,7 @@ fn a_process_that_is_gone_is_dead_at_once_and_stays_so_through_a_late_renewal() 
 }
 
 #[test]
-fn many_that_expire_together_point_at_the_api_server() {
+fn simultaneous_expiries_suggest_api_server_problem() {
     let mut leases = Leases::default();
     for id in 0..3 {
         leases.observe(id, &sight(1, "a"), true, at(0));
@@ -114,7 +114,7 @@ fn every(millis: u64, id: i32, now: u64) -> bool {
 }
 
 #[test]
-fn brokers_that_answer_outlive_renewals_that_are_held_up() {
+fn probe_responses_keep_brokers_alive_during_slow_renewals() {
     for gap in [2_500, 3_000, 7_000, 21_000, 61_000, 1_000_000] {
         let renews = |id, now| every(if (10_000..80_000).contains(&now) { gap } else { 1_000 }, id, now);
         assert_eq!(deaths(renews, |_, _| true), BTreeMap::new(), "{gap}");
@@ -131,13 +131,13 @@ fn a_silent_machine_is_noticed_within_three_seconds_however_slow_writes_are() {
 }
 
 #[test]
-fn a_broker_that_alone_cannot_renew_is_given_up_although_it_answers() {
+fn only_broker_that_cannot_renew_is_dead_despite_probes() {
     let deaths = deaths(|id, now| (id != 1 || now < 50_000) && every(1_000, id, now), |_, _| true);
     assert!(deaths.len() == 1 && (59_000..=63_000).contains(&deaths[&1]), "{deaths:?}");
 }
 
 #[test]
-fn an_answer_does_not_stand_for_the_first_renewal_while_others_renew() {
+fn probe_does_not_replace_first_renewal_while_others_renew() {
     for (others_renew, verdict) in [(true, Unknown), (false, Alive)] {
         let mut leases = Leases::default();
         for now in (0..=4_000).step_by(1_000) {
@@ -151,7 +151,7 @@ fn an_answer_does_not_stand_for_the_first_renewal_while_others_renew() {
 }
 
 #[test]
-fn a_broker_is_asked_before_its_expired_lease_is_believed() {
+fn broker_is_probed_before_lease_expiry_counts() {
     let mut leases = Leases::default();
     leases.observe(0, &sight(1, "a"), true, at(0));
     assert_eq!((leases.begin_asking(at(1_000)), leases.next_overdue(at(1_000))), (vec![], Some(at(1_500))));

@@ -76,7 +76,7 @@ pub(super) fn counts(world: &World, topics: &[&str]) -> Vec<usize> {
 }
 
 #[test]
-fn what_an_annotation_asks_for_is_begun_and_the_annotation_taken_out() {
+fn annotation_starts_reassignment_and_is_removed() {
     let mut world = World::new(3);
     create(&mut world, "a", 2, 2);
     let before = replicas(&world, "a");
@@ -99,7 +99,7 @@ fn what_an_annotation_asks_for_is_begun_and_the_annotation_taken_out() {
 }
 
 #[test]
-fn a_move_is_taken_back_by_another() {
+fn reassignment_to_original_replicas_cancels() {
     let mut world = World::new(3);
     create(&mut world, "a", 1, 1);
     let before = replicas(&world, "a");
@@ -114,7 +114,7 @@ fn a_move_is_taken_back_by_another() {
 }
 
 #[test]
-fn what_cannot_be_asked_for_is_told_and_forgotten() {
+fn invalid_reassignment_is_reported_and_removed() {
     let mut world = World::new(3);
     create(&mut world, "a", 1, 1);
     let before = replicas(&world, "a");
@@ -154,7 +154,7 @@ fn replicas_are_added_and_removed() {
 }
 
 #[test]
-fn added_replicas_go_to_other_racks_and_who_is_down_leaves_first() {
+fn added_replicas_use_other_racks_and_dead_replicas_are_removed_first() {
     let mut world = World::new(4);
     for (id, rack) in [(0, "a"), (1, "a"), (2, "b"), (3, "b")] {
         let broker = crate::Broker { rack: Some(rack.to_owned()), ..world.brokers[&id].clone() };
@@ -189,7 +189,7 @@ fn too_many_replicas_are_refused_until_there_are_brokers() {
 }
 
 #[test]
-fn partitions_leave_brokers_that_are_to_go() {
+fn removed_brokers_are_drained() {
     let mut world = World::new(4);
     create(&mut world, "a", 20, 2);
     set_brokers(&mut world, 3, &[]);
@@ -209,7 +209,7 @@ fn partitions_leave_brokers_that_are_to_go() {
 }
 
 #[test]
-fn topics_with_too_many_replicas_keep_brokers_from_going() {
+fn topics_with_too_many_replicas_block_scale_down() {
     let mut world = World::new(3);
     create(&mut world, "wide", 2, 3);
     create(&mut world, "narrow", 3, 1);
@@ -225,7 +225,7 @@ fn topics_with_too_many_replicas_keep_brokers_from_going() {
 }
 
 #[test]
-fn who_is_away_for_a_moment_makes_no_topic_too_wide() {
+fn temporarily_down_broker_does_not_mark_topics_as_blocking() {
     let mut world = World::new(3);
     create(&mut world, "a", 6, 2);
     world.kill(0);

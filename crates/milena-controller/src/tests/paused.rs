@@ -78,7 +78,7 @@ fn moves_wait_for_the_end_of_a_pause_and_the_topic_says_so() {
 }
 
 #[test]
-fn a_move_that_has_begun_comes_to_its_end() {
+fn running_reassignment_completes_during_pause() {
     for (pause, _) in PAUSES {
         let mut world = World::new(2);
         create(&mut world, "a", 1, 1);
@@ -92,7 +92,7 @@ fn a_move_that_has_begun_comes_to_its_end() {
 }
 
 #[test]
-fn brokers_of_a_paused_cluster_are_neither_emptied_nor_given_their_share() {
+fn paused_cluster_neither_drains_nor_fills_brokers() {
     let mut world = World::new(2);
     create(&mut world, "a", 6, 1);
     pause_cluster(&mut world, true);
@@ -127,7 +127,7 @@ fn a_paused_topic_gets_no_partitions_and_is_not_ready_without_any() {
 }
 
 #[test]
-fn no_data_goes_for_its_age_while_the_cluster_is_paused() {
+fn no_topic_expires_while_cluster_is_paused() {
     let mut world = World::new(1);
     let cluster = world.cluster.clone().unwrap();
     world.set_cluster(Some(Cluster { deleted_kept: SignedDuration::from_hours(24), ..cluster }));

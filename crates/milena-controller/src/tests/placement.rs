@@ -23,7 +23,7 @@ fn brokers(count: i32, racks: Option<i32>) -> Brokers {
 }
 
 #[test]
-fn too_few_brokers_are_said() {
+fn too_few_brokers_is_an_error() {
     let mut load = Load::default();
     assert_eq!(place(1, 3, &brokers(2, None), 2, &mut load), Err(TooFew { wanted: 3, there: 2 }));
     assert_eq!(place(1, 0, &brokers(2, None), 2, &mut load), Err(TooFew { wanted: 1, there: 2 }));
@@ -32,7 +32,7 @@ fn too_few_brokers_are_said() {
 }
 
 #[test]
-fn a_new_broker_takes_what_is_new() {
+fn new_partitions_go_to_the_empty_broker() {
     let mut load = Load::default();
     place(10, 1, &brokers(2, None), 2, &mut load).unwrap();
     let new = place(5, 1, &brokers(3, None), 3, &mut load).unwrap();
@@ -94,7 +94,7 @@ proptest! {
     }
 
     #[test]
-    fn what_goes_out_is_what_came_in(replicas in prop::collection::vec(prop::collection::vec(0..5i32, 1..4), 0..20)) {
+    fn removing_load_undoes_adding_it(replicas in prop::collection::vec(prop::collection::vec(0..5i32, 1..4), 0..20)) {
         let mut load = Load::default();
         replicas.iter().for_each(|replicas| load.add(replicas));
         replicas.iter().rev().for_each(|replicas| load.remove(replicas));

@@ -6,7 +6,7 @@ use super::World;
 use crate::Broker;
 
 /// Returns a leaderless topic on three brokers that have all lost power.
-fn cut() -> (World, PartitionState) {
+fn power_outage() -> (World, PartitionState) {
     let mut world = World::new(3);
     world.create_with("a", milena_crds::KafkaTopicSpec { replicas: Some(3), ..World::spec(1) }, None);
     world.settle();
@@ -35,8 +35,8 @@ fn asked(world: &World) -> Vec<i32> {
 }
 
 #[test]
-fn the_log_that_goes_furthest_leads_once_all_have_answered() {
-    let (mut world, before) = cut();
+fn longest_log_is_elected_once_all_members_respond() {
+    let (mut world, before) = power_outage();
     for id in 0..2 {
         world.start(id, false);
         world.settle();
@@ -62,7 +62,7 @@ fn the_log_that_goes_furthest_leads_once_all_have_answered() {
 
 #[test]
 fn the_new_epoch_is_above_all_that_are_refused() {
-    let (mut world, before) = cut();
+    let (mut world, before) = power_outage();
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
     for id in 0..3 {
@@ -76,8 +76,8 @@ fn the_new_epoch_is_above_all_that_are_refused() {
 }
 
 #[test]
-fn an_empty_disk_is_an_answer_and_no_leader() {
-    let (mut world, _) = cut();
+fn replaced_disk_responds_but_is_not_elected() {
+    let (mut world, _) = power_outage();
     (0..3).for_each(|id| world.start(id, false));
     let broker = world.brokers[&0].clone();
     world.set_broker(0, Broker { generation: Generation { disk: 7, unclean_starts: 0 }, ..broker });
@@ -91,8 +91,8 @@ fn an_empty_disk_is_an_answer_and_no_leader() {
 }
 
 #[test]
-fn no_replica_leads_while_a_member_stays_away() {
-    let (mut world, before) = cut();
+fn no_recovery_election_while_a_member_is_down() {
+    let (mut world, before) = power_outage();
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
     answer(&mut world, 0, 1, 1);
@@ -111,8 +111,8 @@ fn no_replica_leads_while_a_member_stays_away() {
 }
 
 #[test]
-fn who_has_lost_nothing_is_elected_in_the_ordinary_way() {
-    let (mut world, before) = cut();
+fn member_with_intact_log_is_elected_normally() {
+    let (mut world, before) = power_outage();
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
     answer(&mut world, 0, 1, 1);
@@ -133,7 +133,7 @@ fn who_has_lost_nothing_is_elected_in_the_ordinary_way() {
 
 #[test]
 fn a_recovery_goes_before_an_unclean_election_that_is_allowed() {
-    let (mut world, _) = cut();
+    let (mut world, _) = power_outage();
     world.change("a", |object| {
         object.spec.config.insert("unclean.leader.election.enable".to_owned(), "true".into());
     });
@@ -146,8 +146,8 @@ fn a_recovery_goes_before_an_unclean_election_that_is_allowed() {
 }
 
 #[test]
-fn who_ends_before_another_begins_goes_less_far() {
-    let (mut world, _) = cut();
+fn log_ending_before_another_starts_is_shorter() {
+    let (mut world, _) = power_outage();
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
     // Retention has emptied broker 1's log. It has no last epoch, but all offsets below 9 were committed.

@@ -25,7 +25,7 @@ fn why_not(world: &World) -> String {
 }
 
 /// Starts broker 1 on an empty disk, which invalidates its ISR entries.
-fn start_anew(world: &mut World) {
+fn start_on_empty_disk(world: &mut World) {
     let known = world.brokers[&1].clone();
     let generation = Generation { disk: 0xe, unclean_starts: 0 };
     world.set_broker(1, Broker { generation, epoch: known.epoch + 1, ..known });
@@ -33,7 +33,7 @@ fn start_anew(world: &mut World) {
 }
 
 #[test]
-fn disks_go_after_they_are_remembered_and_it_ends_when_all_is_in_sync() {
+fn replacement_records_then_deletes_claims_and_waits_for_sync() {
     let mut world = World::new(3);
     create(&mut world, "a", 6, 3);
     let Step::Remember(known) = step(&world, None, "old") else { panic!() };
@@ -49,7 +49,7 @@ fn disks_go_after_they_are_remembered_and_it_ends_when_all_is_in_sync() {
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
     world.set_liveness(1, crate::Liveness::Alive);
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
-    start_anew(&mut world);
+    start_on_empty_disk(&mut world);
     world.settle();
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
     settle(&mut world);
@@ -60,11 +60,11 @@ fn disks_go_after_they_are_remembered_and_it_ends_when_all_is_in_sync() {
 }
 
 #[test]
-fn a_broker_that_holds_nothing_may_go_at_once() {
+fn broker_without_replicas_is_replaced_immediately() {
     let mut world = World::new(2);
     world.settle();
     let Step::Remember(known) = step(&world, None, "old") else { panic!() };
-    start_anew(&mut world);
+    start_on_empty_disk(&mut world);
     assert_eq!(step(&world, Some(&known), "new"), Step::Done);
     assert!(matches!(world.controller.replace(1, None, Vec::new(), None), Step::Blocked(_)));
 }
@@ -101,7 +101,7 @@ fn enough_others_have_to_be_in_sync_and_up() {
 }
 
 #[test]
-fn disks_of_a_lost_node_go_while_another_broker_leads() {
+fn disks_of_lost_node_are_replaced_while_another_broker_leads() {
     let mut world = World::new(3);
     let config = [("min.insync.replicas".to_owned(), "2".into())].into();
     world.create_with("a", KafkaTopicSpec { replicas: Some(3), config, ..World::spec(3) }, None);
@@ -114,11 +114,14 @@ fn disks_of_a_lost_node_go_while_another_broker_leads() {
     assert!(matches!(lost(&world), Step::Remember(Replacing { lost_node: Some(_), .. })));
     world.kill(0);
     settle(&mut world);
-    assert!(matches!(lost(&world), Step::Blocked(_)), "the lost disks may return, and may hold the only copy");
+    assert!(
+        matches!(lost(&world), Step::Blocked(_)),
+        "the lost disks may return, and may hold the only copy"
+    );
 }
 
 #[test]
-fn what_is_offline_or_not_in_sync_keeps_it() {
+fn offline_or_under_replicated_partition_blocks_replacement() {
     let mut world = World::new(2);
     create(&mut world, "a", 2, 2);
     world.kill(0);

@@ -62,7 +62,7 @@ fn report(world: &mut World, id: i32, reports: bool) {
 }
 
 #[test]
-fn the_newest_state_that_a_broker_remembers_is_put_back_once_all_are_heard() {
+fn latest_known_state_is_recovered_once_all_brokers_respond() {
     let (mut world, stored, newest) = restored();
     declare(&mut world, []);
     assert_eq!((asked(&world), &world.states("a")[0]), (vec![0, 1, 2], &stored));
@@ -89,7 +89,7 @@ fn the_newest_state_that_a_broker_remembers_is_put_back_once_all_are_heard() {
 }
 
 #[test]
-fn a_broker_that_stays_away_is_waited_for_until_a_person_gives_it_up() {
+fn restore_waits_for_down_broker_until_it_is_excluded() {
     let (mut world, stored, newest) = restored();
     let away = newest.replicas[2];
     world.kill(away);
@@ -106,7 +106,7 @@ fn a_broker_that_stays_away_is_waited_for_until_a_person_gives_it_up() {
 }
 
 #[test]
-fn an_unclean_election_that_is_asked_for_gives_up_brokers_that_stay_away() {
+fn unclean_election_request_excludes_down_brokers() {
     let (mut world, stored, newest) = restored();
     world.kill(newest.replicas[2]);
     declare(&mut world, []);
@@ -121,7 +121,7 @@ fn an_unclean_election_that_is_asked_for_gives_up_brokers_that_stay_away() {
 }
 
 #[test]
-fn what_a_broker_reports_is_looked_at_before_it_is_believed() {
+fn reported_newer_state_is_verified_first() {
     let (mut world, stored, newest) = restored();
     report(&mut world, 2, true);
     let wanted = world.controller.wanted_known_states();
@@ -150,7 +150,7 @@ fn what_a_broker_reports_is_looked_at_before_it_is_believed() {
 }
 
 #[test]
-fn replicas_that_only_the_newest_state_has_are_heard_too() {
+fn restore_waits_for_replicas_added_by_latest_state() {
     let mut world = World::new(4);
     world.create_with("a", KafkaTopicSpec { replicas: Some(1), ..World::spec(1) }, None);
     world.settle();
@@ -171,7 +171,7 @@ fn replicas_that_only_the_newest_state_has_are_heard_too() {
 }
 
 #[test]
-fn what_is_adopted_waits_for_what_brokers_remember_of_it() {
+fn adopted_topic_waits_for_last_known_states() {
     let (mut world, _, newest) = restored();
     let id = uuid::Uuid::from_u128(0xada);
     world.create_with("b", KafkaTopicSpec { replicas: Some(3), ..World::spec(1) }, Some(id));
@@ -187,7 +187,7 @@ fn what_is_adopted_waits_for_what_brokers_remember_of_it() {
 }
 
 #[test]
-fn brokers_are_made_even_once_it_is_known_where_replicas_are() {
+fn balancing_starts_only_after_restore() {
     let mut world = World::new(2);
     world.create("a", 12);
     world.settle();
@@ -205,7 +205,10 @@ fn brokers_are_made_even_once_it_is_known_where_replicas_are() {
     assert_eq!(replicas(&world), states.iter().map(|state| state.replicas.clone()).collect::<Vec<_>>());
     world.set_cluster(Some(Cluster { brokers: 3, ..cluster }));
     world.settle();
-    assert!(world.states("a").iter().any(PartitionState::is_reassigning), "reassignments start after the restore");
+    assert!(
+        world.states("a").iter().any(PartitionState::is_reassigning),
+        "reassignments start after the restore"
+    );
 }
 
 /// Returns four brokers and the states of a partition before and after a reassignment.
@@ -237,7 +240,7 @@ fn bring_copy(world: &mut World, state: &PartitionState) {
 }
 
 /// Soft-deletes the topic of [`restored`], with a retention period of one day.
-fn put_away(world: &mut World) -> Uuid {
+fn soft_delete(world: &mut World) -> Uuid {
     let (id, cluster) = (world.id("a"), world.cluster.clone().unwrap());
     world.set_cluster(Some(Cluster {
         deleted_kept: SignedDuration::from_hours(24),
@@ -249,7 +252,7 @@ fn put_away(world: &mut World) -> Uuid {
     id
 }
 
-fn bring_back(world: &mut World, id: Uuid) {
+fn undelete(world: &mut World, id: Uuid) {
     world.create_with("a", KafkaTopicSpec { replicas: Some(3), ..World::spec(1) }, Some(id));
     world.settle();
 }
@@ -266,24 +269,24 @@ fn restore_old_backup(world: &mut World) {
 }
 
 #[test]
-fn a_topic_that_an_old_backup_has_as_deleted_is_kept_and_comes_back_in_its_newest_state() {
+fn topic_soft_deleted_in_old_backup_is_restored_with_latest_state() {
     let (mut world, _, newest) = restored();
-    let id = put_away(&mut world);
+    let id = soft_delete(&mut world);
     restore_old_backup(&mut world);
     assert_eq!(world.controller.summary().deleted, 1);
     // The hold survives repeated soft deletions and restorations before the brokers respond.
     for _ in 0..3 {
-        bring_back(&mut world, id);
+        undelete(&mut world, id);
         assert_eq!(world.reason("a"), "Restoring");
-        put_away(&mut world);
+        soft_delete(&mut world);
     }
-    bring_back(&mut world, id);
+    undelete(&mut world, id);
     (0..3).for_each(|id| answer(&mut world, id, Some(&newest)));
     assert_eq!(world.states("a")[0].leader, newest.leader);
 }
 
 #[test]
-fn a_topic_that_an_old_backup_has_as_missing_is_kept() {
+fn topic_missing_in_old_backup_is_kept() {
     let (mut world, _, _) = restored();
     let id = world.id("a");
     world.delete("a", Removal::FoundMissing);
@@ -295,11 +298,11 @@ fn a_topic_that_an_old_backup_has_as_missing_is_kept() {
 }
 
 #[test]
-fn a_topic_of_a_copy_is_still_one_when_it_is_deleted_and_brought_back() {
+fn copied_hold_survives_soft_deletion() {
     let (mut world, stored, _) = restored();
     bring_copy(&mut world, &stored);
-    let id = put_away(&mut world);
-    bring_back(&mut world, id);
+    let id = soft_delete(&mut world);
+    undelete(&mut world, id);
     assert_eq!(world.chunks[&0].held.values().collect::<Vec<_>>(), [COPIED]);
 }
 
@@ -331,7 +334,7 @@ fn a_copy_leads_above_the_epochs_that_its_bucket_may_have_seen() {
 }
 
 #[test]
-fn a_copy_that_is_newer_than_snapshots_gives_way_to_what_they_remember() {
+fn state_from_volume_snapshots_overrides_newer_copy() {
     for from_snapshots in [true, false] {
         let (mut world, before, after) = moved();
         (0..4).for_each(|id| world.start(id, !from_snapshots));

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 
 use super::World;
 use super::moves::settle;
+use crate::disruption::Evictable;
 use crate::roll::{Next, Pod, Pods, Stage};
-use crate::spare::Evictable;
 use crate::{Broker, Cluster, Controller, Liveness};
 
 const OLD: Pod = Pod { is_current: false, stage: Stage::Ready };
@@ -64,7 +64,7 @@ fn leave_in_sync(world: &mut World, stay: &[i32]) {
 }
 
 #[test]
-fn the_next_one_goes_when_the_last_one_is_in_sync_again() {
+fn next_broker_restarts_once_previous_is_in_sync() {
     let mut world = world(3, 3, 2);
     assert_eq!(next(&world, &[NEW; 3]), Next::Nothing);
     assert_eq!(next(&world, &[OLD; 3]), Next::Restart(2));
@@ -115,7 +115,7 @@ fn with_a_broker_lost_the_others_restart_only_where_partitions_can_spare_them() 
 }
 
 #[test]
-fn who_is_down_with_old_settings_waits_for_nobody() {
+fn outdated_broker_that_is_down_restarts_immediately() {
     let mut world = world(3, 3, 2);
     (0..3).for_each(|id| world.kill(id));
     settle(&mut world);
@@ -130,7 +130,7 @@ fn who_is_down_with_old_settings_waits_for_nobody() {
 }
 
 #[test]
-fn what_cannot_be_spared_in_any_restart_holds_up_none() {
+fn unavoidable_unavailability_does_not_block_restarts() {
     // Brokers, replicas, min.insync.replicas.
     for (brokers, replicas, least) in
         [(1, 1, 1), (1, 1, 2), (2, 1, 1), (2, 2, 1), (2, 2, 2), (3, 3, 3), (3, 2, 3)]
@@ -143,7 +143,7 @@ fn what_cannot_be_spared_in_any_restart_holds_up_none() {
 }
 
 #[test]
-fn brokers_that_run_and_get_no_nearer_are_not_waited_for_for_ever() {
+fn stalled_restart_proceeds_if_lagging_brokers_are_running() {
     // The config that the rolling restart corrects may be the reason why brokers do not catch up.
     let mut world = world(3, 3, 2);
     leave_in_sync(&mut world, &[0]);
@@ -154,7 +154,7 @@ fn brokers_that_run_and_get_no_nearer_are_not_waited_for_for_ever() {
 }
 
 #[test]
-fn nobody_restarts_while_a_restore_of_etcd_is_under_way() {
+fn running_brokers_do_not_restart_during_etcd_restore() {
     let mut world = world(3, 3, 1);
     let (chunk, mut spec) = world.chunks.pop_first().unwrap();
     let key = spec.partitions.keys().next().unwrap().clone();
@@ -162,11 +162,15 @@ fn nobody_restarts_while_a_restore_of_etcd_is_under_way() {
     world.controller.apply_chunk(chunk, spec);
     assert!(why_not(next(&world, &[OLD; 3])).contains("etcd restore"));
     world.kill(1);
-    assert_eq!(next(&world, &[OLD, old(Stage::Unready), OLD]), Next::Restart(1), "the restore needs this broker");
+    assert_eq!(
+        next(&world, &[OLD, old(Stage::Unready), OLD]),
+        Next::Restart(1),
+        "the restore needs this broker"
+    );
 }
 
 #[test]
-fn evictions_take_whom_partitions_can_spare() {
+fn evictions_are_limited_to_keep_partitions_available() {
     let evictable = |world: &World| world.controller.summary().evictable;
     let mut world = world(4, 3, 2);
     assert_eq!(evictable(&world), Evictable::Any);
@@ -276,7 +280,7 @@ fn is_writable(state: &PartitionState, least: usize, there: usize) -> bool {
 
 proptest! {
     #[test]
-    fn no_restart_stops_writes_that_waiting_would_keep(case in case()) {
+    fn restart_never_blocks_writes_if_waiting_would_avoid_it(case in case()) {
         let Case { brokers, down, states, least, pods: all } = &case;
         let Next::Restart(broker) = controller(*brokers, down, states, *least).next_restart(&pods(all)) else {
             return Ok(());
@@ -296,7 +300,7 @@ proptest! {
 
     /// A rolling restart completes even if brokers crash and recover at any time.
     #[test]
-    fn a_roll_comes_to_its_end(faults in prop::collection::vec((0..3i32, any::<bool>()), 0..12)) {
+    fn rolling_restart_completes(faults in prop::collection::vec((0..3i32, any::<bool>()), 0..12)) {
         let mut world = world(3, 3, 2);
         let mut all = pods(&[OLD; 3]);
         let mut faults = faults.into_iter();

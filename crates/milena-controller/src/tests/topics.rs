@@ -110,7 +110,7 @@ fn the_first_topics_wait_for_all_brokers() {
 }
 
 #[test]
-fn a_broker_that_was_there_and_has_gone_is_not_waited_for() {
+fn first_topics_do_not_wait_for_stopped_broker() {
     let mut world = World::new(3);
     world.kill(2);
     world.create("a", 2);
@@ -119,7 +119,7 @@ fn a_broker_that_was_there_and_has_gone_is_not_waited_for() {
 }
 
 #[test]
-fn more_replicas_than_brokers_are_told_of() {
+fn more_replicas_than_brokers_is_reported() {
     let mut world = World::new(2);
     let mut spec = World::spec(1);
     spec.replicas = Some(3);
@@ -135,7 +135,7 @@ fn more_replicas_than_brokers_are_told_of() {
 }
 
 #[test]
-fn the_first_topics_do_not_wait_for_ever() {
+fn first_topics_stop_waiting_after_timeout() {
     let mut world = coming_up(2);
     world.create("a", 2);
     world.settle();
@@ -151,7 +151,7 @@ fn the_first_topics_do_not_wait_for_ever() {
 }
 
 #[test]
-fn a_topic_that_comes_late_to_a_cluster_that_lacks_a_broker_waits_no_more() {
+fn topic_created_after_startup_timeout_does_not_wait() {
     let mut world = coming_up(2);
     world.settle();
     world.now += SignedDuration::from_mins(10);
@@ -177,7 +177,7 @@ fn the_oldest_object_has_the_name() {
 }
 
 #[test]
-fn what_can_never_be_is_said() {
+fn invalid_specs_are_reported() {
     let mut world = World::new(1);
     let mut replicated = World::spec(1);
     replicated.replicas = Some(65);
@@ -209,7 +209,7 @@ fn brokers_see_all_partitions_of_an_internal_topic_at_once() {
 }
 
 #[test]
-fn partitions_do_not_go_and_those_of_internal_topics_do_not_grow() {
+fn internal_topic_partition_count_never_changes() {
     let mut world = World::new(1);
     let mut offsets = World::spec(4);
     offsets.topic_name = Some("__consumer_offsets".to_owned());
@@ -242,7 +242,7 @@ fn a_deletion_that_was_seen_is_recorded_in_one_write() {
 }
 
 #[test]
-fn a_topic_made_anew_is_another_topic() {
+fn recreated_topic_gets_new_id() {
     let mut world = World::new(1);
     world.create("a", 1);
     world.settle();
@@ -255,7 +255,7 @@ fn a_topic_made_anew_is_another_topic() {
 }
 
 #[test]
-fn a_late_answer_neither_brings_a_topic_back_nor_deletes_its_successor() {
+fn late_write_response_for_deleted_topic_is_ignored() {
     let mut world = World::new(1);
     world.create("a", 1);
     world.settle();
@@ -324,7 +324,7 @@ fn a_missing_topic_can_be_adopted_or_dropped() {
 }
 
 #[test]
-fn an_object_of_ours_that_was_deleted_is_put_back() {
+fn deleted_partitions_object_is_recreated() {
     let mut world = World::new(1);
     world.create("a", 1);
     world.settle();
@@ -360,7 +360,7 @@ fn an_object_that_another_operator_created_first_is_built_on() {
 }
 
 #[test]
-fn partitions_whose_state_was_lost_are_not_begun_anew() {
+fn partitions_with_lost_state_are_not_recreated() {
     let mut world = World::new(1);
     world.create("a", 2);
     world.settle();
@@ -375,7 +375,7 @@ fn partitions_whose_state_was_lost_are_not_begun_anew() {
 }
 
 #[test]
-fn a_failed_write_is_made_again() {
+fn failed_write_is_retried() {
     let mut world = World::new(1);
     world.create("a", 1);
     let plan = world.controller.plan(world.now);

@@ -220,7 +220,7 @@ impl World {
             self.change(&done.name, |topic| {
                 topic.metadata.annotations.as_mut().unwrap().remove(names::ELECT_LEADERS);
             });
-            self.controller.wishes_done(&done.name);
+            self.controller.election_request_done(&done.name);
         }
     }
 

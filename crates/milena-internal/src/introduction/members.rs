@@ -11,8 +11,8 @@ use std::{collections::BTreeMap, fmt, net::IpAddr, str::FromStr};
 use milena_crds::KafkaCluster;
 
 use crate::endpoint::field;
-use crate::frame::unreadable;
-use crate::{Endpoint, Member, PublicKey, Unreadable};
+use crate::frame::malformed;
+use crate::{DecodeError, Endpoint, Member, PublicKey};
 
 /// The KafkaCluster condition that indicates that the member registry is complete. Once it is true, Leases no
 /// longer determine membership. An operator from an older release, whose brokers register only in Leases,
@@ -100,12 +100,12 @@ impl fmt::Display for Registration {
 }
 
 impl FromStr for Registration {
-    type Err = Unreadable;
+    type Err = DecodeError;
 
-    fn from_str(text: &str) -> Result<Self, Unreadable> {
+    fn from_str(text: &str) -> Result<Self, DecodeError> {
         let epoch =
-            field(text, "epoch").and_then(|epoch| epoch.parse().ok()).ok_or_else(|| unreadable(text))?;
-        let address = field(text, "address").map(str::parse).transpose().map_err(|_| unreadable(text))?;
+            field(text, "epoch").and_then(|epoch| epoch.parse().ok()).ok_or_else(|| malformed(text))?;
+        let address = field(text, "address").map(str::parse).transpose().map_err(|_| malformed(text))?;
         // A malformed key must not be treated as an absent key.
         let endpoint = field(text, "key").map(|_| text.parse()).transpose()?;
         Ok(Self { epoch, address, endpoint })
@@ -118,7 +118,7 @@ mod tests {
     use crate::KeyPair;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn encoding_round_trips() {
         let key = KeyPair::generate().unwrap().public();
         let endpoint = Some(Endpoint { port: 9091, key });
         let all = [
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn annotations_name_members() {
+    fn members_are_parsed_from_annotations() {
         let key = KeyPair::generate().unwrap().public();
         let registration =
             Registration { epoch: 1, address: None, endpoint: Some(Endpoint { port: 1, key }) };
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_life_takes_no_place() {
+    fn older_broker_epoch_does_not_replace_registration() {
         let of = |epoch, port| {
             let key = "a".repeat(64).parse().unwrap();
             Registration { epoch, address: None, endpoint: Some(Endpoint { port, key }) }

@@ -4,7 +4,7 @@ use milena_crds::partition::{Member, PartitionState};
 
 use super::{Leader, Leadership, Position};
 use crate::exchange::FollowerFetch;
-use crate::rules::{Rule, holds};
+use crate::rules::{Rule, is_enabled};
 
 /// A compare-and-swap of a partition's state. It succeeds only if the stored state equals `old`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum Outcome {
 
 /// A leader's estimate of another broker's health. It is only a hint and may be wrong (rule 9).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Belief {
+pub enum PeerHealth {
     /// There is no sign of a failure.
     #[default]
     Well,
@@ -74,7 +74,7 @@ impl Leader {
         &mut self,
         now_ms: i64,
         max_lag_ms: i64,
-        belief: impl Fn(i32) -> Belief,
+        belief: impl Fn(i32) -> PeerHealth,
     ) -> Option<Change> {
         if self.leadership == Leadership::Resumed {
             return None;
@@ -84,14 +84,14 @@ impl Leader {
             pending.sent = true;
             return again.then(|| pending.change.clone());
         }
-        let dead = |broker| belief(broker) == Belief::Dead;
+        let dead = |broker| belief(broker) == PeerHealth::Dead;
         let gone = |member: &Member| {
             member.broker != self.me && (dead(member.broker) || self.is_behind(*member, now_ms, max_lag_ms))
         };
         let needed = self.state.needed_in_sync(self.min_in_sync);
         let (mut removed, mut isr): (Vec<Member>, Vec<Member>) = self.state.isr.iter().partition(|m| gone(m));
         let (slow, quick): (Vec<Member>, Vec<Member>) =
-            isr.iter().partition(|member| self.holds_up(**member, now_ms, belief(member.broker)));
+            isr.iter().partition(|member| self.blocks_watermark(**member, now_ms, belief(member.broker)));
         if !slow.is_empty() && quick.len() >= needed {
             removed.extend(slow);
             isr = quick;
@@ -108,7 +108,7 @@ impl Leader {
             isr.extend(joining);
         }
         let changed = self.state.change_isr(self.epoch(), isr, needed).ok();
-        let new = changed.or_else(|| self.arrived(dead))?;
+        let new = changed.or_else(|| self.complete_reassignment(dead))?;
         for (id, position) in &mut self.followers {
             position.fresh &= removed.iter().all(|member| member.broker != *id);
         }
@@ -119,7 +119,7 @@ impl Leader {
 
     /// Returns the state that completes a reassignment, once all target replicas are in sync in this epoch
     /// (rule 14).
-    fn arrived(&self, dead: impl Fn(i32) -> bool) -> Option<PartitionState> {
+    fn complete_reassignment(&self, dead: impl Fn(i32) -> bool) -> Option<PartitionState> {
         let target = self.state.target();
         let here = |member: &&Member| target.contains(&member.broker) && !dead(member.broker);
         let in_sync = |member: &&Member| {
@@ -152,7 +152,7 @@ impl Leader {
         }
         if let Some(pending) = self.pending.as_mut().filter(|pending| pending.change == *change) {
             pending.sent = false;
-            if !holds(Rule::KeepProposal) {
+            if !is_enabled(Rule::KeepProposal) {
                 self.pending = None;
                 return self.advance();
             }
@@ -193,14 +193,14 @@ impl Leader {
     /// Returns whether `log_end` has reached both the high watermark and the start offset of this leader
     /// epoch.
     fn has_reached(&self, log_end: i64) -> bool {
-        (log_end >= self.high_watermark || !holds(Rule::JoinsAtWatermark))
-            && (log_end >= self.start || !holds(Rule::JoinsAtStart))
+        (log_end >= self.high_watermark || !is_enabled(Rule::JoinsAtWatermark))
+            && (log_end >= self.start || !is_enabled(Rule::JoinsAtStart))
     }
 
     /// Returns the ISR entry to add for a follower, if its log generation is not in the ISR yet and a fetch
     /// in this epoch has reached the high watermark and the epoch's start offset (rule 5).
     pub(super) fn may_join(&self, broker: i32) -> Option<Member> {
-        let position = self.known(broker).filter(|position| position.fresh && !position.stuck)?;
+        let position = self.follower(broker).filter(|position| position.fresh && !position.stuck)?;
         let reached = self.has_reached(position.log_end);
         let new = self.state.in_isr(broker) != Some(position.generation);
         let joins = reached && new && self.leadership == Leadership::Elected;
@@ -208,17 +208,17 @@ impl Leader {
     }
 
     /// Returns whether a member blocks the high watermark because it cannot append, or is silent and lagging.
-    fn holds_up(&self, member: Member, now_ms: i64, belief: Belief) -> bool {
+    fn blocks_watermark(&self, member: Member, now_ms: i64, belief: PeerHealth) -> bool {
         if member.broker == self.me {
             return false;
         }
-        let known = self.known(member.broker).filter(|position| position.generation == member.generation);
+        let known = self.follower(member.broker).filter(|position| position.generation == member.generation);
         let silent = match belief {
-            Belief::Silent { patience_ms, .. } if known.is_some() => {
+            PeerHealth::Silent { patience_ms, .. } if known.is_some() => {
                 self.is_behind(member, now_ms, patience_ms)
             }
-            Belief::Silent { unheard_ms, .. } => self.is_behind(member, now_ms, unheard_ms),
-            Belief::Well | Belief::Dead => false,
+            PeerHealth::Silent { unheard_ms, .. } => self.is_behind(member, now_ms, unheard_ms),
+            PeerHealth::Well | PeerHealth::Dead => false,
         };
         silent || known.is_some_and(|position| position.stuck)
     }
@@ -228,7 +228,8 @@ impl Leader {
     }
 
     fn is_behind(&self, member: Member, now_ms: i64, max_lag_ms: i64) -> bool {
-        let position = self.known(member.broker).filter(|position| position.generation == member.generation);
+        let position =
+            self.follower(member.broker).filter(|position| position.generation == member.generation);
         let since = match position {
             Some(position) if position.log_end >= self.log_end => return false,
             Some(position) => position.caught_up_ms,

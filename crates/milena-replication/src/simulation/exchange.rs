@@ -5,7 +5,9 @@ use super::network::Message;
 use super::node::{MAX_LAG_MS, Patch, TEST_TIMEOUT_MS};
 use super::rules::Broken;
 use super::world::World;
-use crate::{Belief, Change, FollowerFetch, FollowerStep, LeaderAnswer, LogView, Outcome, Refusal, Source};
+use crate::{
+    Change, FollowerFetch, FollowerStep, LeaderResponse, LogView, Outcome, PeerHealth, Refusal, Source,
+};
 
 impl World {
     /// Sends a produce request to a broker, which may not be the leader.
@@ -29,8 +31,10 @@ impl World {
         if all {
             part.waiting.push((offset, record));
         }
-        self.say(|| format!("broker {broker} appends {} at offset {offset} of partition {partition}", record.value));
-        self.ghost.wrote(partition, offset, record);
+        self.trace(|| {
+            format!("broker {broker} appends {} at offset {offset} of partition {partition}", record.value)
+        });
+        self.checker.wrote(partition, offset, record);
         if self.broken == Some(Broken::ThisEpoch) {
             self.count_former_positions(broker, partition);
         }
@@ -57,7 +61,7 @@ impl World {
     /// Sends the broker's due ISR changes, in one batch or individually.
     pub fn propose(&mut self, broker: usize) {
         let now = self.now;
-        let beliefs: Vec<Belief> = (0..self.nodes.len()).map(|other| self.belief(other)).collect();
+        let beliefs: Vec<PeerHealth> = (0..self.nodes.len()).map(|other| self.belief(other)).collect();
         let node = &mut self.nodes[broker];
         let now_ms = now + node.skew;
         let process = node.process.as_mut().unwrap();
@@ -79,7 +83,7 @@ impl World {
             if single { changes.into_iter().map(|change| vec![change]).collect() } else { vec![changes] };
         for changes in batches {
             for (partition, change) in &changes {
-                self.say(|| format!("broker {broker} proposes for partition {partition}: {}", change.new));
+                self.trace(|| format!("broker {broker} proposes for partition {partition}: {}", change.new));
             }
             let process = self.nodes[broker].process.as_mut().unwrap();
             process.next_patch += 1;
@@ -90,7 +94,7 @@ impl World {
     }
 
     /// Times out the broker's overdue ISR changes. Their outcome is unknown.
-    pub fn give_up(&mut self, broker: usize) {
+    pub fn time_out_patches(&mut self, broker: usize) {
         let now = self.now;
         let process = self.process(broker);
         let over: Vec<Patch> = process.patches.extract_if(.., |patch| patch.until <= now).collect();
@@ -101,7 +105,9 @@ impl World {
 
     fn answered(&mut self, broker: usize, changes: &[(usize, Change)], outcome: Outcome) {
         for (partition, change) in changes {
-            self.say(|| format!("broker {broker}'s ISR change for partition {partition} ends with {outcome:?}"));
+            self.trace(|| {
+                format!("broker {broker}'s ISR change for partition {partition} ends with {outcome:?}")
+            });
             // With these rules disabled, the stored state differs from the proposal, so the broker must learn
             // it from the watch.
             let rewriting = [Broken::ElrCleared, Broken::LeavesInNewEpoch].map(Some).contains(&self.broken);
@@ -122,7 +128,7 @@ impl World {
     }
 
     /// Randomly syncs logs, checkpoints the high watermarks, and applies retention.
-    pub fn write_down(&mut self, broker: usize) {
+    pub fn flush_and_checkpoint(&mut self, broker: usize) {
         let node = &mut self.nodes[broker];
         let process = node.process.as_mut().unwrap();
         for (at, part) in process.parts.iter().enumerate() {
@@ -134,7 +140,7 @@ impl World {
                 let log = &mut node.disk.logs[at];
                 let below = log.log_start() + self.rng.within(0, part.high_watermark - log.log_start());
                 log.drop_below(below);
-                self.ghost.dropped(at, log.log_start());
+                self.checker.dropped(at, log.log_start());
             }
         }
     }
@@ -143,7 +149,7 @@ impl World {
     pub fn receive(&mut self, message: Message) {
         match message {
             Message::Fetch { partition, life, to, fetch } => self.serve(partition, life, to, fetch),
-            Message::Cannot { partition, to, fetch } => {
+            Message::CannotAppend { partition, to, fetch } => {
                 let Some(process) = self.nodes[to].process.as_mut() else { return };
                 if let Some(leader) = process.parts[partition].replica.leader_mut() {
                     leader.cannot_append(&fetch);
@@ -152,25 +158,27 @@ impl World {
             Message::Replaced { partition, to, epoch, .. } => {
                 let Some(process) = self.nodes[to].process.as_mut() else { return };
                 if process.parts[partition].replica.saw_epoch(epoch) {
-                    self.say(|| format!("broker {to} sees leader epoch {epoch} of partition {partition}"));
+                    self.trace(|| format!("broker {to} sees leader epoch {epoch} of partition {partition}"));
                     self.publish(to, partition);
                 }
             }
-            Message::Tell { partition, leader, leaders_life, life, fetch }
+            Message::ReadRecords { partition, leader, leaders_life, life, fetch }
                 if self.lives(leader, leaders_life) =>
             {
-                self.tell(partition, life, leader, fetch);
+                self.read_for_follower(partition, life, leader, fetch);
             }
-            Message::Fetched { partition, to, life, asked, answer, records, .. } if self.lives(to, life) => {
-                self.take(partition, to, asked, answer, &records);
+            Message::FetchResponse { partition, to, life, asked, answer, records, .. }
+                if self.lives(to, life) =>
+            {
+                self.handle_fetch_response(partition, to, asked, answer, &records);
             }
-            Message::Patched { to, life, id, done } if self.lives(to, life) => {
+            Message::PatchResponse { to, life, id, done } if self.lives(to, life) => {
                 let process = self.process(to);
                 let Some(at) = process.patches.iter().position(|patch| patch.id == id) else { return };
                 let Patch { changes, .. } = process.patches.swap_remove(at);
                 self.answered(to, &changes, if done { Outcome::Succeeded } else { Outcome::Conflict });
             }
-            Message::IsRead { to, life, version } if self.lives(to, life) => {
+            Message::ReadResponse { to, life, version } if self.lives(to, life) => {
                 self.see(to, version, Source::Store);
             }
             _ => {}
@@ -189,9 +197,9 @@ impl World {
         let Some(process) = node.process.as_mut() else { return };
         let served = process.parts[partition].replica.fetch(&fetch, log, now_ms);
         match served.answer {
-            LeaderAnswer::Records { .. } => {
+            LeaderResponse::Records { .. } => {
                 let leaders_life = process.life;
-                let tell = Message::Tell { partition, leader: broker, leaders_life, life, fetch };
+                let tell = Message::ReadRecords { partition, leader: broker, leaders_life, life, fetch };
                 self.net.send(tell, self.now, &mut self.rng);
             }
             answer => self.answer(partition, life, broker, fetch, answer, Vec::new()),
@@ -200,7 +208,7 @@ impl World {
     }
 
     /// Reads records for a follower, and responds only if the broker still leads in the same epoch.
-    fn tell(&mut self, partition: usize, life: u32, broker: usize, fetch: FollowerFetch) {
+    fn read_for_follower(&mut self, partition: usize, life: u32, broker: usize, fetch: FollowerFetch) {
         let node = &self.nodes[broker];
         let log = &node.disk.logs[partition];
         let leads = node.leader(partition).is_some_and(|leader| leader.epoch() == fetch.leader_epoch);
@@ -208,8 +216,8 @@ impl World {
             return;
         }
         let high_watermark = self.nodes[broker].process.as_ref().unwrap().parts[partition].high_watermark;
-        let answer = LeaderAnswer::Records { high_watermark, log_start: log.log_start() };
-        let most = self.rng.within(0, self.most_records);
+        let answer = LeaderResponse::Records { high_watermark, log_start: log.log_start() };
+        let most = self.rng.within(0, self.max_fetch_records);
         let records = (fetch.offset..fetch.offset + most).map_while(|offset| log.record(offset)).collect();
         self.answer(partition, life, broker, fetch, answer, records);
     }
@@ -220,11 +228,11 @@ impl World {
         life: u32,
         broker: usize,
         fetch: FollowerFetch,
-        answer: LeaderAnswer,
+        answer: LeaderResponse,
         records: Vec<Record>,
     ) {
         let to = usize::try_from(fetch.replica.broker).unwrap();
-        self.say(|| {
+        self.trace(|| {
             let FollowerFetch { leader_epoch, offset, last_epoch, .. } = fetch;
             let values: Vec<u32> = records.iter().map(|record| record.value).collect();
             format!(
@@ -232,17 +240,18 @@ impl World {
                  {last_epoch}, leader epoch {leader_epoch}): {answer:?} {values:?}"
             )
         });
-        let message = Message::Fetched { partition, from: broker, to, life, asked: fetch, answer, records };
+        let message =
+            Message::FetchResponse { partition, from: broker, to, life, asked: fetch, answer, records };
         self.net.send(message, self.now, &mut self.rng);
     }
 
     /// Handles a fetch response at the follower.
-    fn take(
+    fn handle_fetch_response(
         &mut self,
         partition: usize,
         broker: usize,
         asked: FollowerFetch,
-        answer: LeaderAnswer,
+        answer: LeaderResponse,
         records: &[Record],
     ) {
         let synced = self.broken != Some(Broken::TruncationSynced);
@@ -250,16 +259,16 @@ impl World {
         let log = &mut node.disk.logs[partition];
         let part = &mut node.process.as_mut().unwrap().parts[partition];
         part.fetching_until = 0;
-        if let LeaderAnswer::Refused(Refusal::LowerEpoch { current } | Refusal::HigherEpoch { current }) =
+        if let LeaderResponse::Refused(Refusal::LowerEpoch { current } | Refusal::HigherEpoch { current }) =
             answer
         {
             part.replica.saw_epoch(current);
         }
         let Some(follower) = part.replica.follower_mut() else { return };
-        match follower.apply_answer(&asked, &answer, log) {
+        match follower.apply_response(&asked, &answer, log) {
             FollowerStep::Ignore => return,
             FollowerStep::Truncate(end) => {
-                self.ghost.cuts += u64::from(end < log.log_end());
+                self.checker.cuts += u64::from(end < log.log_end());
                 log.truncate(end, synced);
                 follower.truncated(log.log_end());
             }
@@ -269,13 +278,13 @@ impl World {
             }
             FollowerStep::Append if node.full && !records.is_empty() => {
                 let to = usize::try_from(follower.leader()).unwrap();
-                let cannot = Message::Cannot { partition, to, fetch: asked };
+                let cannot = Message::CannotAppend { partition, to, fetch: asked };
                 return self.net.send(cannot, self.now, &mut self.rng);
             }
             FollowerStep::Append => {
-                let LeaderAnswer::Records { high_watermark, log_start } = answer else { return };
+                let LeaderResponse::Records { high_watermark, log_start } = answer else { return };
                 for record in records {
-                    self.ghost.copied(partition, log.log_end(), *record);
+                    self.checker.copied(partition, log.log_end(), *record);
                     log.append(*record);
                 }
                 follower.appended(log.log_end(), high_watermark);
@@ -283,6 +292,6 @@ impl World {
             }
         }
         part.high_watermark = follower.high_watermark();
-        self.ghost.follows(partition, part.high_watermark, log);
+        self.checker.follows(partition, part.high_watermark, log);
     }
 }

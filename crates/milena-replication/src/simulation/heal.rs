@@ -2,20 +2,20 @@
 
 use milena_crds::partition::Member;
 
-use super::ghost::Violation;
+use super::checker::Violation;
 use super::log::Log;
 use super::world::World;
 use crate::{Leader, LogView};
 
 /// Maximum number of rounds for the cluster to converge.
-const ROUNDS: usize = 100;
+const MAX_ROUNDS: usize = 100;
 
 impl World {
     /// Heals all faults and checks that the cluster converges.
     pub fn heal(&mut self) {
-        self.say(|| "all faults are healed".to_owned());
+        self.trace(|| "all faults are healed".to_owned());
         self.net.heal();
-        self.most_records = 50;
+        self.max_fetch_records = 50;
         self.profile.odds = super::profile::Odds::default();
         self.profile.misjudged = 0;
         for broker in 0..self.nodes.len() {
@@ -31,14 +31,14 @@ impl World {
         for operator in &mut self.operators {
             operator.paused = false;
         }
-        for round in 0..ROUNDS {
-            if self.ghost.found().is_some() || (round > 20 && self.is_well()) {
+        for round in 0..MAX_ROUNDS {
+            if self.checker.found().is_some() || (round > 20 && self.has_converged()) {
                 return;
             }
             self.round(round < 20);
         }
-        if let Some(what) = self.unwell() {
-            self.ghost.find(Violation::NeverHeals, what);
+        if let Some(what) = self.convergence_error() {
+            self.checker.find(Violation::NeverHeals, what);
         }
     }
 
@@ -60,30 +60,31 @@ impl World {
         }
         while !self.net.is_empty() {
             self.deliver();
-            self.ghost.check(&self.store, &self.nodes);
+            self.checker.check(&self.store, &self.nodes);
         }
     }
 
-    fn is_well(&self) -> bool {
-        self.unwell().is_none()
+    fn has_converged(&self) -> bool {
+        self.convergence_error().is_none()
     }
 
     /// Returns the reason why the cluster has not converged, if any.
-    fn unwell(&self) -> Option<String> {
+    fn convergence_error(&self) -> Option<String> {
         (0..self.partitions).find_map(|partition| {
-            let why = self.unwell_in(partition)?;
+            let why = self.partition_error(partition)?;
             Some(format!("partition {partition}, {}: {why}", self.store.state(partition)))
         })
     }
 
-    fn unwell_in(&self, partition: usize) -> Option<String> {
+    fn partition_error(&self, partition: usize) -> Option<String> {
         let state = self.store.state(partition);
         let leader = state.leader.and_then(|id| usize::try_from(id).ok());
         let leads = |broker: &usize| {
             self.nodes[*broker].leader(partition).map(Leader::epoch) == Some(state.leader_epoch)
         };
         let Some(leader) = leader.filter(leads) else {
-            let is_lost = self.waits_for_a_person(partition) && !self.ghost.owes(partition);
+            let is_lost =
+                self.needs_administrator(partition) && !self.checker.has_guaranteed_records(partition);
             return (!is_lost).then(|| "no broker leads".to_owned());
         };
         let log = &self.nodes[leader].disk.logs[partition];
@@ -105,7 +106,7 @@ impl World {
             let from = own.log_start().max(log.log_start());
             let same = (from..log.log_end()).all(|offset| own.record(offset) == log.record(offset));
             // If a broker changed a restored state, two brokers may have led in the same epoch.
-            let same = same || self.ghost.is_void(partition);
+            let same = same || self.checker.is_void(partition);
             if own.log_end() != log.log_end() || !same {
                 return Some(format!("the log of broker {broker} differs from the leader's log"));
             }
@@ -116,13 +117,13 @@ impl World {
     }
 
     /// Returns whether every partition needs an administrator to make progress.
-    pub fn is_over(&self) -> bool {
+    pub fn is_stuck(&self) -> bool {
         let restored = self.store.truth.iter().any(Option::is_some);
-        !restored && (0..self.partitions).all(|partition| self.waits_for_a_person(partition))
+        !restored && (0..self.partitions).all(|partition| self.needs_administrator(partition))
     }
 
     /// Returns whether every ISR and ELR member has lost its disk.
-    fn waits_for_a_person(&self, partition: usize) -> bool {
+    fn needs_administrator(&self, partition: usize) -> bool {
         let state = self.store.state(partition);
         let members: Vec<&Member> = state.isr.iter().chain(&state.elr).collect();
         let disk_of = |member: &Member| self.nodes[usize::try_from(member.broker).unwrap()].generation().disk;

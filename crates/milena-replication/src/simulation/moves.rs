@@ -1,30 +1,30 @@
 //! Simulated partition reassignments. A user requests one, an operator starts it, the leader completes it,
 //! and each removed replica deletes its log.
 
-use milena_controller::Answer;
+use milena_controller::HandledAnnotation;
 use milena_crds::moves::Moves;
 use milena_crds::partition::{Member, PartitionState};
 
 use super::log::Log;
-use super::node::Part;
+use super::node::HostedReplica;
 use super::rules::Broken;
 use super::world::World;
 use crate::{Change, Replica};
 
 /// The assignment that the KafkaTopic's annotation and spec request.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Asked {
+pub struct RequestedAssignment {
     pub moves: Moves,
     pub replicas: usize,
 }
 
 impl World {
     /// Requests a random reassignment of one partition, or a new replication factor for the topic.
-    pub fn ask_for_a_move(&mut self, _: usize) {
+    pub fn request_reassignment(&mut self, _: usize) {
         let brokers = self.nodes.len();
         if self.rng.percent(20) {
             self.asked.replicas = 1 + self.rng.below(brokers);
-            self.say(|| format!("replication factor {} is requested", self.asked.replicas));
+            self.trace(|| format!("replication factor {} is requested", self.asked.replicas));
             return;
         }
         let mut ids: Vec<i32> = (0..i32::try_from(brokers).unwrap()).collect();
@@ -33,19 +33,19 @@ impl World {
         }
         ids.truncate(self.asked.replicas);
         let partition = i32::try_from(self.rng.below(self.partitions)).unwrap();
-        self.say(|| format!("reassignment of partition {partition} to {ids:?} is requested"));
+        self.trace(|| format!("reassignment of partition {partition} to {ids:?} is requested"));
         self.asked.moves.0.insert(partition, ids);
     }
 
     /// Clears the reassignment request that an operator has handled, unless the request has changed since.
-    pub fn take_out(&mut self, answer: &Answer) {
+    pub fn clear_request(&mut self, answer: &HandledAnnotation) {
         if self.asked.moves.to_string() == answer.value {
             self.asked.moves.0.clear();
         }
     }
 
     /// Deletes a broker's log if its partition state no longer lists it as a replica.
-    pub fn drop_what_moved(&mut self, broker: usize, partition: usize) {
+    pub fn delete_reassigned_log(&mut self, broker: usize, partition: usize) {
         let node = &mut self.nodes[broker];
         let process = node.process.as_mut().unwrap();
         let (me, part) = (process.me, &mut process.parts[partition]);
@@ -53,10 +53,10 @@ impl World {
         if node.disk.logs[partition] == Log::default() || !part.replica.state().is_some_and(elsewhere) {
             return;
         }
-        *part = Part::new(Replica::new(me, -1, false));
+        *part = HostedReplica::new(Replica::new(me, -1, false));
         node.disk.logs[partition] = Log::default();
         node.disk.high_watermarks[partition] = 0;
-        self.say(|| format!("broker {broker} deletes the log of reassigned partition {partition}"));
+        self.trace(|| format!("broker {broker} deletes the log of reassigned partition {partition}"));
     }
 
     /// If [`Broken::LeavesInSync`] is set, returns a change that completes a reassignment without waiting for

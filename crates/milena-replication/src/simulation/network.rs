@@ -2,12 +2,12 @@
 
 use milena_controller::ChunkWrite;
 use milena_crds::partition::Report;
-use milena_internal::known_states::Asked;
+use milena_internal::known_states::PartitionRequest;
 
 use super::log::Record;
-use super::restore::Remembered;
+use super::restore::KnownStateReport;
 use super::rng::Rng;
-use crate::{Change, FollowerFetch, LeaderAnswer};
+use crate::{Change, FollowerFetch, LeaderResponse};
 
 #[derive(Clone, Debug)]
 pub enum Message {
@@ -18,7 +18,7 @@ pub enum Message {
         fetch: FollowerFetch,
     },
     /// A follower reports that it cannot append the response to this fetch.
-    Cannot {
+    CannotAppend {
         partition: usize,
         to: usize,
         fetch: FollowerFetch,
@@ -30,17 +30,17 @@ pub enum Message {
         to: usize,
         epoch: i32,
     },
-    Fetched {
+    FetchResponse {
         partition: usize,
         from: usize,
         to: usize,
         life: u32,
         asked: FollowerFetch,
-        answer: LeaderAnswer,
+        answer: LeaderResponse,
         records: Vec<Record>,
     },
     /// The delay between a leader accepting a fetch and reading the records for the response.
-    Tell {
+    ReadRecords {
         partition: usize,
         leader: usize,
         leaders_life: u32,
@@ -55,7 +55,7 @@ pub enum Message {
         changes: Vec<(usize, Change)>,
     },
     /// The response to `Patch`. `done` is whether the changes were stored.
-    Patched {
+    PatchResponse {
         to: usize,
         life: u32,
         id: u32,
@@ -66,7 +66,7 @@ pub enum Message {
         from: usize,
         life: u32,
     },
-    IsRead {
+    ReadResponse {
         to: usize,
         life: u32,
         version: usize,
@@ -80,14 +80,14 @@ pub enum Message {
         write: ChunkWrite,
     },
     /// An operator requests a log's position for a recovery election in `epoch`.
-    Ask {
+    LogEndRequest {
         from: usize,
         life: u32,
         to: usize,
         partition: usize,
         epoch: i32,
     },
-    Told {
+    LogEndResponse {
         to: usize,
         life: u32,
         broker: usize,
@@ -95,20 +95,20 @@ pub enum Message {
         report: Report,
     },
     /// An operator requests a broker's last known state of a partition.
-    Recall {
+    KnownStateRequest {
         from: usize,
         life: u32,
         to: usize,
         partition: usize,
-        asked: Asked,
+        asked: PartitionRequest,
     },
-    Recalled {
+    KnownStateResponse {
         to: usize,
         life: u32,
-        remembered: Remembered,
+        remembered: KnownStateReport,
     },
     /// The response to `Put`, with the new version if the update succeeded.
-    IsPut {
+    PutResponse {
         to: usize,
         life: u32,
         id: u32,
@@ -119,13 +119,13 @@ pub enum Message {
 #[derive(Debug, Default)]
 pub struct Network {
     /// Messages in flight, each with its earliest arrival time.
-    pub on_their_way: Vec<(i64, Message)>,
+    pub in_flight: Vec<(i64, Message)>,
     /// Pairs of brokers that cannot reach each other.
     pub cut: Vec<(usize, usize)>,
     /// Brokers that cannot reach the API server.
     pub cut_off: Vec<usize>,
     /// Whether the API server is down.
-    pub api_away: bool,
+    pub api_down: bool,
     /// Percentages of messages that are dropped, delayed and duplicated.
     pub lost: u32,
     pub late: u32,
@@ -133,39 +133,41 @@ pub struct Network {
 }
 
 /// Maximum number of messages in flight. Further messages are dropped.
-const MOST: usize = 64;
+const MAX_IN_FLIGHT: usize = 64;
 
 impl Network {
     pub fn send(&mut self, message: Message, now: i64, rng: &mut Rng) {
-        if rng.percent(self.lost) || self.on_their_way.len() >= MOST || self.is_cut(&message) {
+        if rng.percent(self.lost) || self.in_flight.len() >= MAX_IN_FLIGHT || self.is_cut(&message) {
             return;
         }
-        if matches!(message, Message::Fetch { .. } | Message::Fetched { .. } | Message::Cannot { .. })
-            && rng.percent(self.repeated)
+        if matches!(
+            message,
+            Message::Fetch { .. } | Message::FetchResponse { .. } | Message::CannotAppend { .. }
+        ) && rng.percent(self.repeated)
         {
-            self.on_their_way.push((now + rng.within(0, 2000), message.clone()));
+            self.in_flight.push((now + rng.within(0, 2000), message.clone()));
         }
         let delay = if rng.percent(self.late) { rng.within(0, 3000) } else { 0 };
-        self.on_their_way.push((now + delay, message));
+        self.in_flight.push((now + delay, message));
     }
 
     /// Delays the delivery of a message until `until`.
-    pub fn put_off(&mut self, message: Message, until: i64) {
-        self.on_their_way.push((until, message));
+    pub fn delay(&mut self, message: Message, until: i64) {
+        self.in_flight.push((until, message));
     }
 
     /// Removes and returns a random message that is due.
     pub fn arrival(&mut self, now: i64, rng: &mut Rng) -> Option<Message> {
         let ready = |(_, (time, _)): &(usize, &(i64, Message))| *time <= now;
-        let count = self.on_their_way.iter().enumerate().filter(ready).count();
+        let count = self.in_flight.iter().enumerate().filter(ready).count();
         if count == 0 {
             return None;
         }
         let nth = rng.below(count);
-        let (at, _) = self.on_their_way.iter().enumerate().filter(ready).nth(nth)?;
-        let (_, message) = self.on_their_way.swap_remove(at);
+        let (at, _) = self.in_flight.iter().enumerate().filter(ready).nth(nth)?;
+        let (_, message) = self.in_flight.swap_remove(at);
         // A write that was already sent reaches the API server even if its sender is cut off now.
-        let left = matches!(message, Message::Patch { .. } | Message::Put { .. }) && !self.api_away;
+        let left = matches!(message, Message::Patch { .. } | Message::Put { .. }) && !self.api_down;
         (left || !self.is_cut(&message)).then_some(message)
     }
 
@@ -174,57 +176,59 @@ impl Network {
         (self.lost, self.late, self.repeated) = (0, 0, 0);
         self.cut.clear();
         self.cut_off.clear();
-        self.api_away = false;
-        self.on_their_way.iter_mut().for_each(|(time, _)| *time = 0);
+        self.api_down = false;
+        self.in_flight.iter_mut().for_each(|(time, _)| *time = 0);
     }
 
     /// Drops all messages to and from the API server, as a restart of the API server does.
     pub fn api_restarts(&mut self) {
-        self.on_their_way.retain(|(_, message)| {
+        self.in_flight.retain(|(_, message)| {
             !matches!(
                 message,
                 Message::Patch { .. }
-                    | Message::Patched { .. }
+                    | Message::PatchResponse { .. }
                     | Message::Read { .. }
-                    | Message::IsRead { .. }
+                    | Message::ReadResponse { .. }
                     | Message::Put { .. }
-                    | Message::IsPut { .. }
+                    | Message::PutResponse { .. }
             )
         });
     }
 
     pub fn has_arrived(&self, now: i64) -> bool {
-        self.on_their_way.iter().any(|(time, _)| *time <= now)
+        self.in_flight.iter().any(|(time, _)| *time <= now)
     }
 
     pub fn is_empty(&self) -> bool {
-        self.on_their_way.is_empty()
+        self.in_flight.is_empty()
     }
 
     pub fn reaches_api(&self, broker: usize) -> bool {
-        !self.api_away && !self.cut_off.contains(&broker)
+        !self.api_down && !self.cut_off.contains(&broker)
     }
 
     fn is_cut(&self, message: &Message) -> bool {
         match message {
-            Message::Fetch { to, fetch, .. } | Message::Cannot { to, fetch, .. } => {
-                self.apart(*to, usize::try_from(fetch.replica.broker).unwrap())
+            Message::Fetch { to, fetch, .. } | Message::CannotAppend { to, fetch, .. } => {
+                self.is_partitioned(*to, usize::try_from(fetch.replica.broker).unwrap())
             }
-            Message::Tell { .. }
-            | Message::Ask { .. }
-            | Message::Told { .. }
-            | Message::Recall { .. }
-            | Message::Recalled { .. } => false,
-            Message::Fetched { from, to, .. } | Message::Replaced { from, to, .. } => self.apart(*from, *to),
+            Message::ReadRecords { .. }
+            | Message::LogEndRequest { .. }
+            | Message::LogEndResponse { .. }
+            | Message::KnownStateRequest { .. }
+            | Message::KnownStateResponse { .. } => false,
+            Message::FetchResponse { from, to, .. } | Message::Replaced { from, to, .. } => {
+                self.is_partitioned(*from, *to)
+            }
             Message::Patch { from: broker, .. }
             | Message::Read { from: broker, .. }
-            | Message::Patched { to: broker, .. }
-            | Message::IsRead { to: broker, .. } => !self.reaches_api(*broker),
-            Message::Put { .. } | Message::IsPut { .. } => self.api_away,
+            | Message::PatchResponse { to: broker, .. }
+            | Message::ReadResponse { to: broker, .. } => !self.reaches_api(*broker),
+            Message::Put { .. } | Message::PutResponse { .. } => self.api_down,
         }
     }
 
-    fn apart(&self, one: usize, other: usize) -> bool {
+    fn is_partitioned(&self, one: usize, other: usize) -> bool {
         self.cut.contains(&(one, other)) || self.cut.contains(&(other, one))
     }
 }

@@ -47,7 +47,7 @@ pub struct Node {
 pub struct Process {
     pub life: u32,
     pub me: Member,
-    pub parts: Vec<Part>,
+    pub parts: Vec<HostedReplica>,
     /// Whether the process has registered in its Lease.
     pub registered: bool,
     /// The last version of the object that the watch delivered, or `None` before the initial list.
@@ -80,7 +80,7 @@ pub struct Patch {
 
 /// A replica and the state that the broker keeps with it.
 #[derive(Debug)]
-pub struct Part {
+pub struct HostedReplica {
     pub replica: Replica,
     /// The high watermark that consumers see.
     pub high_watermark: i64,
@@ -97,9 +97,15 @@ pub const MAX_LAG_MS: i64 = 700;
 /// Request timeout, in milliseconds.
 pub const TEST_TIMEOUT_MS: i64 = 400;
 
-impl Part {
-    pub fn new(replica: Replica) -> Part {
-        Part { replica, high_watermark: 0, waiting: Vec::new(), fetching_until: 0, former: Vec::new() }
+impl HostedReplica {
+    pub fn new(replica: Replica) -> HostedReplica {
+        HostedReplica {
+            replica,
+            high_watermark: 0,
+            waiting: Vec::new(),
+            fetching_until: 0,
+            former: Vec::new(),
+        }
     }
 }
 
@@ -148,7 +154,7 @@ impl World {
                 _ => log.latest_epoch(),
             };
             let high_watermark = node.disk.high_watermarks[at].clamp(log.log_start(), log.log_end());
-            Part { high_watermark, ..Part::new(Replica::new(me, known, changed)) }
+            HostedReplica { high_watermark, ..HostedReplica::new(Replica::new(me, known, changed)) }
         });
         node.process = Some(Process {
             life: node.lives,
@@ -166,7 +172,7 @@ impl World {
             held: BTreeSet::new(),
             ahead: vec![false; self.partitions],
         });
-        self.say(|| format!("broker {broker} starts as {me}"));
+        self.trace(|| format!("broker {broker} starts as {me}"));
     }
 
     /// Starts a broker that is already registered in its Lease, as at the start of a run.
@@ -185,11 +191,11 @@ impl World {
             return;
         }
         let some: [(u32, Event); 5] = [
-            (40, World::look_at_store),
+            (40, World::poll_watch),
             (60, World::fetch_all),
             (40, World::propose),
-            (20, World::write_down),
-            (20, World::give_up),
+            (20, World::flush_and_checkpoint),
+            (20, World::time_out_patches),
         ];
         for (often, action) in some {
             if self.rng.percent(often) {
@@ -201,14 +207,14 @@ impl World {
     /// Runs each of a broker's periodic tasks once.
     pub fn tick_all(&mut self, broker: usize) {
         self.renew(broker);
-        self.give_up(broker);
-        self.look_at_store(broker);
+        self.time_out_patches(broker);
+        self.poll_watch(broker);
         self.propose(broker);
         self.fetch_all(broker);
-        self.write_down(broker);
+        self.flush_and_checkpoint(broker);
     }
 
-    pub fn part(&mut self, broker: usize, partition: usize) -> &mut Part {
+    pub fn part(&mut self, broker: usize, partition: usize) -> &mut HostedReplica {
         &mut self.process(broker).parts[partition]
     }
 
@@ -242,7 +248,7 @@ impl World {
 
     /// Completes a clean shutdown: syncs all logs, then writes the marker.
     pub fn stop(&mut self, broker: usize) {
-        self.say(|| format!("broker {broker} shuts down cleanly"));
+        self.trace(|| format!("broker {broker} shuts down cleanly"));
         let node = &mut self.nodes[broker];
         let process = node.process.take().unwrap();
         for (at, log) in node.disk.logs.iter_mut().enumerate() {
@@ -254,7 +260,7 @@ impl World {
     }
 
     /// Delivers the next version of the object from the broker's watch, possibly skipping versions.
-    fn look_at_store(&mut self, broker: usize) {
+    fn poll_watch(&mut self, broker: usize) {
         if !self.net.reaches_api(broker) {
             return self.resume(broker);
         }
@@ -307,7 +313,9 @@ impl World {
         }
         for partition in 0..node.disk.memory.len() {
             if let Some(state) = self.nodes[broker].disk.memory[partition].clone() {
-                self.say(|| format!("broker {broker} uses its last known state of partition {partition}: {state}"));
+                self.trace(|| {
+                    format!("broker {broker} uses its last known state of partition {partition}: {state}")
+                });
                 self.act_on(broker, partition, &state, Source::Memory);
             }
         }
@@ -349,7 +357,7 @@ impl World {
             disk.memory[partition] = Some(state.clone());
             disk.memory_of = generation;
             self.act_on(broker, partition, state, source);
-            self.drop_what_moved(broker, partition);
+            self.delete_reassigned_log(broker, partition);
         }
         let process = self.process(broker);
         process.needs_read = process.parts.iter().any(|part| part.replica.needs_fresh());
@@ -388,8 +396,10 @@ impl World {
                 if self.broken == Some(Broken::ThisEpoch) {
                     self.count_former_positions(broker, partition);
                 }
-                self.say(|| format!("broker {broker} leads partition {partition} from offset {start}: {state}"));
-                self.ghost.begins_to_lead(broker, partition);
+                self.trace(|| {
+                    format!("broker {broker} leads partition {partition} from offset {start}: {state}")
+                });
+                self.checker.begins_to_lead(broker, partition);
             }
             Learned::Follows => {
                 part.waiting.clear();
@@ -397,11 +407,11 @@ impl World {
                 if self.broken == Some(Broken::TruncateEpoch) {
                     log.truncate(part.high_watermark, true);
                 }
-                self.say(|| format!("broker {broker} follows partition {partition}: {state}"));
+                self.trace(|| format!("broker {broker} follows partition {partition}: {state}"));
             }
             Learned::Idles => {
                 part.waiting.clear();
-                self.say(|| format!("broker {broker} is idle for partition {partition}: {state}"));
+                self.trace(|| format!("broker {broker} is idle for partition {partition}: {state}"));
             }
         }
         self.publish(broker, partition);
@@ -429,7 +439,7 @@ impl World {
             return;
         };
         part.high_watermark = leader.high_watermark();
-        self.ghost.serves(broker, partition, &self.store, &self.nodes);
+        self.checker.serves(broker, partition, &self.store, &self.nodes);
         let part = self.part(broker, partition);
         let Some(leader) = part.replica.leader() else { return };
         let mut acknowledged = Vec::new();
@@ -441,8 +451,13 @@ impl World {
             !yes
         });
         for (offset, record) in acknowledged {
-            self.say(|| format!("broker {broker} acknowledges {} at offset {offset} of partition {partition}", record.value));
-            self.ghost.acknowledges(broker, partition, offset, record);
+            self.trace(|| {
+                format!(
+                    "broker {broker} acknowledges {} at offset {offset} of partition {partition}",
+                    record.value
+                )
+            });
+            self.checker.acknowledges(broker, partition, offset, record);
         }
     }
 }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
-use milena_controller::lease::{Leases, Sight, Verdict};
+use milena_controller::lease::{LeaseSnapshot, Leases, Verdict};
 use milena_controller::{Broker, Brokers, ChunkWrite, Controller, Liveness};
 use milena_crds::partition::{Generation, Member, Offline, PartitionKey, PartitionState};
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
 
-use super::moves::{Asked, ended};
+use super::moves::{RequestedAssignment, ended};
 use super::network::Message;
 use super::rules::Broken;
 use super::store::{Lease, TOPIC};
@@ -39,7 +39,7 @@ pub struct Operator {
     /// Sequence number of the last write.
     writes: u32,
     /// The last seen `min.insync.replicas` and requested assignment of the KafkaTopic.
-    topic: Option<(usize, Asked)>,
+    topic: Option<(usize, RequestedAssignment)>,
     pub paused: bool,
     /// Clock skew, in milliseconds.
     pub skew: i64,
@@ -75,7 +75,7 @@ impl Operator {
     fn observe(&mut self, broker: usize, lease: &Lease, live: bool, now: i64) {
         let (id, now) = (i32::try_from(broker).unwrap(), self.now(now));
         let stamp = lease.renewals.to_string();
-        let sight = Sight { epoch: lease.epoch, stamp: &stamp, duration: LEASE };
+        let sight = LeaseSnapshot { epoch: lease.epoch, stamp: &stamp, duration: LEASE };
         self.leases.observe(id, &sight, live, now);
         if lease.released {
             self.leases.gone(id, lease.epoch);
@@ -116,7 +116,7 @@ impl Operator {
         self.facts.iter().map(broker).collect()
     }
 
-    fn topic(&mut self, min_in_sync: usize, partitions: usize, asked: &Asked) {
+    fn topic(&mut self, min_in_sync: usize, partitions: usize, asked: &RequestedAssignment) {
         if self.topic.as_ref().is_some_and(|(min, known)| *min == min_in_sync && known == asked) {
             return;
         }
@@ -140,7 +140,7 @@ impl Operator {
 impl World {
     /// Runs one random task of an operator.
     pub fn operate(&mut self, at: usize) {
-        if self.operators[at].paused || self.net.api_away {
+        if self.operators[at].paused || self.net.api_down {
             return;
         }
         match self.rng.below(6) {
@@ -149,7 +149,7 @@ impl World {
                 let broker = self.rng.below(self.nodes.len());
                 self.watch_lease(at, broker);
             }
-            2 => self.look_closely(at),
+            2 => self.probe_brokers(at),
             _ => self.plan(at),
         }
     }
@@ -162,14 +162,14 @@ impl World {
         for broker in 0..self.nodes.len() {
             self.watch_lease(at, broker);
         }
-        self.look_closely(at);
+        self.probe_brokers(at);
         self.plan(at);
     }
 
     /// Starts a new operator process. Its initial lists may be stale.
     pub fn start_operator(&mut self, at: usize) {
         self.lives += 1;
-        self.say(|| format!("operator {at} starts"));
+        self.trace(|| format!("operator {at} starts"));
         self.operators[at] = Operator::new(self.lives, self.nodes.len());
         let newest = self.store.newest();
         let version = newest - self.rng.below((newest - self.store.floor).min(2) + 1);
@@ -230,7 +230,7 @@ impl World {
     }
 
     /// Probes the brokers directly if too many Leases have expired at once.
-    fn look_closely(&mut self, at: usize) {
+    fn probe_brokers(&mut self, at: usize) {
         let now = self.operators[at].now(self.now);
         if let Verdict::Suspicious(brokers) = self.operators[at].leases.judge(now) {
             for id in brokers {
@@ -267,24 +267,24 @@ impl World {
         for (id, broker) in &brokers {
             operator.controller.apply_broker(*id, Some(broker.clone()));
         }
-        self.tell_of_the_dead(at, &brokers);
+        self.mark_dead_brokers(at, &brokers);
         let word = self.confirm_live_brokers(at);
         let operator = &mut self.operators[at];
         operator.controller.confirm_alive(word);
         let mut plan = operator.controller.plan(Timestamp::UNIX_EPOCH);
         let (decided_on, life) = (operator.known, operator.life);
-        plan.answers.iter().for_each(|answer| self.take_out(answer));
-        self.inquire(at);
-        self.recall(at);
+        plan.answers.iter().for_each(|answer| self.clear_request(answer));
+        self.request_log_ends(at);
+        self.request_known_states(at);
         if let Some(text) = &plan.restored {
-            self.say(|| format!("operator {at}: all partition states are recovered"));
+            self.trace(|| format!("operator {at}: all partition states are recovered"));
             self.store.undeclare(text);
         }
-        let Some(mut write) = plan.chunks.pop().or_else(|| self.meddle(decided_on)) else { return };
-        self.bend(decided_on, &mut write.spec, &brokers);
+        let Some(mut write) = plan.chunks.pop().or_else(|| self.illegal_write(decided_on)) else { return };
+        self.break_rule(decided_on, &mut write.spec, &brokers);
         for (partition, text) in write.spec.partitions.values().enumerate() {
             if self.store.version(decided_on).states[partition].to_string() != *text {
-                self.say(|| format!("operator {at} writes partition {partition}: {text}"));
+                self.trace(|| format!("operator {at} writes partition {partition}: {text}"));
             }
         }
         let operator = &mut self.operators[at];
@@ -307,12 +307,12 @@ impl World {
 
     /// Marks the Leases of dead brokers so that leaders see it, unless a Lease has changed in the meantime
     /// (rule 7).
-    fn tell_of_the_dead(&mut self, at: usize, brokers: &Brokers) {
+    fn mark_dead_brokers(&mut self, at: usize, brokers: &Brokers) {
         for (id, _) in brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Dead) {
             let broker = usize::try_from(*id).unwrap();
             let seen = self.operators[at].shown[broker] == self.store.leases[broker].len() - 1;
             if seen && !self.store.lease(broker).believed_dead {
-                self.say(|| format!("operator {at} tells leaders that broker {broker} is dead"));
+                self.trace(|| format!("operator {at} tells leaders that broker {broker} is dead"));
                 self.store.note_on_lease(broker, |lease| lease.believed_dead = true);
             }
         }
@@ -320,7 +320,7 @@ impl World {
 
     /// If [`Broken::LeaderEndsMoves`] is set, returns a write for completing a reassignment that the
     /// controller would leave to the leader.
-    fn meddle(&self, decided_on: usize) -> Option<ChunkWrite> {
+    fn illegal_write(&self, decided_on: usize) -> Option<ChunkWrite> {
         let version = self.store.version(decided_on);
         let may_end = |state: &PartitionState| {
             state.has_arrived() && state.leader.is_some_and(|leader| !state.removing.contains(&leader))
@@ -330,7 +330,7 @@ impl World {
     }
 
     /// Rewrites the controller's decision to violate the disabled rule, if any.
-    fn bend(&mut self, decided_on: usize, spec: &mut KafkaPartitionsSpec, brokers: &Brokers) {
+    fn break_rule(&mut self, decided_on: usize, spec: &mut KafkaPartitionsSpec, brokers: &Brokers) {
         let alive = |id: i32| brokers.get(&id).filter(|broker| broker.liveness == Liveness::Alive);
         let min = self.min_in_sync;
         let old = self.store.version(decided_on);
@@ -381,7 +381,7 @@ impl World {
     }
 
     /// Handles the response to a write. A response to a write that has timed out is ignored.
-    pub fn is_put(&mut self, at: usize, life: u32, id: u32, version: Option<usize>) {
+    pub fn handle_put_response(&mut self, at: usize, life: u32, id: u32, version: Option<usize>) {
         let operator = &self.operators[at];
         if operator.life == life && operator.writes == id && operator.writing.is_some() {
             self.written(at, version);
@@ -395,7 +395,7 @@ impl World {
             self.operators[at].writing = None;
             return self.show_object(at, version);
         }
-        if self.net.api_away {
+        if self.net.api_down {
             return;
         }
         let Some((write, _)) = self.operators[at].writing.take() else { return };

@@ -17,7 +17,7 @@ pub struct Odds {
     pub api: u32,
     pub skew: u32,
     /// An operator wrongly considers a broker dead.
-    pub rumour: u32,
+    pub false_death: u32,
     pub operator: u32,
     pub min: u32,
     /// A user requests a reassignment.
@@ -93,7 +93,7 @@ impl Profile {
             cut: often(80),
             api: often(60),
             skew: often(60),
-            rumour: often(80),
+            false_death: often(80),
             operator: often(60),
             min: often(60),
             moves: often(150),

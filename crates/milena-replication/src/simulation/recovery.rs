@@ -9,7 +9,7 @@ use super::world::World;
 
 impl World {
     /// Sends the log end requests that an operator needs for its recovery elections.
-    pub fn inquire(&mut self, at: usize) {
+    pub fn request_log_ends(&mut self, at: usize) {
         if self.broken == Some(Broken::Recovery) {
             return;
         }
@@ -18,26 +18,40 @@ impl World {
             for (key, epoch) in asked {
                 let (to, partition) =
                     (usize::try_from(broker).unwrap(), usize::try_from(key.partition).unwrap());
-                let ask = Message::Ask { from: at, life, to, partition, epoch };
+                let ask = Message::LogEndRequest { from: at, life, to, partition, epoch };
                 self.net.send(ask, self.now, &mut self.rng);
             }
         }
     }
 
     /// Handles a log end request at a broker, which responds if it can.
-    pub fn is_asked(&mut self, from: usize, life: u32, broker: usize, partition: usize, epoch: i32) {
+    pub fn handle_log_end_request(
+        &mut self,
+        from: usize,
+        life: u32,
+        broker: usize,
+        partition: usize,
+        epoch: i32,
+    ) {
         let node = &mut self.nodes[broker];
         let Some(process) = &mut node.process else { return };
         let replica = &mut process.parts[partition].replica;
         let Some(report) = replica.report(epoch, &node.disk.logs[partition]) else { return };
-        self.say(|| format!("broker {broker} reports its log end for partition {partition}: {report:?}"));
+        self.trace(|| format!("broker {broker} reports its log end for partition {partition}: {report:?}"));
         self.publish(broker, partition);
-        let told = Message::Told { to: from, life, broker, partition, report };
+        let told = Message::LogEndResponse { to: from, life, broker, partition, report };
         self.net.send(told, self.now, &mut self.rng);
     }
 
     /// Handles a log end response at an operator.
-    pub fn is_told(&mut self, at: usize, life: u32, broker: usize, partition: usize, report: Report) {
+    pub fn handle_log_end_response(
+        &mut self,
+        at: usize,
+        life: u32,
+        broker: usize,
+        partition: usize,
+        report: Report,
+    ) {
         if self.operators[at].life != life {
             return;
         }

@@ -4,9 +4,9 @@
 use milena_controller::Cluster;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState, Recollection};
 use milena_crds::restore::Declared;
-use milena_internal::known_states::Asked;
+use milena_internal::known_states::PartitionRequest;
 
-use super::ghost::Violation;
+use super::checker::Violation;
 use super::network::Message;
 use super::profile::Restores;
 use super::rules::Broken;
@@ -14,11 +14,11 @@ use super::store::{TOPIC, key};
 use super::world::World;
 
 /// Maximum age of a backup, in versions.
-const OLDEST: usize = 12;
+const MAX_BACKUP_AGE: usize = 12;
 
 /// A broker's report of its last known state of a partition.
 #[derive(Clone, Debug)]
-pub struct Remembered {
+pub struct KnownStateReport {
     pub broker: usize,
     pub generation: Generation,
     pub partition: usize,
@@ -34,11 +34,11 @@ impl World {
         if under_way || newest == floor || stored.declared.is_some() {
             return;
         }
-        let version = newest - 1 - self.rng.below((newest - floor).min(OLDEST));
+        let version = newest - 1 - self.rng.below((newest - floor).min(MAX_BACKUP_AGE));
         let how = self.profile.restores;
         let declared = how != Restores::Undeclared;
         let stopped = how == Restores::Stopped || (how == Restores::Undeclared && self.rng.percent(50));
-        self.say(|| {
+        self.trace(|| {
             format!("etcd is restored: version {version} of {newest}; declared {declared}, stopped {stopped}")
         });
         for partition in 0..self.partitions {
@@ -50,13 +50,13 @@ impl World {
                 && self.broken != Some(Broken::RestoreStopped)
                 && self.store.truth[partition].is_some()
             {
-                self.ghost.be_lenient(partition);
+                self.checker.be_lenient(partition);
             }
         }
         self.store.restore(version, declared);
         if stopped {
             (0..self.nodes.len()).for_each(|broker| self.end(broker));
-            self.net.on_their_way.clear();
+            self.net.in_flight.clear();
         }
         self.net.api_restarts();
         for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
@@ -68,7 +68,7 @@ impl World {
 
     /// Checks whether a change of the object recovered a partition's latest state, or built on the outdated
     /// restored state.
-    pub fn look_at_restore(&mut self, before: usize) {
+    pub fn check_restore(&mut self, before: usize) {
         if self.store.newest() == before {
             return;
         }
@@ -81,23 +81,23 @@ impl World {
             let name = key(partition);
             self.store.truth[partition] = None;
             if old.spec.held.contains_key(&name) && !new.spec.held.contains_key(&name) {
-                self.say(|| format!("the latest state of partition {partition} is recovered: {is}"));
+                self.trace(|| format!("the latest state of partition {partition} is recovered: {is}"));
                 self.put_back += 1;
                 continue;
             }
-            self.say(|| format!("a broker changes the restored state of partition {partition}: {is}"));
+            self.trace(|| format!("a broker changes the restored state of partition {partition}: {is}"));
             if self.profile.restores == Restores::Stopped && self.broken.is_none() {
-                self.ghost.find(Violation::Illegal, format!("partition {partition}: {was} -> {is}"));
+                self.checker.find(Violation::Illegal, format!("partition {partition}: {was} -> {is}"));
             }
             if self.broken.is_none() {
-                self.ghost.promise_nothing(partition);
-                self.in_the_dark += 1;
+                self.checker.void_guarantees(partition);
+                self.undetected_restores += 1;
             }
         }
     }
 
     /// Returns whether the change since version `before` is the recovery of a partition's state.
-    pub fn is_put_back(&self, before: usize, partition: usize) -> bool {
+    pub fn is_state_recovery(&self, before: usize, partition: usize) -> bool {
         let (old, new) = (self.store.version(before), self.store.version(self.store.newest()));
         let (was, is) = (&old.states[partition], &new.states[partition]);
         let above = is.leader_epoch > was.leader_epoch && is.partition_epoch > was.partition_epoch;
@@ -113,14 +113,14 @@ impl World {
     }
 
     /// Sends an operator's requests for the brokers' last known states.
-    pub fn recall(&mut self, at: usize) {
+    pub fn request_known_states(&mut self, at: usize) {
         let life = self.operators[at].life;
         for (broker, wanted) in self.operators[at].controller.wanted_known_states() {
             for (key, asked) in wanted {
                 let (to, partition) =
                     (usize::try_from(broker).unwrap(), usize::try_from(key.partition).unwrap());
                 self.net.send(
-                    Message::Recall { from: at, life, to, partition, asked },
+                    Message::KnownStateRequest { from: at, life, to, partition, asked },
                     self.now,
                     &mut self.rng,
                 );
@@ -129,7 +129,14 @@ impl World {
     }
 
     /// Handles a request for a broker's last known state.
-    pub fn is_recalled(&mut self, from: usize, life: u32, broker: usize, partition: usize, asked: Asked) {
+    pub fn handle_known_state_request(
+        &mut self,
+        from: usize,
+        life: u32,
+        broker: usize,
+        partition: usize,
+        asked: PartitionRequest,
+    ) {
         let node = &mut self.nodes[broker];
         let state = node.disk.memory[partition].clone();
         let Some(process) = &mut node.process else { return };
@@ -144,18 +151,20 @@ impl World {
             false => known,
         };
         let recollection = Recollection { state, refuses };
-        self.say(|| format!("broker {broker} reports its last known state of partition {partition}: {recollection:?}"));
+        self.trace(|| {
+            format!("broker {broker} reports its last known state of partition {partition}: {recollection:?}")
+        });
         self.publish(broker, partition);
-        let remembered = Remembered { broker, generation, partition, recollection };
-        self.net.send(Message::Recalled { to: from, life, remembered }, self.now, &mut self.rng);
+        let remembered = KnownStateReport { broker, generation, partition, recollection };
+        self.net.send(Message::KnownStateResponse { to: from, life, remembered }, self.now, &mut self.rng);
     }
 
     /// Handles a broker's last known state at an operator.
-    pub fn hears(&mut self, at: usize, life: u32, remembered: Remembered) {
+    pub fn handle_known_state_response(&mut self, at: usize, life: u32, remembered: KnownStateReport) {
         if self.operators[at].life != life {
             return;
         }
-        let Remembered { broker, generation, partition, mut recollection } = remembered;
+        let KnownStateReport { broker, generation, partition, mut recollection } = remembered;
         let key = PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() };
         let known = self.store.version(self.operators[at].known()).states[partition].clone();
         if self.broken == Some(Broken::RestoreMemory) {

@@ -2,7 +2,7 @@
 //! failure.
 
 use super::profile::{Odds, Profile, Restores};
-use super::stages;
+use super::scenarios;
 use super::world::World;
 use crate::rules::Rule;
 
@@ -82,7 +82,7 @@ impl Case {
 }
 
 /// The base profile: three brokers that restart quickly, one partition, and many writes.
-const AIMED: Profile = Profile {
+const BASE: Profile = Profile {
     steps: 400,
     brokers: 3,
     replicas: 3,
@@ -115,7 +115,7 @@ const ODDS: Odds = Odds {
     cut: 0,
     api: 0,
     skew: 0,
-    rumour: 150,
+    false_death: 150,
     operator: 0,
     min: 0,
     moves: 0,
@@ -136,20 +136,16 @@ const PROMPT: Profile = Profile {
     steps: 100,
     prompt: true,
     writes: 10,
-    odds: Odds { rumour: 500, start: 2000, wake: 500, ..ODDS },
-    ..AIMED
+    odds: Odds { false_death: 500, start: 2000, wake: 500, ..ODDS },
+    ..BASE
 };
 
 /// Two of three replicas in sync, with frequent ISR shrinks and expansions.
-const CHANGES: Profile = Profile { in_sync: 2, misjudged: 10, late: 15, lost: 5, ..AIMED };
+const CHANGES: Profile = Profile { in_sync: 2, misjudged: 10, late: 15, lost: 5, ..BASE };
 
 /// Power loss on all machines at once and on single machines.
-const POWER: Profile = Profile {
-    steps: 500,
-    writes: 10,
-    odds: Odds { power: 100, power_all: 150, start: 800, ..ODDS },
-    ..AIMED
-};
+const POWER: Profile =
+    Profile { steps: 500, writes: 10, odds: Odds { power: 100, power_all: 150, start: 800, ..ODDS }, ..BASE };
 
 /// Two replicas on three brokers, with constant reassignments.
 const MOVES: Profile =
@@ -161,21 +157,25 @@ const RESTORES: Profile = Profile {
     misjudged: 15,
     prompt: true,
     writes: 10,
-    odds: Odds { rumour: 800, kill: 300, pause: 100, start: 800, wake: 400, restore: 500, ..ODDS },
-    ..AIMED
+    odds: Odds { false_death: 800, kill: 300, pause: 100, start: 800, wake: 400, restore: 500, ..ODDS },
+    ..BASE
 };
 
 /// One case for every rule.
 pub const CASES: &[Case] = &[
-    case("swap", Broken::Swap, Profile { operators: 2, ..AIMED }),
+    case("swap", Broken::Swap, Profile { operators: 2, ..BASE }),
     machine("keep_proposal", Rule::KeepProposal, Profile { in_sync: 2, ..PROMPT })
-        .staged(stages::late_proposal),
-    machine("refuse_lower", Rule::RefuseLower, Profile { odds: Odds { rumour: 0, ..PROMPT.odds }, ..PROMPT })
-        .staged(stages::late_fetch_of_an_earlier_epoch),
+        .staged(scenarios::late_proposal),
+    machine(
+        "refuse_lower",
+        Rule::RefuseLower,
+        Profile { odds: Odds { false_death: 0, ..PROMPT.odds }, ..PROMPT },
+    )
+    .staged(scenarios::late_fetch_of_an_earlier_epoch),
     machine(
         "own_generation",
         Rule::OwnGeneration,
-        Profile { odds: Odds { disk: 100, power: 50, ..ODDS }, ..AIMED },
+        Profile { odds: Odds { disk: 100, power: 50, ..ODDS }, ..BASE },
     ),
     machine(
         "fetch_generation",
@@ -186,16 +186,16 @@ pub const CASES: &[Case] = &[
             in_sync: 2,
             min_in_sync: 1,
             records: 3,
-            odds: Odds { rumour: 0, ..PROMPT.odds },
+            odds: Odds { false_death: 0, ..PROMPT.odds },
             ..PROMPT
         },
     )
-    .staged(stages::late_fetch_of_an_earlier_disk),
-    case("fresh_generation", Broken::FreshGeneration, Profile { odds: Odds { disk: 100, ..ODDS }, ..AIMED }),
+    .staged(scenarios::late_fetch_of_an_earlier_disk),
+    case("fresh_generation", Broken::FreshGeneration, Profile { odds: Odds { disk: 100, ..ODDS }, ..BASE }),
     case(
         "marker_consumed",
         Broken::MarkerConsumed,
-        Profile { odds: Odds { stop: 100, power: 100, ..ODDS }, ..AIMED },
+        Profile { odds: Odds { stop: 100, power: 100, ..ODDS }, ..BASE },
     ),
     case(
         "fresh_read",
@@ -205,11 +205,11 @@ pub const CASES: &[Case] = &[
             replicas: 2,
             in_sync: 2,
             min_in_sync: 1,
-            odds: Odds { rumour: 100, ..PROMPT.odds },
+            odds: Odds { false_death: 100, ..PROMPT.odds },
             ..PROMPT
         },
     )
-    .staged(stages::alone_with_a_record),
+    .staged(scenarios::only_copy_on_restarted_leader),
     machine("maximal_isr", Rule::MaximalIsr, CHANGES),
     machine("waits_below_min", Rule::WaitsBelowMin, Profile { misjudged: 25, ..CHANGES }),
     machine(
@@ -217,30 +217,30 @@ pub const CASES: &[Case] = &[
         Rule::WaitsForElr,
         Profile { misjudged: 25, odds: Odds { min: 200, ..ODDS }, ..CHANGES },
     ),
-    case("this_epoch", Broken::ThisEpoch, Profile { odds: Odds { rumour: 0, ..PROMPT.odds }, ..PROMPT })
-        .staged(stages::position_of_an_earlier_epoch),
-    machine("tells_from_start", Rule::TellsFromStart, AIMED),
+    case("this_epoch", Broken::ThisEpoch, Profile { odds: Odds { false_death: 0, ..PROMPT.odds }, ..PROMPT })
+        .staged(scenarios::position_of_an_earlier_epoch),
+    machine("tells_from_start", Rule::TellsFromStart, BASE),
     machine("joins_at_watermark", Rule::JoinsAtWatermark, CHANGES),
     machine("joins_at_start", Rule::JoinsAtStart, Profile { in_sync: 2, ..PROMPT })
-        .staged(stages::committed_and_not_known),
+        .staged(scenarios::commit_unknown_to_new_leader),
     machine("shrink_succeeds", Rule::ShrinkSucceeds, Profile { in_sync: 3, ..CHANGES }),
     case(
         "truncate_epoch",
         Broken::TruncateEpoch,
-        Profile { odds: Odds { rumour: 300, kill: 50, ..ODDS }, ..AIMED },
+        Profile { odds: Odds { false_death: 300, kill: 50, ..ODDS }, ..BASE },
     ),
     case(
         "truncation_synced",
         Broken::TruncationSynced,
-        Profile { odds: Odds { rumour: 100, ..PROMPT.odds }, ..PROMPT },
+        Profile { odds: Odds { false_death: 100, ..PROMPT.odds }, ..PROMPT },
     )
-    .staged(stages::power_lost_after_a_cut),
+    .staged(scenarios::power_lost_after_truncation),
     case(
         "reads_in_epoch",
         Broken::ReadsInEpoch,
-        Profile { odds: Odds { rumour: 0, ..PROMPT.odds }, ..PROMPT },
+        Profile { odds: Odds { false_death: 0, ..PROMPT.odds }, ..PROMPT },
     )
-    .staged(stages::answer_read_late),
+    .staged(scenarios::late_response_read),
     case(
         "clean_only",
         Broken::CleanOnly,
@@ -254,11 +254,11 @@ pub const CASES: &[Case] = &[
             replicas: 2,
             in_sync: 2,
             min_in_sync: 1,
-            odds: Odds { power: 100, rumour: 200, ..PROMPT.odds },
+            odds: Odds { power: 100, false_death: 200, ..PROMPT.odds },
             ..PROMPT
         },
     )
-    .staged(stages::power_lost_unseen),
+    .staged(scenarios::unnoticed_power_loss),
     case("elr_cleared", Broken::ElrCleared, Profile { misjudged: 25, ..CHANGES }),
     case(
         "elr_generation",
@@ -268,9 +268,9 @@ pub const CASES: &[Case] = &[
     machine(
         "resumes_waiting",
         Rule::ResumesWaiting,
-        Profile { in_sync: 2, odds: Odds { operator: 500, rumour: 200, ..PROMPT.odds }, ..PROMPT },
+        Profile { in_sync: 2, odds: Odds { operator: 500, false_death: 200, ..PROMPT.odds }, ..PROMPT },
     )
-    .staged(stages::late_proposal_of_a_former_life),
+    .staged(scenarios::late_proposal_before_restart),
     case("recovery", Broken::Recovery, POWER),
     case("recovery_waits", Broken::RecoveryWaits, POWER),
     case(
@@ -281,12 +281,16 @@ pub const CASES: &[Case] = &[
             replicas: 2,
             in_sync: 2,
             min_in_sync: 1,
-            odds: Odds { rumour: 0, ..PROMPT.odds },
+            odds: Odds { false_death: 0, ..PROMPT.odds },
             ..PROMPT
         },
     )
-    .staged(stages::disk_lost_before_a_recovery_lands),
-    case("remember", Broken::Remember, Profile { odds: Odds { kill: 200, rumour: 300, ..ODDS }, ..AIMED }),
+    .staged(scenarios::disk_lost_before_a_recovery_lands),
+    case(
+        "remember",
+        Broken::Remember,
+        Profile { odds: Odds { kill: 200, false_death: 300, ..ODDS }, ..BASE },
+    ),
     case(
         "restore_stopped",
         Broken::RestoreStopped,
@@ -301,9 +305,9 @@ pub const CASES: &[Case] = &[
     case(
         "leaves_in_new_epoch",
         Broken::LeavesInNewEpoch,
-        Profile { odds: Odds { rumour: 0, moves: 600, cut: 100, wake: 200, ..MOVES.odds }, ..MOVES },
+        Profile { odds: Odds { false_death: 0, moves: 600, cut: 100, wake: 200, ..MOVES.odds }, ..MOVES },
     )
-    .staged(stages::late_fetch_of_a_removed_replica),
+    .staged(scenarios::late_fetch_of_a_removed_replica),
     case(
         "leader_ends_moves",
         Broken::LeaderEndsMoves,
@@ -311,9 +315,9 @@ pub const CASES: &[Case] = &[
             brokers: 2,
             replicas: 1,
             in_sync: 1,
-            odds: Odds { rumour: 0, start: 500, ..PROMPT.odds },
+            odds: Odds { false_death: 0, start: 500, ..PROMPT.odds },
             ..MOVES
         },
     )
-    .staged(stages::power_lost_after_a_hand_over),
+    .staged(scenarios::power_lost_after_a_hand_over),
 ];

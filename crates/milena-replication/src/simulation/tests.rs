@@ -6,7 +6,7 @@ use std::env;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::rules::{CASES, Case};
-use super::{Ended, run};
+use super::{RunResult, run};
 
 /// Number of runs with fixed seeds and with time-based seeds.
 const FIXED: u64 = 600;
@@ -31,7 +31,7 @@ impl Drop for Running {
     }
 }
 
-fn must_hold(seed: u64) -> Ended {
+fn must_hold(seed: u64) -> RunResult {
     let _running = Running(seed);
     let ended = run(seed, None, false);
     if let Some((violation, what)) = &ended.found {
@@ -58,29 +58,29 @@ fn replay() {
 /// API server still serves it. The guarantee does not cover this loss, and serving the record is not a
 /// separate violation.
 #[test]
-fn a_deposed_leader_may_show_what_every_in_sync_replica_lost() {
+fn deposed_leader_may_serve_record_that_whole_isr_lost() {
     must_hold(1_798_258_483_573);
 }
 
 #[test]
 fn nothing_is_lost_in_the_fixed_runs() {
     let (mut acknowledgements, mut cuts, mut troubles) = (0, 0, 0);
-    let (mut put_back, mut in_the_dark) = (0, 0);
+    let (mut put_back, mut undetected_restores) = (0, 0);
     for seed in 0..number("MILENA_SIM_SEEDS").unwrap_or(FIXED) {
         let ended = must_hold(seed);
         acknowledgements += ended.acknowledgements;
         cuts += ended.cuts;
         troubles += u64::from(ended.troubles);
         put_back += ended.put_back;
-        in_the_dark += ended.in_the_dark;
+        undetected_restores += ended.undetected_restores;
     }
     println!("{acknowledgements} records acknowledged, {cuts} truncations, {troubles} faults");
     println!(
-        "etcd restores: {put_back} states recovered, {in_the_dark} changed before an operator detected the restore"
+        "etcd restores: {put_back} states recovered, {undetected_restores} changed before an operator detected the restore"
     );
     // The runs must exercise enough to be meaningful.
     assert!(acknowledgements > 5000 && cuts > 30 && troubles > 2000);
-    assert!(put_back > 100 && in_the_dark < put_back);
+    assert!(put_back > 100 && undetected_restores < put_back);
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use milena_crds::partition::{Generation, Member, PartitionState, check_transition};
 
-use super::ghost::{Before, Ghost, Violation};
+use super::checker::{Checker, HeldSnapshot, Violation};
 use super::log::Log;
-use super::moves::Asked;
+use super::moves::RequestedAssignment;
 use super::network::{Message, Network};
 use super::node::{Disk, MAX_LAG_MS, Node};
 use super::operator::Operator;
@@ -12,7 +12,7 @@ use super::profile::Profile;
 use super::rng::Rng;
 use super::rules::Broken;
 use super::store::{Lease, Store};
-use crate::{Belief, Change};
+use crate::{Change, PeerHealth};
 
 /// An event that affects the broker with the given index.
 pub type Event = fn(&mut World, usize);
@@ -25,16 +25,16 @@ pub struct World {
     pub net: Network,
     pub nodes: Vec<Node>,
     pub operators: Vec<Operator>,
-    pub ghost: Ghost,
+    pub checker: Checker,
     pub broken: Option<Broken>,
     pub partitions: usize,
     /// `min.insync.replicas` in the KafkaTopic.
     pub min_in_sync: usize,
     /// The assignment that the KafkaTopic requests.
-    pub asked: Asked,
+    pub asked: RequestedAssignment,
     pub retention: bool,
     /// Maximum number of records in a fetch response.
-    pub most_records: i64,
+    pub max_fetch_records: i64,
     /// The last record value that was written.
     pub values: u32,
     /// Number of operator processes started so far.
@@ -42,7 +42,7 @@ pub struct World {
     pub profile: Profile,
     pub troubles: u32,
     /// Number of times that a broker changed a restored state before any operator could detect the restore.
-    pub in_the_dark: u32,
+    pub undetected_restores: u32,
     /// Number of partition states recovered after an etcd restore.
     pub put_back: u32,
     /// The broker whose election is being forced because it lacks a committed record.
@@ -104,31 +104,31 @@ impl World {
             net: Network { lost, late, repeated, ..Network::default() },
             nodes: all.iter().map(node).collect(),
             operators: (0..operators).map(|_| Operator::new(0, brokers)).collect(),
-            ghost: Ghost::new(partitions, brokers, broken.is_none()),
+            checker: Checker::new(partitions, brokers, broken.is_none()),
             broken,
             partitions,
             min_in_sync,
-            asked: Asked { moves: Default::default(), replicas: count },
+            asked: RequestedAssignment { moves: Default::default(), replicas: count },
             retention: profile.retention,
-            most_records: profile.records,
+            max_fetch_records: profile.records,
             values: 0,
             lives: 0,
             profile,
             troubles: 0,
-            in_the_dark: 0,
+            undetected_restores: 0,
             put_back: 0,
             exposed: None,
             trace,
             disks: 0xe0,
         };
-        world.say(|| format!("{profile:?}"));
+        world.trace(|| format!("{profile:?}"));
         (0..brokers).for_each(|broker| world.start_registered(broker));
         (0..operators).for_each(|at| world.start_operator(at));
         world
     }
 
     /// Prints a trace line if tracing is enabled.
-    pub fn say(&self, text: impl FnOnce() -> String) {
+    pub fn trace(&self, text: impl FnOnce() -> String) {
         if self.trace {
             println!("{:6} ms  {}", self.now, text());
         }
@@ -150,8 +150,8 @@ impl World {
         if self.rng.percent(self.profile.writes * 3) {
             self.write_to(broker);
         }
-        self.trouble(broker);
-        if let Some(broker) = self.ghost.check(&self.store, &self.nodes) {
+        self.inject_fault(broker);
+        if let Some(broker) = self.checker.check(&self.store, &self.nodes) {
             self.expose(broker);
         }
     }
@@ -163,7 +163,7 @@ impl World {
             0..70 => self.tick(broker),
             _ => {
                 let at = self.rng.below(self.operators.len());
-                if !self.operators[at].paused && !self.net.api_away {
+                if !self.operators[at].paused && !self.net.api_down {
                     self.operate_all(at);
                 }
             }
@@ -184,52 +184,54 @@ impl World {
         let Some(message) = self.net.arrival(self.now, &mut self.rng) else { return };
         let paused = match &message {
             Message::Fetch { to, .. }
-            | Message::Tell { leader: to, .. }
-            | Message::Cannot { to, .. }
-            | Message::Fetched { to, .. }
-            | Message::Patched { to, .. }
-            | Message::Ask { to, .. }
-            | Message::Recall { to, .. }
-            | Message::IsRead { to, .. } => self.nodes[*to].paused,
-            Message::IsPut { to, .. } | Message::Told { to, .. } | Message::Recalled { to, .. } => {
-                self.operators[*to].paused
-            }
+            | Message::ReadRecords { leader: to, .. }
+            | Message::CannotAppend { to, .. }
+            | Message::FetchResponse { to, .. }
+            | Message::PatchResponse { to, .. }
+            | Message::LogEndRequest { to, .. }
+            | Message::KnownStateRequest { to, .. }
+            | Message::ReadResponse { to, .. } => self.nodes[*to].paused,
+            Message::PutResponse { to, .. }
+            | Message::LogEndResponse { to, .. }
+            | Message::KnownStateResponse { to, .. } => self.operators[*to].paused,
             _ => false,
         };
         if paused {
             // The message waits in the socket buffer.
-            return self.net.put_off(message, self.now + 100);
+            return self.net.delay(message, self.now + 100);
         }
         match message {
             Message::Patch { from, life, id, changes } => {
                 let done = self.patch(changes);
-                self.net.send(Message::Patched { to: from, life, id, done }, self.now, &mut self.rng);
+                self.net.send(Message::PatchResponse { to: from, life, id, done }, self.now, &mut self.rng);
             }
             Message::Read { from, life } => {
                 let version = self.store.newest();
-                self.net.send(Message::IsRead { to: from, life, version }, self.now, &mut self.rng);
+                self.net.send(Message::ReadResponse { to: from, life, version }, self.now, &mut self.rng);
             }
             Message::Put { from, life, id, decided_on, write } => {
-                let (newest, before) = (self.store.newest(), self.ghost.before(&self.store, &self.nodes));
+                let (newest, before) = (self.store.newest(), self.checker.before(&self.store, &self.nodes));
                 let version = self.store.put(decided_on, write.spec);
-                self.judge_change(newest);
+                self.check_transitions(newest);
                 // A removal that violates the rules does not excuse a loss.
                 let broken = [Broken::LeaderShrinks, Broken::RecoveryKeeps, Broken::LeaderEndsMoves];
                 let by_rule = self.broken.is_none_or(|rule| !broken.contains(&rule));
                 self.forgive_removal(version.is_some() && by_rule, &before);
-                self.net.send(Message::IsPut { to: from, life, id, version }, self.now, &mut self.rng);
+                self.net.send(Message::PutResponse { to: from, life, id, version }, self.now, &mut self.rng);
             }
-            Message::IsPut { to, life, id, version } => self.is_put(to, life, id, version),
-            Message::Ask { from, life, to, partition, epoch } => {
-                self.is_asked(from, life, to, partition, epoch)
+            Message::PutResponse { to, life, id, version } => self.handle_put_response(to, life, id, version),
+            Message::LogEndRequest { from, life, to, partition, epoch } => {
+                self.handle_log_end_request(from, life, to, partition, epoch)
             }
-            Message::Told { to, life, broker, partition, report } => {
-                self.is_told(to, life, broker, partition, report);
+            Message::LogEndResponse { to, life, broker, partition, report } => {
+                self.handle_log_end_response(to, life, broker, partition, report);
             }
-            Message::Recall { from, life, to, partition, asked } => {
-                self.is_recalled(from, life, to, partition, asked);
+            Message::KnownStateRequest { from, life, to, partition, asked } => {
+                self.handle_known_state_request(from, life, to, partition, asked);
             }
-            Message::Recalled { to, life, remembered } => self.hears(to, life, remembered),
+            Message::KnownStateResponse { to, life, remembered } => {
+                self.handle_known_state_response(to, life, remembered)
+            }
             message => self.receive(message),
         }
     }
@@ -250,18 +252,18 @@ impl World {
         if self.broken == Some(Broken::LeavesInNewEpoch) {
             changes.iter_mut().for_each(|(_, change)| change.new.leader_epoch = change.old.leader_epoch);
         }
-        let (newest, before) = (self.store.newest(), self.ghost.before(&self.store, &self.nodes));
+        let (newest, before) = (self.store.newest(), self.checker.before(&self.store, &self.nodes));
         let done = self.store.patch(&changes).is_some();
-        self.judge_change(newest);
+        self.check_transitions(newest);
         self.forgive_removal(done, &before);
         done
     }
 
     /// Excuses records that only a removed member held, if its removal was already in flight when the other
     /// members crashed.
-    fn forgive_removal(&mut self, done: bool, before: &Before) {
+    fn forgive_removal(&mut self, done: bool, before: &HeldSnapshot) {
         if done && self.all_crashed() {
-            self.ghost.excuse(before, &self.store, &self.nodes);
+            self.checker.excuse(before, &self.store, &self.nodes);
         }
     }
 
@@ -279,34 +281,34 @@ impl World {
     }
 
     /// Checks that every state transition since version `before` is legal.
-    fn judge_change(&mut self, before: usize) {
-        self.look_at_restore(before);
+    fn check_transitions(&mut self, before: usize) {
+        self.check_restore(before);
         if self.broken.is_some() || self.store.newest() == before {
             return;
         }
         let (old, new) = (self.store.version(before), self.store.version(self.store.newest()));
         let is_back = (before + 1..=self.store.newest()).any(|version| self.store.version(version).is_back);
         for (partition, (old, new)) in old.states.iter().zip(&new.states).enumerate() {
-            if old == new || is_back || self.is_put_back(before, partition) {
+            if old == new || is_back || self.is_state_recovery(before, partition) {
                 continue;
             }
             let judged: Vec<_> = (1..=3).map(|min| check_transition(old, new, min)).collect();
             if let (true, Some(Err(why))) = (judged.iter().all(Result::is_err), judged.first()) {
-                self.ghost.find(Violation::Illegal, why.to_string());
+                self.checker.find(Violation::Illegal, why.to_string());
             }
         }
     }
 
     /// Returns a leader's estimate of a broker's health, from the operator's mark or from its own
     /// observation.
-    pub fn belief(&mut self, broker: usize) -> Belief {
+    pub fn belief(&mut self, broker: usize) -> PeerHealth {
         let wrong = self.rng.percent(self.profile.misjudged);
         let dead = self.store.lease(broker).believed_dead || self.nodes[broker].process.is_none() != wrong;
         let silent = !dead && self.profile.misjudged > 0 && self.rng.percent(50);
         match (dead, silent) {
-            (true, _) => Belief::Dead,
-            (false, true) => Belief::Silent { patience_ms: MAX_LAG_MS / 7, unheard_ms: MAX_LAG_MS / 28 },
-            (false, false) => Belief::Well,
+            (true, _) => PeerHealth::Dead,
+            (false, true) => PeerHealth::Silent { patience_ms: MAX_LAG_MS / 7, unheard_ms: MAX_LAG_MS / 28 },
+            (false, false) => PeerHealth::Well,
         }
     }
 }

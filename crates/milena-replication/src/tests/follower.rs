@@ -1,10 +1,10 @@
 use proptest::prelude::*;
 
 use super::world::*;
-use crate::{FollowerStep, LeaderAnswer, LogView};
+use crate::{FollowerStep, LeaderResponse, LogView};
 
 #[test]
-fn asks_from_its_end_on_with_the_epoch_of_its_last_record() {
+fn fetch_has_log_end_and_last_epoch() {
     let follower = follow(B);
     assert_eq!(follower.next_fetch(&FakeLog::of(&[1, 1, 2])), fetch_of(3, 2));
     assert_eq!(follower.next_fetch(&FakeLog::of(&[])), fetch_of(0, -1));
@@ -16,26 +16,26 @@ fn fetch_of(offset: i64, last_epoch: i32) -> crate::FollowerFetch {
 }
 
 #[test]
-fn late_and_repeated_answers_are_ignored() {
+fn late_and_duplicate_responses_are_ignored() {
     let mut follower = follow(B);
     let mut log = FakeLog::of(&[1, 1]);
     let asked = follower.next_fetch(&log);
-    let answer = LeaderAnswer::Records { high_watermark: 2, log_start: 0 };
-    assert_eq!(follower.apply_answer(&asked, &answer, &log), FollowerStep::Append);
+    let answer = LeaderResponse::Records { high_watermark: 2, log_start: 0 };
+    assert_eq!(follower.apply_response(&asked, &answer, &log), FollowerStep::Append);
     log.epochs.push(2);
-    assert_eq!(follower.apply_answer(&asked, &answer, &log), FollowerStep::Ignore);
+    assert_eq!(follower.apply_response(&asked, &answer, &log), FollowerStep::Ignore);
     let mut older = follower.next_fetch(&log);
     older.leader_epoch = 2;
-    assert_eq!(follower.apply_answer(&older, &answer, &log), FollowerStep::Ignore);
+    assert_eq!(follower.apply_response(&older, &answer, &log), FollowerStep::Ignore);
 }
 
 #[test]
-fn cuts_to_the_end_of_the_last_epoch_that_both_know() {
+fn truncates_to_end_of_last_common_epoch() {
     let mut follower = follow(B);
     let log = FakeLog::of(&[1, 1, 1, 2, 2]);
     let asked = follower.next_fetch(&log);
     let cut = |follower: &mut crate::Follower, epoch, end_offset| {
-        follower.apply_answer(&asked, &LeaderAnswer::Diverging { epoch, end_offset }, &log)
+        follower.apply_response(&asked, &LeaderResponse::Diverging { epoch, end_offset }, &log)
     };
     assert_eq!(cut(&mut follower, 2, 4), FollowerStep::Truncate(4));
     assert_eq!(cut(&mut follower, 1, 10), FollowerStep::Truncate(3));
@@ -46,20 +46,20 @@ fn cuts_to_the_end_of_the_last_epoch_that_both_know() {
 }
 
 #[test]
-fn begins_anew_at_its_end_or_behind() {
+fn restarts_log_only_at_or_beyond_its_end() {
     let mut follower = follow(B);
     let log = FakeLog::of(&[1, 1, 1]);
     let asked = follower.next_fetch(&log);
     assert_eq!(
-        follower.apply_answer(&asked, &LeaderAnswer::StartsLater { log_start: 8 }, &log),
+        follower.apply_response(&asked, &LeaderResponse::StartsLater { log_start: 8 }, &log),
         FollowerStep::StartAt(8)
     );
     assert_eq!(
-        follower.apply_answer(&asked, &LeaderAnswer::StartsLater { log_start: 3 }, &log),
+        follower.apply_response(&asked, &LeaderResponse::StartsLater { log_start: 3 }, &log),
         FollowerStep::StartAt(3)
     );
     assert_eq!(
-        follower.apply_answer(&asked, &LeaderAnswer::StartsLater { log_start: 2 }, &log),
+        follower.apply_response(&asked, &LeaderResponse::StartsLater { log_start: 2 }, &log),
         FollowerStep::Ignore
     );
     follower.truncated(8);
@@ -102,7 +102,7 @@ fn logs() -> impl Strategy<Value = (Vec<i32>, Vec<i32>, Vec<i32>)> {
 proptest! {
     /// Any follower log converges to the leader's log and is never truncated below their common prefix.
     #[test]
-    fn any_log_becomes_the_leaders((common, own, leaders) in logs(), cut in 0..3_i64) {
+    fn any_log_converges_to_leader_log((common, own, leaders) in logs(), cut in 0..3_i64) {
         let leaders: Vec<i32> = common.iter().chain(&leaders).copied().collect();
         let mut log = FakeLog::of(&common.iter().chain(&own).copied().collect::<Vec<_>>());
         let cut = cut.min(FakeLog::of(&leaders).log_end());
@@ -116,9 +116,9 @@ proptest! {
         for _ in 0..40 {
             let asked = follower.next_fetch(&log);
             let served = leader.fetch(&asked, &leader_log, 0);
-            let step = follower.apply_answer(&asked, &served.answer, &log);
+            let step = follower.apply_response(&asked, &served.answer, &log);
             let behind = matches!(step, FollowerStep::StartAt(_));
-            log.carry_out(step, &leader_log);
+            log.apply_step(step, &leader_log);
             let has_what_both_had = log.log_end() >= common || common <= leader_log.start;
             prop_assert!(behind || has_what_both_had, "{log:?}");
         }

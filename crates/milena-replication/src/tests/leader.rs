@@ -1,5 +1,5 @@
 use super::world::*;
-use crate::{Conditions, FollowerFetch, Leader, LeaderAnswer, Leadership, Refusal};
+use crate::{Conditions, FollowerFetch, Leader, LeaderResponse, Leadership, Refusal};
 
 const ALONE: &str = "replicas=0 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
 
@@ -7,7 +7,7 @@ const ALONE: &str = "replicas=0 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.00
 fn a_lone_replica_commits_what_it_appends() {
     let mut leader = lead(&state(ALONE), 2);
     assert_eq!(leader.high_watermark(), 10);
-    assert!(leader.has_enough_in_sync() && leader.tells_latest());
+    assert!(leader.has_enough_in_sync() && leader.can_report_latest_offset());
     assert!(leader.appended(12, 12, 0));
     assert_eq!(leader.high_watermark(), 12);
     assert!(!leader.appended(12, 12, 0));
@@ -22,15 +22,15 @@ fn leads_only_in_its_own_generation() {
 }
 
 #[test]
-fn what_came_as_a_follower_counts_once_it_is_on_this_disk() {
+fn records_appended_as_follower_count_once_synced() {
     let started = Conditions { durable_end: 4, ..conditions(10) };
     let mut leader = Leader::new(member(ME), &three(5, &[ME, B, C]), Leadership::Elected, &started).unwrap();
     fetched(&mut leader, B, 10);
     fetched(&mut leader, C, 10);
-    assert_eq!((leader.high_watermark(), leader.tells_latest()), (4, false));
+    assert_eq!((leader.high_watermark(), leader.can_report_latest_offset()), (4, false));
     assert!(!leader.acknowledges(9));
     assert!(leader.appended(10, 10, 0));
-    assert_eq!((leader.high_watermark(), leader.tells_latest()), (10, true));
+    assert_eq!((leader.high_watermark(), leader.can_report_latest_offset()), (10, true));
     // The same applies to a leader that is the only replica.
     let alone = Leader::new(
         member(ME),
@@ -42,7 +42,7 @@ fn what_came_as_a_follower_counts_once_it_is_on_this_disk() {
 }
 
 #[test]
-fn a_replica_that_says_nothing_lags_from_the_leaders_start_on() {
+fn replica_without_fetch_counts_at_epoch_start_offset() {
     let mut leader = lead(&three(5, &[ME, B]), 2);
     leader.appended(25, 25, 0);
     assert_eq!(leader.slowest(), Some(10));
@@ -57,15 +57,15 @@ fn a_replica_that_says_nothing_lags_from_the_leaders_start_on() {
 }
 
 #[test]
-fn the_slowest_member_in_sync_decides() {
+fn slowest_isr_member_determines_high_watermark() {
     let mut leader = lead(&three(5, &[ME, B, C]), 2);
     assert_eq!(leader.high_watermark(), 0);
     assert!(!fetched(&mut leader, B, 10).moved);
     assert!(fetched(&mut leader, C, 4).moved);
     assert_eq!(leader.high_watermark(), 4);
-    assert!(!leader.tells_latest(), "the high watermark is below the epoch's start offset");
+    assert!(!leader.can_report_latest_offset(), "the high watermark is below the epoch's start offset");
     assert!(fetched(&mut leader, C, 10).moved);
-    assert!(leader.tells_latest());
+    assert!(leader.can_report_latest_offset());
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_position_counts_only_in_this_epoch() {
     let mut late = fetch(B, 10);
     late.leader_epoch = 2;
     let served = leader.fetch(&late, &log(), 0);
-    assert_eq!(served.answer, LeaderAnswer::Refused(Refusal::LowerEpoch { current: 3 }));
+    assert_eq!(served.answer, LeaderResponse::Refused(Refusal::LowerEpoch { current: 3 }));
     assert!(!served.moved && leader.high_watermark() == 0);
 }
 
@@ -92,15 +92,15 @@ fn a_position_counts_only_where_the_logs_agree() {
     let mut other = fetch(B, 10);
     other.last_epoch = 1;
     let served = leader.fetch(&other, &log(), 0);
-    assert_eq!(served.answer, LeaderAnswer::Diverging { epoch: 1, end_offset: 5 });
+    assert_eq!(served.answer, LeaderResponse::Diverging { epoch: 1, end_offset: 5 });
     assert_eq!(leader.high_watermark(), 0);
     let longer = leader.fetch(&fetch(B, 12), &log(), 0);
-    assert_eq!(longer.answer, LeaderAnswer::Diverging { epoch: 2, end_offset: 10 });
+    assert_eq!(longer.answer, LeaderResponse::Diverging { epoch: 2, end_offset: 10 });
     assert_eq!(leader.high_watermark(), 0);
 }
 
 #[test]
-fn a_late_request_takes_nothing_back() {
+fn late_fetch_does_not_lower_position() {
     let mut leader = lead(&three(5, &[ME, B]), 2);
     fetched(&mut leader, B, 10);
     fetched(&mut leader, B, 4);
@@ -109,7 +109,7 @@ fn a_late_request_takes_nothing_back() {
 }
 
 #[test]
-fn stands_still_below_min_in_sync() {
+fn high_watermark_does_not_advance_below_min_isr() {
     let mut leader = lead(&three(5, &[ME]), 2);
     assert!(!leader.has_enough_in_sync());
     assert!(!leader.appended(20, 20, 0));
@@ -132,11 +132,11 @@ fn a_resumed_leader_waits_for_every_replica_and_proposes_nothing() {
 }
 
 #[test]
-fn strangers_are_refused() {
+fn fetch_from_non_replica_is_rejected() {
     let mut leader = lead(&three(5, &[ME, B]), 2);
     for stranger in ["7.0000000b-1", ME] {
         let served = fetched(&mut leader, stranger, 10);
-        assert_eq!(served.answer, LeaderAnswer::Refused(Refusal::NotReplica));
+        assert_eq!(served.answer, LeaderResponse::Refused(Refusal::NotReplica));
     }
 }
 
@@ -159,17 +159,17 @@ fn a_follower_with_an_empty_log_is_told_where_to_begin() {
     log.start = 100;
     leader.appended(110, 110, 0);
     let served = leader.fetch(&fetch(B, 0), &log, 0);
-    assert_eq!(served.answer, LeaderAnswer::StartsLater { log_start: 100 });
+    assert_eq!(served.answer, LeaderResponse::StartsLater { log_start: 100 });
     let mut behind = fetch(B, 50);
     behind.last_epoch = 1;
-    assert_eq!(leader.fetch(&behind, &log, 0).answer, LeaderAnswer::StartsLater { log_start: 100 });
+    assert_eq!(leader.fetch(&behind, &log, 0).answer, LeaderResponse::StartsLater { log_start: 100 });
     let mut ready = fetch(B, 100);
     ready.last_epoch = -1;
-    assert!(matches!(leader.fetch(&ready, &log, 0).answer, LeaderAnswer::Records { log_start: 100, .. }));
+    assert!(matches!(leader.fetch(&ready, &log, 0).answer, LeaderResponse::Records { log_start: 100, .. }));
 }
 
 #[test]
-fn a_follower_that_ends_where_the_log_begins_is_in_sync_only_with_records_that_counted() {
+fn follower_ending_at_log_start_needs_matching_epoch() {
     let mut leader = lead(&three(5, &[ME, B]), 2);
     let log = FakeLog { start: 100, epochs: vec![2; 10] };
     leader.appended(110, 110, 0);
@@ -178,9 +178,9 @@ fn a_follower_that_ends_where_the_log_begins_is_in_sync_only_with_records_that_c
         leader.fetch(&asked, &log, 0).answer
     };
     // The leader's log no longer has epoch 1, and later leaders may have dropped that epoch's last records.
-    assert_eq!(ends_there(1), LeaderAnswer::StartsLater { log_start: 100 });
-    assert!(matches!(ends_there(2), LeaderAnswer::Records { .. }), "the leader's log starts in that epoch");
-    assert!(matches!(ends_there(-1), LeaderAnswer::Records { .. }), "the follower's log is empty");
+    assert_eq!(ends_there(1), LeaderResponse::StartsLater { log_start: 100 });
+    assert!(matches!(ends_there(2), LeaderResponse::Records { .. }), "the leader's log starts in that epoch");
+    assert!(matches!(ends_there(-1), LeaderResponse::Records { .. }), "the follower's log is empty");
 }
 
 #[test]

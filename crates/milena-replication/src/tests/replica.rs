@@ -1,5 +1,5 @@
 use super::world::*;
-use crate::{Belief, LeaderAnswer, Learned, LogView, Outcome, Refusal, Replica, Role, Source};
+use crate::{LeaderResponse, Learned, LogView, Outcome, PeerHealth, Refusal, Replica, Role, Source};
 
 fn at(leader: i32, leader_epoch: i32, partition_epoch: i32) -> milena_crds::partition::PartitionState {
     state(&format!(
@@ -16,7 +16,7 @@ fn learn(replica: &mut Replica, leader: i32, leader_epoch: i32, partition_epoch:
 }
 
 #[test]
-fn leads_and_follows_as_states_say() {
+fn role_follows_partition_state() {
     let mut replica = new();
     assert_eq!(learn(&mut replica, 0, 3, 5), Learned::Leads);
     assert_eq!(learn(&mut replica, 0, 3, 6), Learned::Unchanged { moved: false });
@@ -29,7 +29,7 @@ fn leads_and_follows_as_states_say() {
 }
 
 #[test]
-fn what_is_older_is_refused() {
+fn older_state_is_rejected() {
     let mut replica = new();
     learn(&mut replica, 1, 4, 7);
     assert_eq!(learn(&mut replica, 0, 3, 9), Learned::Refused);
@@ -45,11 +45,11 @@ fn a_higher_epoch_ends_a_leadership() {
     ask.leader_epoch = 4;
     assert_eq!(
         replica.fetch(&ask, &log(), 0).answer,
-        LeaderAnswer::Refused(Refusal::HigherEpoch { current: 3 })
+        LeaderResponse::Refused(Refusal::HigherEpoch { current: 3 })
     );
     assert!(replica.leader().is_none());
     assert_eq!(learn(&mut replica, 0, 3, 6), Learned::Refused, "its own epoch is over");
-    assert_eq!(replica.fetch(&fetch(B, 10), &log(), 0).answer, LeaderAnswer::Refused(Refusal::NotLeader));
+    assert_eq!(replica.fetch(&fetch(B, 10), &log(), 0).answer, LeaderResponse::Refused(Refusal::NotLeader));
     assert_eq!(learn(&mut replica, 1, 4, 6), Learned::Follows);
     assert!(!replica.saw_epoch(4));
     assert!(replica.saw_epoch(5));
@@ -57,7 +57,7 @@ fn a_higher_epoch_ends_a_leadership() {
 }
 
 #[test]
-fn a_restarted_leader_resumes_in_the_epochs_of_its_former_life() {
+fn restarted_leader_resumes_in_previous_epoch() {
     let mut replica = Replica::new(member(ME), 3, false);
     assert_eq!(learn(&mut replica, 0, 2, 4), Learned::Refused);
     assert_eq!(learn(&mut replica, 0, 3, 5), Learned::Leads);
@@ -79,7 +79,7 @@ fn a_leader_that_stood_down_leads_the_same_epoch_as_after_a_restart() {
 }
 
 #[test]
-fn a_changed_generation_reads_the_store_itself_first() {
+fn changed_generation_requires_uncached_read() {
     let mut replica = Replica::new(member(ME), -1, true);
     for source in [Source::Memory, Source::Cache] {
         assert_eq!(replica.learn(&at(1, 4, 7), source, conditions(10)), Learned::Refused);
@@ -89,7 +89,7 @@ fn a_changed_generation_reads_the_store_itself_first() {
 }
 
 #[test]
-fn a_replica_that_has_told_its_end_refuses_the_epochs_up_to_the_stored_one() {
+fn log_end_report_fences_epochs_up_to_stored_epoch() {
     let mut replica = new();
     learn(&mut replica, 1, 4, 7);
     assert_eq!(replica.report(4, &log()), None, "another broker leads");
@@ -106,7 +106,7 @@ fn a_replica_that_has_told_its_end_refuses_the_epochs_up_to_the_stored_one() {
 }
 
 #[test]
-fn an_answer_of_the_store_is_a_state_that_was_seen() {
+fn successful_change_becomes_known_state() {
     let mut replica = new();
     learn(&mut replica, 0, 3, 5);
     let change = replica.leader_mut().unwrap().propose(0, 1, dead(|id| id == 2)).unwrap();
@@ -118,30 +118,31 @@ fn an_answer_of_the_store_is_a_state_that_was_seen() {
 }
 
 #[test]
-fn an_epoch_that_wrote_nothing_is_not_that_of_the_last_record() {
+fn last_epoch_ignores_epochs_without_records() {
     assert_eq!(FakeLog::of(&[1, 1]).last_epoch(), 1);
     assert_eq!(FakeLog { start: 4, epochs: vec![] }.last_epoch(), -1);
 }
 
 #[test]
-fn a_replica_that_stops_acting_on_what_it_is_shown_goes_on_where_it_was() {
+fn suspended_leader_resumes_with_pending_change() {
     let mut replica = new();
     learn(&mut replica, 0, 3, 5);
     let leader = replica.leader_mut().unwrap();
-    let change = leader.propose(0, 1000, |id| if id == 2 { Belief::Dead } else { Belief::Well }).unwrap();
+    let change =
+        leader.propose(0, 1000, |id| if id == 2 { PeerHealth::Dead } else { PeerHealth::Well }).unwrap();
     assert!(replica.suspend() && replica.leader().is_none() && !replica.suspend());
     // A suspended leader keeps its pending change and still handles the outcome.
     assert!(!replica.answered(&change, Outcome::Unknown));
     assert_eq!(learn(&mut replica, 0, 3, 5), Learned::Leads);
     let leader = replica.leader_mut().unwrap();
     assert!(leader.has_pending_change());
-    assert_eq!(leader.propose(0, 1000, |_| Belief::Well), Some(change), "the change is retried");
+    assert_eq!(leader.propose(0, 1000, |_| PeerHealth::Well), Some(change), "the change is retried");
     replica.suspend();
     assert_eq!(learn(&mut replica, 1, 4, 9), Learned::Follows);
 }
 
 #[test]
-fn a_replica_that_has_told_what_it_remembers_acts_on_nothing_that_is_not_newer() {
+fn frozen_replica_accepts_only_newer_epochs() {
     let mut replica = new();
     learn(&mut replica, 0, 3, 5);
     assert_eq!(replica.freeze(2), 3);
@@ -155,7 +156,7 @@ fn a_replica_that_has_told_what_it_remembers_acts_on_nothing_that_is_not_newer()
 }
 
 #[test]
-fn a_late_question_refuses_nothing_that_was_put_back_by_an_earlier_answer() {
+fn late_freeze_does_not_fence_recovered_state() {
     let mut replica = Replica::new(member(ME), 2, false);
     assert_eq!(replica.freeze(0), 2);
     // The broker restarts, and a follower that has learned the recovered state sends its epoch.

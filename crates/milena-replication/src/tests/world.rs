@@ -2,7 +2,9 @@
 
 use milena_crds::partition::{Member, PartitionState};
 
-use crate::{Belief, Conditions, Follower, FollowerFetch, FollowerStep, Leader, Leadership, LogView, Served};
+use crate::{
+    Conditions, Follower, FollowerFetch, FollowerStep, Leader, Leadership, LogView, PeerHealth, Served,
+};
 
 /// A log that stores the leader epoch of each record, beginning at `start`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -17,7 +19,7 @@ impl FakeLog {
     }
 
     /// Applies a follower's step to this log. An append copies one record from `from`.
-    pub fn carry_out(&mut self, step: FollowerStep, from: &FakeLog) {
+    pub fn apply_step(&mut self, step: FollowerStep, from: &FakeLog) {
         match step {
             FollowerStep::Ignore => {}
             FollowerStep::StartAt(offset) => *self = FakeLog { start: offset, epochs: Vec::new() },
@@ -110,13 +112,13 @@ pub fn fetched_at(leader: &mut Leader, replica: &str, offset: i64, now_ms: i64) 
     leader.fetch(&fetch(replica, offset), &log, now_ms)
 }
 
-pub fn all_well(_: i32) -> Belief {
-    Belief::Well
+pub fn all_healthy(_: i32) -> PeerHealth {
+    PeerHealth::Well
 }
 
 /// Returns a health function that reports the selected brokers as dead.
-pub fn dead(is_dead: impl Fn(i32) -> bool) -> impl Fn(i32) -> Belief {
-    move |id| if is_dead(id) { Belief::Dead } else { Belief::Well }
+pub fn dead(is_dead: impl Fn(i32) -> bool) -> impl Fn(i32) -> PeerHealth {
+    move |id| if is_dead(id) { PeerHealth::Dead } else { PeerHealth::Well }
 }
 
 pub fn conditions(log_end: i64) -> Conditions {

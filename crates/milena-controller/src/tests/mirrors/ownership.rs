@@ -6,49 +6,49 @@ use milena_crds::mirror::ClaimOutcome::{self, Differs, Follows, Matches};
 use milena_crds::mirror::Phase::{Following, Here, Returning};
 use milena_crds::mirror::{ComparedPartition, Serving, TopicsReport};
 
-use super::scene::{NAME, Scene};
+use super::fixture::{Fixture, NAME};
 
 /// Takes a step in which every broker sends the same topics report.
-fn step_with(scene: &mut Scene, topics: &TopicsReport) {
-    let mut reports = scene.reports(&[]);
+fn step_with(fixture: &mut Fixture, topics: &TopicsReport) {
+    let mut reports = fixture.reports(&[]);
     reports.values_mut().for_each(|all| all[0].found.topics = topics.clone());
-    scene.step(&reports);
+    fixture.step(&reports);
 }
 
 /// Returns a scene in which the mirror has started to claim `existing`, a topic with two partitions.
-fn claiming() -> Scene {
-    let mut scene = Scene::new();
-    scene.world.create("existing", 2);
-    scene.world.settle();
-    let candidates = [scene.world.id("existing")].into();
-    step_with(&mut scene, &TopicsReport { candidates, ..TopicsReport::default() });
-    assert_eq!(scene.plan().claims.topics.len(), 1);
-    scene
+fn claiming() -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.world.create("existing", 2);
+    fixture.world.settle();
+    let candidates = [fixture.world.id("existing")].into();
+    step_with(&mut fixture, &TopicsReport { candidates, ..TopicsReport::default() });
+    assert_eq!(fixture.plan().claims.topics.len(), 1);
+    fixture
 }
 
-fn outcomes(scene: &Scene, outcomes: &[ClaimOutcome]) -> TopicsReport {
-    let states = scene.world.controller.partitions(scene.world.id("existing")).into_iter();
+fn outcomes(fixture: &Fixture, outcomes: &[ClaimOutcome]) -> TopicsReport {
+    let states = fixture.world.controller.partitions(fixture.world.id("existing")).into_iter();
     let partitions = states
-        .map(|(index, state)| ComparedPartition(scene.world.id("existing"), index, state.partition_epoch));
+        .map(|(index, state)| ComparedPartition(fixture.world.id("existing"), index, state.partition_epoch));
     let outcomes = partitions.zip(outcomes.iter().copied()).collect();
-    TopicsReport { claim_round: scene.plan().claims.round, outcomes, ..TopicsReport::default() }
+    TopicsReport { claim_round: fixture.plan().claims.round, outcomes, ..TopicsReport::default() }
 }
 
 #[test]
 fn claim_waits_for_every_leader_before_and_after_the_switch() {
-    let mut scene = claiming();
-    let earlier_round = TopicsReport { claim_round: 0, ..outcomes(&scene, &[Matches; 2]) };
-    let earlier_epoch = outcomes(&scene, &[Matches; 2]);
-    step_with(&mut scene, &earlier_round);
-    scene.world.start(scene.world.states("existing")[0].leader.unwrap(), true);
-    scene.world.settle();
-    step_with(&mut scene, &earlier_epoch);
-    assert_eq!(scene.flags("existing"), [false; 2]);
+    let mut fixture = claiming();
+    let earlier_round = TopicsReport { claim_round: 0, ..outcomes(&fixture, &[Matches; 2]) };
+    let earlier_epoch = outcomes(&fixture, &[Matches; 2]);
+    step_with(&mut fixture, &earlier_round);
+    fixture.world.start(fixture.world.states("existing")[0].leader.unwrap(), true);
+    fixture.world.settle();
+    step_with(&mut fixture, &earlier_epoch);
+    assert_eq!(fixture.flags("existing"), [false; 2]);
     for (reported, is_blocked) in [([Matches; 2], true), ([Follows, Matches], true), ([Follows; 2], false)] {
-        let report = outcomes(&scene, &reported);
-        step_with(&mut scene, &report);
+        let report = outcomes(&fixture, &reported);
+        step_with(&mut fixture, &report);
         assert_eq!(
-            (scene.flags("existing"), !scene.plan().claims.topics.is_empty()),
+            (fixture.flags("existing"), !fixture.plan().claims.topics.is_empty()),
             (vec![true; 2], is_blocked)
         );
     }
@@ -57,55 +57,58 @@ fn claim_waits_for_every_leader_before_and_after_the_switch() {
 #[test]
 fn claim_is_dropped_if_a_log_differs_or_a_leader_is_silent() {
     for (reported, seconds) in [(&[Matches, Differs][..], 0), (&[Matches], 5)] {
-        let mut scene = claiming();
-        scene.clock += Duration::from_secs(seconds);
-        let report = outcomes(&scene, reported);
-        step_with(&mut scene, &report);
-        assert_eq!((scene.flags("existing"), scene.plan().claims.topics.len()), (vec![false; 2], 0));
+        let mut fixture = claiming();
+        fixture.clock += Duration::from_secs(seconds);
+        let report = outcomes(&fixture, reported);
+        step_with(&mut fixture, &report);
+        assert_eq!((fixture.flags("existing"), fixture.plan().claims.topics.len()), (vec![false; 2], 0));
     }
 }
 
 #[test]
 fn backup_from_before_the_cutover_starts_no_failback() {
-    let mut scene = Scene::new();
-    let backup = (scene.records.clone(), scene.wanted.clone());
-    scene.wish(Serving::Here, false);
-    scene.steps(4, &[]);
-    (scene.records, scene.wanted) = backup;
-    assert_eq!((scene.steps(2, &[]), scene.flags("orders")), (vec![Following; 2], vec![false; 2]));
-    step_with(&mut scene, &TopicsReport { all_cut_over: true, ..TopicsReport::default() });
-    assert_eq!((scene.steps(2, &[]), scene.ready().0), (vec![Here; 2], "AlreadyCutOver"));
-    scene.wish(Serving::Here, false);
-    scene.steps(1, &[]);
-    scene.wish(Serving::Source, false);
-    assert_eq!(scene.steps(3, &[]), [Returning, Returning, Following]);
+    let mut fixture = Fixture::new();
+    let backup = (fixture.records.clone(), fixture.wanted.clone());
+    fixture.set_serving(Serving::Here, false);
+    fixture.steps(4, &[]);
+    (fixture.records, fixture.wanted) = backup;
+    assert_eq!((fixture.steps(2, &[]), fixture.flags("orders")), (vec![Following; 2], vec![false; 2]));
+    step_with(&mut fixture, &TopicsReport { all_cut_over: true, ..TopicsReport::default() });
+    assert_eq!((fixture.steps(2, &[]), fixture.ready().0), (vec![Here; 2], "AlreadyCutOver"));
+    fixture.set_serving(Serving::Here, false);
+    fixture.steps(1, &[]);
+    fixture.set_serving(Serving::Source, false);
+    assert_eq!(fixture.steps(3, &[]), [Returning, Returning, Following]);
 }
 
 #[test]
 fn topic_that_joins_at_the_end_of_a_failback_is_compared_too() {
-    let mut scene = super::cut();
-    scene.create_mirrored("orders-late", 1);
-    scene.world.settle();
-    scene.wish(Serving::Source, false);
-    scene.steps(1, &[]);
-    scene.records.get_mut(NAME).unwrap().decided = true;
-    let still_returning = scene.reports(&["orders-late"]);
-    scene.step(&still_returning);
-    let record = scene.records.get_mut(NAME).unwrap();
+    let mut fixture = super::cut_over();
+    fixture.create_mirrored("orders-late", 1);
+    fixture.world.settle();
+    fixture.set_serving(Serving::Source, false);
+    fixture.steps(1, &[]);
+    fixture.records.get_mut(NAME).unwrap().decided = true;
+    let still_returning = fixture.reports(&["orders-late"]);
+    fixture.step(&still_returning);
+    let record = fixture.records.get_mut(NAME).unwrap();
     (record.plan.phase, record.decided) = (Following, false);
-    scene.step(&still_returning);
-    assert_eq!((scene.plan().phase, scene.flags("orders-late")), (Returning, vec![false]));
-    assert_eq!((scene.steps(2, &[]), scene.flags("orders-late")), (vec![Returning, Following], vec![true]));
+    fixture.step(&still_returning);
+    assert_eq!((fixture.plan().phase, fixture.flags("orders-late")), (Returning, vec![false]));
+    assert_eq!(
+        (fixture.steps(2, &[]), fixture.flags("orders-late")),
+        (vec![Returning, Following], vec![true])
+    );
 }
 
 #[test]
 fn divergence_is_recorded_until_a_leader_reports_recovery() {
-    let mut scene = Scene::new();
-    let (id, mut report) = (scene.world.id("orders"), TopicsReport::default());
+    let mut fixture = Fixture::new();
+    let (id, mut report) = (fixture.world.id("orders"), TopicsReport::default());
     report.diverged.insert(id, 1);
-    step_with(&mut scene, &report);
-    scene.steps(1, &[]);
-    assert_eq!(scene.plan().diverged, report.diverged);
-    step_with(&mut scene, &TopicsReport { recovered: report.diverged, ..TopicsReport::default() });
-    assert!(!scene.plan().diverged.contains(id, 1));
+    step_with(&mut fixture, &report);
+    fixture.steps(1, &[]);
+    assert_eq!(fixture.plan().diverged, report.diverged);
+    step_with(&mut fixture, &TopicsReport { recovered: report.diverged, ..TopicsReport::default() });
+    assert!(!fixture.plan().diverged.contains(id, 1));
 }

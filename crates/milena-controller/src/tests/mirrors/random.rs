@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_crds::mirror::{MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Serving};
 use milena_crds::partition::{PartitionKey, PartitionState};
 
-use super::scene::{NAME, Scene};
+use super::fixture::{Fixture, NAME};
 use crate::mirrors::{MirrorStep, Mirrors, Reports, Switch, WantedMirror};
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ struct Operator {
 }
 
 struct Run {
-    scene: Scene,
+    fixture: Fixture,
     version: u32,
     operators: [Operator; 2],
     /// The plan that each broker acts on.
@@ -36,10 +36,10 @@ struct Run {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let scene = Scene::new();
-        let plans = [scene.plan().clone(), scene.plan().clone()];
+        let fixture = Fixture::new();
+        let plans = [fixture.plan().clone(), fixture.plan().clone()];
         let mut run = Self {
-            scene,
+            fixture,
             version: 0,
             operators: Default::default(),
             plans,
@@ -60,7 +60,7 @@ impl Run {
     fn read(&mut self, operator: usize) {
         let operator = &mut self.operators[operator];
         (operator.wanted, operator.read) =
-            (self.scene.wanted.clone(), (self.scene.records.clone(), self.version));
+            (self.fixture.wanted.clone(), (self.fixture.records.clone(), self.version));
         operator.decided = None;
     }
 
@@ -72,7 +72,7 @@ impl Run {
             round: plan.round,
             ..Default::default()
         };
-        for (_, key, state) in self.scene.partitions() {
+        for (_, key, state) in self.fixture.partitions() {
             if state.leader == Some(broker) && !self.unshared.contains_key(&key) {
                 report.found.ready.push(ReadyPartition(key.topic_id, key.partition, state.leader_epoch));
             }
@@ -82,19 +82,19 @@ impl Run {
 
     /// Runs an operator's next action.
     fn work(&mut self, index: usize) {
-        let now = self.scene.now();
+        let now = self.fixture.now();
         if !self.operators[index].permitted.is_empty() {
             let mut permitted = std::mem::take(&mut self.operators[index].permitted);
             // KafkaPartitions objects are written one at a time, so only some switches may be applied.
             permitted.truncate(1 + self.below(3));
-            self.scene.world.controller.permit_switches(permitted);
-            self.scene.world.settle();
+            self.fixture.world.controller.permit_switches(permitted);
+            self.fixture.world.settle();
         } else if let Some(step) = self.operators[index].decided.take() {
             if self.operators[index].read.1 == self.version {
-                self.version += u32::from(step.records != self.scene.records);
-                (self.scene.records, self.operators[index].permitted) = (step.records, step.switches);
-                self.scene.notes.extend(step.notes);
-                self.scene.show_records();
+                self.version += u32::from(step.records != self.fixture.records);
+                (self.fixture.records, self.operators[index].permitted) = (step.records, step.switches);
+                self.fixture.notes.extend(step.notes);
+                self.fixture.show_records();
             }
             self.read(index);
         } else if self.operators[index].reports.is_empty() {
@@ -103,7 +103,7 @@ impl Run {
         } else {
             let Operator { rounds, wanted, read, reports, decided, .. } = &mut self.operators[index];
             *decided = Some(rounds.step(
-                &self.scene.world.controller,
+                &self.fixture.world.controller,
                 wanted,
                 &read.0,
                 &std::mem::take(reports),
@@ -113,8 +113,8 @@ impl Run {
     }
 
     fn orders(&self) -> impl Iterator<Item = (PartitionKey, PartitionState)> + use<> {
-        let topic_id = self.scene.world.id("orders");
-        let all = self.scene.world.controller.partitions(topic_id).into_iter();
+        let topic_id = self.fixture.world.id("orders");
+        let all = self.fixture.world.controller.partitions(topic_id).into_iter();
         all.map(move |(partition, state)| (PartitionKey { topic_id, partition }, state))
     }
 
@@ -136,30 +136,30 @@ impl Run {
             0..45 => self.work(1 - sleeper),
             45..47 if self.operators[sleeper].permitted.is_empty() => self.work(sleeper),
             45..47 => {}
-            47..67 => self.plans[one] = self.scene.plan().clone(),
+            47..67 => self.plans[one] = self.fixture.plan().clone(),
             67..80 => self.write(partition),
             80..90 => self.unshared.clear(),
-            90..92 => self.scene.wish([Serving::Source, Serving::Here][one], false),
-            92..94 => self.scene.clock += Duration::from_secs(3),
+            90..92 => self.fixture.set_serving([Serving::Source, Serving::Here][one], false),
+            92..94 => self.fixture.clock += Duration::from_secs(3),
             94 => {
                 self.operators[one] = Operator::default();
                 self.read(one);
             }
             _ => {
                 let broker = i32::try_from(one).unwrap();
-                self.scene.world.set_broker(
+                self.fixture.world.set_broker(
                     broker,
-                    crate::Broker { draining: true, ..self.scene.world.brokers[&broker].clone() },
+                    crate::Broker { draining: true, ..self.fixture.world.brokers[&broker].clone() },
                 );
-                self.scene.world.settle();
-                self.scene.world.start(broker, true);
-                self.scene.world.settle();
+                self.fixture.world.settle();
+                self.fixture.world.start(broker, true);
+                self.fixture.world.settle();
             }
         }
     }
 
     fn check(&self, seed: u64) {
-        let record = &self.scene.records[NAME];
+        let record = &self.fixture.records[NAME];
         for (key, state) in self.orders() {
             let follows = state.mirror.is_some();
             assert!(
@@ -173,7 +173,7 @@ impl Run {
 }
 
 #[test]
-fn no_record_is_left_on_the_other_side() {
+fn cutover_and_failback_lose_no_records() {
     let mut done: BTreeMap<String, usize> = BTreeMap::new();
     for seed in 0..24 {
         let (mut run, mut sleeper) = (Run::new(seed), 0);
@@ -188,16 +188,16 @@ fn no_record_is_left_on_the_other_side() {
         }
         // Once the faults stop, the phase converges to `spec.serving`.
         for _ in 0..100 {
-            run.plans.fill(run.scene.plan().clone());
+            run.plans.fill(run.fixture.plan().clone());
             run.unshared.clear();
-            run.scene.clock += Duration::from_secs(1);
+            run.fixture.clock += Duration::from_secs(1);
             run.work(0);
         }
         run.check(seed);
         let wished =
-            if run.scene.object().spec.serving == Serving::Here { Phase::Here } else { Phase::Following };
-        assert_eq!(run.scene.plan().phase, wished, "seed {seed}");
-        run.scene.notes.iter().for_each(|note| *done.entry(note.reason.clone()).or_default() += 1);
+            if run.fixture.object().spec.serving == Serving::Here { Phase::Here } else { Phase::Following };
+        assert_eq!(run.fixture.plan().phase, wished, "seed {seed}");
+        run.fixture.notes.iter().for_each(|note| *done.entry(note.reason.clone()).or_default() += 1);
     }
     for reason in ["CutDone", "CutGivenUp", "ReturnDone", "ReturnGivenUp"] {
         assert!(done.contains_key(reason), "no run produced {reason}: {done:?}");

@@ -23,7 +23,7 @@ fn resolve(config: Pairs<'_>, secrets: &[Pairs<'_>]) -> Result<BTreeMap<String, 
 }
 
 #[test]
-fn secrets_become_settings() {
+fn secrets_become_client_config() {
     const JAAS: &str = "a.ScramLoginModule required username=\"b\" password=\"c\";";
     let login: Pairs<'_> = &[("username", "alice"), ("password", "s3cret\n")];
     let file = "# a\nbootstrap.servers=other:1\nsasl.jaas.config = a \\\n  b=\"\\\\\\u00e4\"\r\nclient.id:me";
@@ -50,7 +50,7 @@ fn secrets_become_settings() {
 }
 
 #[test]
-fn what_cannot_be_used_is_named_without_its_value() {
+fn config_errors_do_not_reveal_secret_values() {
     let cases: [(Pairs<'_>, Pairs<'_>, &str); 6] = [
         (
             &[],
@@ -61,7 +61,11 @@ fn what_cannot_be_used_is_named_without_its_value() {
         (&[], &[("tls.crt", "s3cret")], "tls.crt and tls.key"),
         (&[("ssl.key.location", "/s3cret")], &[("ca.crt", "A")], "ssl.key.location refers to a file"),
         (&[], &[("client.properties", "ssl.ca.location=/s3cret")], "ssl.ca.location refers to a file"),
-        (&[], &[("client.properties", "sasl.oauthbearer.token.endpoint.url file:///s3cret")], "refers to a file"),
+        (
+            &[],
+            &[("client.properties", "sasl.oauthbearer.token.endpoint.url file:///s3cret")],
+            "refers to a file",
+        ),
     ];
     for (config, secret, words) in cases {
         let error = resolve(config, &[secret]).unwrap_err();

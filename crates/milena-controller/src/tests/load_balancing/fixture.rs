@@ -6,7 +6,7 @@ use k8s_openapi::jiff::SignedDuration;
 use milena_crds::balance::Balance;
 use milena_crds::partition::PartitionState;
 use milena_crds::{KafkaTopicSpec, names};
-use milena_internal::usage::{Answer, Disk, Origin, PartitionUsage, heaviest};
+use milena_internal::usage::{Disk, Origin, PartitionUsage, Response, heaviest};
 
 use crate::tests::World;
 use crate::tests::moves::settle;
@@ -21,7 +21,7 @@ pub(super) const LONG: usize = 15;
 /// A partition's initial replicas, size and traffic.
 pub(super) type Partition = (Vec<i32>, u64, u64);
 
-pub(super) struct Scene {
+pub(super) struct Fixture {
     pub world: World,
     /// By broker: the disk size, and the space used by data other than logs.
     pub disks: BTreeMap<i32, (u64, u64)>,
@@ -35,7 +35,7 @@ pub(super) struct Scene {
     pub asked: usize,
 }
 
-impl Scene {
+impl Fixture {
     /// Creates brokers with the given disk sizes in GiB, and the topic `a`.
     pub fn new(disks: &[u64], partitions: &[Partition]) -> Self {
         let mut world = World::new(disks.len().try_into().unwrap());
@@ -50,9 +50,9 @@ impl Scene {
         annotate(&mut world, "a", names::PINNED, "");
         let disks = (0..).zip(disks.iter().map(|size| (size * GIB, 0))).collect();
         let loads = partitions.iter().map(|(_, size, traffic)| (*size, *traffic)).collect();
-        let mut scene = Self { world, disks, loads, producers: BTreeMap::new(), silent: None, asked: 0 };
-        scene.change_brokers(|_, broker| broker.tells_usage = true);
-        scene
+        let mut fixture = Self { world, disks, loads, producers: BTreeMap::new(), silent: None, asked: 0 };
+        fixture.change_brokers(|_, broker| broker.tells_usage = true);
+        fixture
     }
 
     pub fn change_brokers(&mut self, change: impl Fn(i32, &mut Broker)) {
@@ -72,7 +72,7 @@ impl Scene {
         self.world.states("a")
     }
 
-    pub fn answer(&self, broker: i32) -> Answer {
+    pub fn answer(&self, broker: i32) -> Response {
         let topic = self.world.id("a");
         let all = (0..).zip(self.states()).zip(&self.loads);
         let partitions: Vec<PartitionUsage> = all
@@ -92,7 +92,7 @@ impl Scene {
             let (zone, from_here) = (zone.to_owned(), here.map_or(0, |(_, rate)| *rate));
             Some(Origin { topic, partition: one.partition, size: one.size, zone, from_zone, from_here })
         };
-        Answer {
+        Response {
             origins: partitions.iter().filter_map(origin).collect(),
             broker,
             epoch: self.world.brokers[&broker].epoch,

@@ -4,7 +4,7 @@ use milena_crds::balance::Balance;
 use milena_crds::names;
 use milena_internal::usage::Origin;
 
-use super::scales::{CEILING, Choice, Difference, PERCENT, Resource};
+use super::planner::{Imbalance, MAX_DISK_PERCENT, PERCENT, Resource, SelectedMove};
 use crate::plan::Note;
 
 const LEADER_MOVES: &str = "LeaderMoves";
@@ -15,7 +15,7 @@ const MEASURING: &str = "Measuring";
 
 /// The status of load-based balancing, for a KafkaCluster condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BalanceStanding {
+pub struct BalanceStatus {
     /// Whether the brokers' load is within the tolerance, or `None` while it is not being measured.
     pub is_even: Option<bool>,
     /// The condition's reason.
@@ -27,7 +27,7 @@ pub struct BalanceStanding {
 }
 
 /// The reason why nothing is measured or moved, with the brokers that cause it.
-pub(super) enum Hindrance {
+pub(super) enum Blocker {
     Off,
     Paused,
     Measuring,
@@ -42,7 +42,7 @@ pub(super) enum Hindrance {
     Joining(Vec<i32>),
 }
 
-impl BalanceStanding {
+impl BalanceStatus {
     fn new(is_even: Option<bool>, reason: &'static str, message: String) -> Self {
         Self { is_even, reason, message, about: None }
     }
@@ -54,77 +54,82 @@ impl BalanceStanding {
     }
 
     /// Returns whether two statuses differ at most in their numbers.
-    pub(super) fn says_the_same(&self, other: &Self) -> bool {
+    pub(super) fn differs_only_in_numbers(&self, other: &Self) -> bool {
         self == other || self.about.is_some() && (self.reason, self.about) == (other.reason, other.about)
     }
 }
 
-impl From<Hindrance> for BalanceStanding {
-    fn from(hindrance: Hindrance) -> Self {
+impl From<Blocker> for BalanceStatus {
+    fn from(blocker: Blocker) -> Self {
         const BROKERS: &str = "WaitingForBrokers";
         const PARTITIONS: &str = "WaitingForPartitions";
         let broker = |ids: Vec<i32>, what: &str| {
             format!("broker {} {what}", ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", "))
         };
-        let (reason, why) = match hindrance {
-            Hindrance::Off => ("Off", "spec.balance.enabled is false".to_owned()),
-            Hindrance::Paused => ("Paused", format!("the KafkaCluster has the annotation {}", names::PAUSED)),
-            Hindrance::Measuring => (MEASURING, "brokers have not reported their load yet".to_owned()),
-            Hindrance::Restored => (PARTITIONS, "partition states are being recovered after a restore".to_owned()),
-            Hindrance::OtherMoves => (PARTITIONS, "other reassignments are in progress".to_owned()),
-            Hindrance::Offline => (PARTITIONS, "partitions have no leader".to_owned()),
-            Hindrance::Down(ids) => (BROKERS, broker(ids, "is down")),
-            Hindrance::Old(ids) => {
-                ("OlderBrokers", broker(ids, "runs a release that cannot report its load"))
+        let (reason, why) = match blocker {
+            Blocker::Off => ("Off", "spec.balance.enabled is false".to_owned()),
+            Blocker::Paused => ("Paused", format!("the KafkaCluster has the annotation {}", names::PAUSED)),
+            Blocker::Measuring => (MEASURING, "brokers have not reported their load yet".to_owned()),
+            Blocker::Restored => {
+                (PARTITIONS, "partition states are being recovered after a restore".to_owned())
             }
-            Hindrance::Silent(ids) => (BROKERS, broker(ids, "does not report its load to the operator")),
-            Hindrance::Behind(ids) => (BROKERS, broker(ids, "is catching up or handing over its leadership")),
-            Hindrance::Leaving(ids) => (BROKERS, broker(ids, "is being drained")),
-            Hindrance::Joining(ids) => (BROKERS, broker(ids, "is receiving its share of the partitions")),
+            Blocker::OtherMoves => (PARTITIONS, "other reassignments are in progress".to_owned()),
+            Blocker::Offline => (PARTITIONS, "partitions have no leader".to_owned()),
+            Blocker::Down(ids) => (BROKERS, broker(ids, "is down")),
+            Blocker::Old(ids) => ("OlderBrokers", broker(ids, "runs a release that cannot report its load")),
+            Blocker::Silent(ids) => (BROKERS, broker(ids, "does not report its load to the operator")),
+            Blocker::Behind(ids) => (BROKERS, broker(ids, "is catching up or handing over its leadership")),
+            Blocker::Leaving(ids) => (BROKERS, broker(ids, "is being drained")),
+            Blocker::Joining(ids) => (BROKERS, broker(ids, "is receiving its share of the partitions")),
         };
         Self::new(None, reason, format!("load balancing is inactive because {why}"))
     }
 }
 
 /// Returns the status for a cluster in which no imbalance has persisted long enough.
-pub(super) fn before_moves(widest: Option<Difference>, balance: &Balance) -> BalanceStanding {
+pub(super) fn before_moves(widest: Option<Imbalance>, balance: &Balance) -> BalanceStatus {
     let Some(difference) = widest else {
         let message = "the brokers' disk usage and traffic are balanced within the tolerances".to_owned();
-        return BalanceStanding::new(Some(true), "Balanced", message);
+        return BalanceStatus::new(Some(true), "Balanced", message);
     };
     let after = balance.after_seconds;
-    differing(difference, "Uneven", &format!("partitions will move once this imbalance has lasted for {after} s"))
+    differing(
+        difference,
+        "Uneven",
+        &format!("partitions will move once this imbalance has lasted for {after} s"),
+    )
 }
 
 /// Returns the status that applies from the first move until measurements show that the cluster is balanced.
-pub(super) fn moving() -> BalanceStanding {
+pub(super) fn moving() -> BalanceStatus {
     let message = format!(
         "moving partitions, a few at a time, to correct a persistent imbalance in disk usage or traffic; see the \
          {LEADER_MOVES} and {REPLICA_MOVES} Events for each move"
     );
-    BalanceStanding::new(Some(false), "Balancing", message)
+    BalanceStatus::new(Some(false), "Balancing", message)
 }
 
 /// Returns the status for a persistent imbalance that no move can reduce.
-pub(super) fn stuck(difference: Difference) -> BalanceStanding {
+pub(super) fn stuck(difference: Imbalance) -> BalanceStatus {
     let why = format!(
         "no move can reduce this imbalance. The overloaded broker's heaviest partitions are too heavy, pinned ({}), paused, \
          internal or kept near their producers. Or the other brokers already host them, hosted them within the last week, \
-         share a rack or node with their replicas, or would exceed {CEILING}% disk usage. More partitions, more brokers or \
+         share a rack or node with their replicas, or would exceed {MAX_DISK_PERCENT}% disk usage. More partitions, more brokers or \
          larger disks may help",
         names::PINNED
     );
     differing(difference, "NoMoveHelps", &why)
 }
 
-fn differing(difference: Difference, reason: &'static str, more: &str) -> BalanceStanding {
-    let standing = BalanceStanding::new(Some(false), reason, format!("{}: {more}", figures(difference)));
-    BalanceStanding { about: Some((difference.resource, difference.high.0)), ..standing }
+fn differing(difference: Imbalance, reason: &'static str, more: &str) -> BalanceStatus {
+    let standing =
+        BalanceStatus::new(Some(false), reason, format!("{}: {more}", describe_imbalance(difference)));
+    BalanceStatus { about: Some((difference.resource, difference.high.0)), ..standing }
 }
 
 /// Returns the Event for one move. `origin` is set if the move follows the producers' zone.
-pub(super) fn note(topic: &str, choice: &Choice, origin: Option<&Origin>) -> Note {
-    let Choice { key, weight, from, gone, why, .. } = choice;
+pub(super) fn note(topic: &str, choice: &SelectedMove, origin: Option<&Origin>) -> Note {
+    let SelectedMove { key, weight, from, gone, why, .. } = choice;
     let (partition, to) = (format!("{topic}-{}", key.partition), why.low.0);
     let (size, traffic) = (bytes(weight.size), bytes(weight.traffic));
     let (reason, what) = match (gone, why.resource) {
@@ -140,7 +145,7 @@ pub(super) fn note(topic: &str, choice: &Choice, origin: Option<&Origin>) -> Not
         }
     };
     let cause = origin.map_or_else(
-        || figures(*why),
+        || describe_imbalance(*why),
         |Origin { zone, from_zone, from_here, .. }| {
             let (there, here) = (bytes(*from_zone), bytes(*from_here));
             format!(
@@ -151,7 +156,7 @@ pub(super) fn note(topic: &str, choice: &Choice, origin: Option<&Origin>) -> Not
     Note { topic: None, warning: false, reason, message: format!("{what}: {cause}") }
 }
 
-fn figures(Difference { resource, high: (high, more), low: (low, less) }: Difference) -> String {
+fn describe_imbalance(Imbalance { resource, high: (high, more), low: (low, less) }: Imbalance) -> String {
     match resource {
         Resource::Disk => {
             format!(

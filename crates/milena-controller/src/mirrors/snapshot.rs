@@ -45,7 +45,7 @@ impl Partition<'_> {
 }
 
 /// A snapshot of one mirror.
-pub(super) struct Scene<'a> {
+pub(super) struct MirrorSnapshot<'a> {
     /// Partitions of the mirror's topics.
     pub(super) partitions: Vec<Partition<'a>>,
     /// Partitions of the topics that the mirror is claiming.
@@ -72,7 +72,7 @@ impl Ready {
     }
 }
 
-impl<'a> Scene<'a> {
+impl<'a> MirrorSnapshot<'a> {
     pub(super) fn of(
         controller: &'a Controller,
         name: &str,
@@ -86,7 +86,7 @@ impl<'a> Scene<'a> {
             |id: i32| controller.is_alive(id) || controller.cluster.iter().any(|cluster| cluster.wants(id));
         let too_old =
             controller.brokers.iter().filter(|(id, broker)| !broker.follows_mirrors && counts(**id));
-        let mut scene = Self {
+        let mut snapshot = Self {
             partitions: Vec::new(),
             claimed: Vec::new(),
             local_topics: BTreeSet::new(),
@@ -95,8 +95,8 @@ impl<'a> Scene<'a> {
             too_old: too_old.map(|(id, _)| *id).collect(),
             has_cluster: controller.cluster.is_some(),
         };
-        scene.find_partitions(controller, name, records);
-        scene
+        snapshot.find_partitions(controller, name, records);
+        snapshot
     }
 
     /// Collects the mirror's partitions. A partition belongs to the mirror if its state has the mark, or if
@@ -183,14 +183,14 @@ impl<'a> Scene<'a> {
     }
 
     /// Returns the first problem that would make a round lose or corrupt data.
-    pub(super) fn stopping_trouble(&self, plan: &MirrorPlan) -> Option<Obstacle> {
+    pub(super) fn blocking_problem(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let trouble = self.troubles(plan).find(|trouble| trouble.stops_cut)?;
         Some(Obstacle::new(&trouble.reason, trouble.message.as_str()))
     }
 
     /// Returns an obstacle if a broker has not applied this plan yet. Every broker counts, because any broker
     /// may become a leader (rule 15).
-    pub(super) fn unheard_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
+    pub(super) fn unreported_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let mut brokers = self.brokers.iter();
         let message = match brokers.find(|(_, report)| !report.is_some_and(|report| is_current(report, plan)))
         {
@@ -211,7 +211,8 @@ impl<'a> Scene<'a> {
     pub(super) fn offline_partition(&self, with_coordinators: bool) -> Option<Obstacle> {
         let mut all = self.partitions.iter().chain(self.coordinators.iter().filter(|_| with_coordinators));
         let offline = all.find(|partition| partition.leader.is_none())?;
-        let message = format!("partition {} has no leader; see its KafkaTopic's status for the reason", offline.name());
+        let message =
+            format!("partition {} has no leader; see its KafkaTopic's status for the reason", offline.name());
         Some(Obstacle::new("PartitionsOffline", message))
     }
 
@@ -229,7 +230,7 @@ impl<'a> Scene<'a> {
 
     /// Returns a message that describes what the current phase is still waiting for.
     pub(super) fn unfinished(&self, plan: &MirrorPlan) -> Option<String> {
-        if let Some(unheard) = self.unheard_broker(plan) {
+        if let Some(unheard) = self.unreported_broker(plan) {
             return Some(unheard.message);
         }
         if let Some(awaited) = self.awaited() {

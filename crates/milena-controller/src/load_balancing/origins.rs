@@ -4,46 +4,53 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use milena_crds::partition::PartitionKey;
-use milena_internal::usage::{Answer, Origin};
+use milena_internal::usage::{Origin, Response};
 
 /// Number of samples without a report after which a partition is forgotten. Shorter gaps count as producer
 /// pauses.
-const MAX_SILENT_LOOKS: u8 = 10;
+const MAX_SILENT_SAMPLES: u8 = 10;
 
 /// The dominant producer zone of each partition, as reported by its leader.
 #[derive(Debug, Default)]
-pub(super) struct Origins(BTreeMap<PartitionKey, Seen>);
+pub(super) struct Origins(BTreeMap<PartitionKey, TrackedOrigin>);
 
 #[derive(Debug)]
-struct Seen {
+struct TrackedOrigin {
     leader: i32,
     origin: Origin,
     /// Number of consecutive samples with this zone and this leader.
-    looks: i64,
-    silent_looks: u8,
+    sample_count: i64,
+    silent_samples: u8,
 }
 
 impl Origins {
     /// Adds one sample.
-    pub(super) fn add(&mut self, answers: &BTreeMap<i32, Answer>) {
+    pub(super) fn add(&mut self, answers: &BTreeMap<i32, Response>) {
         for answer in answers.values() {
             // Count down for partitions that have traffic but no dominant zone.
             let named = |key: PartitionKey| answer.origins.iter().any(|origin| origin.key() == key);
             for busy in answer.partitions.iter().filter(|one| one.traffic > 0 && !named(one.key())) {
                 if let Some(seen) = self.0.get_mut(&busy.key()) {
-                    seen.looks = (seen.looks - 1).max(0);
+                    seen.sample_count = (seen.sample_count - 1).max(0);
                 }
             }
         }
         self.0.retain(|_, seen| {
-            seen.silent_looks += 1;
-            seen.silent_looks <= MAX_SILENT_LOOKS
+            seen.silent_samples += 1;
+            seen.silent_samples <= MAX_SILENT_SAMPLES
         });
         for answer in answers.values() {
             for origin in &answer.origins {
-                let is_same = |seen: &&Seen| seen.leader == answer.broker && seen.origin.zone == origin.zone;
-                let looks = self.0.get(&origin.key()).filter(is_same).map_or(0, |seen| seen.looks) + 1;
-                let seen = Seen { leader: answer.broker, origin: origin.clone(), looks, silent_looks: 0 };
+                let is_same =
+                    |seen: &&TrackedOrigin| seen.leader == answer.broker && seen.origin.zone == origin.zone;
+                let sample_count =
+                    self.0.get(&origin.key()).filter(is_same).map_or(0, |seen| seen.sample_count) + 1;
+                let seen = TrackedOrigin {
+                    leader: answer.broker,
+                    origin: origin.clone(),
+                    sample_count,
+                    silent_samples: 0,
+                };
                 self.0.insert(origin.key(), seen);
             }
         }
@@ -59,7 +66,7 @@ impl Origins {
     pub(super) fn due(&self, needed: i64) -> Vec<(i32, Origin)> {
         // Require 25% more traffic, so that leaders do not flap between zones with similar produce rates.
         let is_worth_it = |origin: &Origin| origin.from_zone / 5 > origin.from_here / 4;
-        let due = self.0.values().filter(|seen| seen.looks > needed && is_worth_it(&seen.origin));
+        let due = self.0.values().filter(|seen| seen.sample_count > needed && is_worth_it(&seen.origin));
         let mut due: Vec<(i32, Origin)> = due.map(|seen| (seen.leader, seen.origin.clone())).collect();
         due.sort_by_key(|(_, origin)| Reverse(origin.saving()));
         due

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use milena_crds::KafkaPartitionsSpec;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState, Recollection};
-use milena_internal::known_states::Asked as Question;
+use milena_internal::known_states::PartitionRequest;
 
 use crate::broker::{Broker, Liveness};
 use crate::controller::Controller;
 
 /// Partitions for which a broker reports a newer state than the stored state.
-pub(crate) type Reported = BTreeMap<PartitionKey, Report>;
+pub(crate) type StaleStateReports = BTreeMap<PartitionKey, Report>;
 
 /// The brokers' responses for one reported partition.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ impl Controller {
     /// Returns the partitions of one object for which a broker has confirmed a newer state, each with that
     /// broker. Returns `None` while a response is outstanding; no election may happen in the object until
     /// then.
-    pub(crate) fn find_older(
+    pub(crate) fn find_stale_states(
         &mut self,
         chunk: u32,
         object: &KafkaPartitionsSpec,
@@ -72,10 +72,10 @@ impl Controller {
     }
 
     /// Returns the requests for the reporting brokers that have not sent their last known states yet.
-    pub(crate) fn wanted_for_older(&self) -> BTreeMap<i32, Vec<(PartitionKey, Question)>> {
-        let mut wanted: BTreeMap<i32, Vec<(PartitionKey, Question)>> = BTreeMap::new();
+    pub(crate) fn stale_state_requests(&self) -> BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> {
+        let mut wanted: BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> = BTreeMap::new();
         for (key, report) in &self.reported {
-            let question = Question { leader_epoch: report.stored.leader_epoch, refuse: false };
+            let question = PartitionRequest { leader_epoch: report.stored.leader_epoch, refuse: false };
             for (id, broker) in &self.brokers {
                 if self.is_alive(*id) && broker.older.contains(key) && !report.newer.contains_key(id) {
                     wanted.entry(*id).or_default().push((*key, question));
@@ -86,7 +86,7 @@ impl Controller {
     }
 
     /// Compares a broker's last known state of a partition with the stored state.
-    pub(crate) fn judge_older(&mut self, broker: i32, key: PartitionKey, known: &Recollection) {
+    pub(crate) fn compare_known_state(&mut self, broker: i32, key: PartitionKey, known: &Recollection) {
         if let Some(report) = self.reported.get_mut(&key) {
             let is_newer = known.state.as_ref().is_some_and(|state| !report.stored.is_successor_of(state));
             report.newer.insert(broker, is_newer);

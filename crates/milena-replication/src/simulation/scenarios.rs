@@ -11,7 +11,7 @@ use crate::Source;
 impl World {
     /// Delivers the latest state to all brokers, and returns partition 0's replicas, rotated so that the
     /// leader is first.
-    fn cast(&mut self) -> Vec<usize> {
+    fn replicas_leader_first(&mut self) -> Vec<usize> {
         (0..self.nodes.len()).for_each(|broker| self.learn(broker));
         let state = self.store.state(0);
         let mut cast: Vec<usize> = state.replicas.iter().map(|id| usize::try_from(*id).unwrap()).collect();
@@ -29,7 +29,7 @@ impl World {
     fn elect(&mut self, broker: usize) {
         let newest = self.store.newest();
         let next = self.store.state(0).elect(i32::try_from(broker).unwrap()).unwrap();
-        self.say(|| format!("an operator elects a leader: {next}"));
+        self.trace(|| format!("an operator elects a leader: {next}"));
         let mut spec = self.store.version(newest).spec.clone();
         spec.partitions.insert(key(0), next.to_string());
         self.store.put(newest, spec);
@@ -62,14 +62,14 @@ impl World {
     }
 
     /// Returns the broker that a write in flight elects for the leaderless partition 0.
-    fn recovery_on_its_way(&self) -> Option<usize> {
+    fn pending_recovery_leader(&self) -> Option<usize> {
         let put = |(_, message): &(i64, Message)| match message {
             Message::Put { write, .. } => {
                 write.spec.partitions[&key(0)].parse::<PartitionState>().unwrap().leader
             }
             _ => None,
         };
-        let elected = self.net.on_their_way.iter().find_map(put)?;
+        let elected = self.net.in_flight.iter().find_map(put)?;
         self.store.state(0).leader.is_none().then(|| usize::try_from(elected).unwrap())
     }
 
@@ -81,7 +81,7 @@ impl World {
 /// The leader's proposal to add a third ISR member is delayed, and that follower then loses its connection to
 /// the leader.
 pub fn late_proposal(world: &mut World) {
-    let [leader, _, third] = world.cast()[..] else { return };
+    let [leader, _, third] = world.replicas_leader_first()[..] else { return };
     world.fetch(third, 1);
     world.late(|world| world.propose(leader));
     world.cut_between(leader, third);
@@ -89,8 +89,8 @@ pub fn late_proposal(world: &mut World) {
 
 /// Like [`late_proposal`], but the leader is then killed and resumes in the same epoch, because the operator
 /// is paused.
-pub fn late_proposal_of_a_former_life(world: &mut World) {
-    let [leader, _, third] = world.cast()[..] else { return };
+pub fn late_proposal_before_restart(world: &mut World) {
+    let [leader, _, third] = world.replicas_leader_first()[..] else { return };
     world.fetch(third, 1);
     world.late(|world| world.propose(leader));
     world.cut_between(leader, third);
@@ -103,7 +103,7 @@ pub fn late_proposal_of_a_former_life(world: &mut World) {
 /// A follower's fetch is delayed while the follower truncates its log under another leader. The first leader
 /// is then reelected and does not know about the truncation.
 pub fn late_fetch_of_an_earlier_epoch(world: &mut World) {
-    let [leader, follower, other] = world.cast()[..] else { return };
+    let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 1);
     world.late(|world| world.fetch_all(follower));
@@ -120,7 +120,7 @@ pub fn late_fetch_of_an_earlier_epoch(world: &mut World) {
 
 /// A follower's fetch is delayed while its disk is replaced.
 pub fn late_fetch_of_an_earlier_disk(world: &mut World) {
-    let [leader, follower] = world.cast()[..] else { return };
+    let [leader, follower] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 3);
     world.fetch(follower, 1);
     world.late(|world| world.fetch_all(follower));
@@ -132,13 +132,13 @@ pub fn late_fetch_of_an_earlier_disk(world: &mut World) {
 }
 
 /// A new leader does not know yet that its last record is committed, and a third broker lacks that record.
-pub fn committed_and_not_known(world: &mut World) {
-    let [leader, follower, third] = world.cast()[..] else { return };
+pub fn commit_unknown_to_new_leader(world: &mut World) {
+    let [leader, follower, third] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 1);
     world.fetch_all(follower);
     world.deliver();
-    world.net.on_their_way.clear();
+    world.net.in_flight.clear();
     world.elect(follower);
     world.learn(follower);
     world.learn(third);
@@ -146,8 +146,8 @@ pub fn committed_and_not_known(world: &mut World) {
 
 /// A broker leads based on a stale state. The current leader has removed it from the ISR, holds the only copy
 /// of a record, and restarts after a power loss.
-pub fn alone_with_a_record(world: &mut World) {
-    let [leader, other] = world.cast()[..] else { return };
+pub fn only_copy_on_restarted_leader(world: &mut World) {
+    let [leader, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.elect(other);
     world.learn(other);
@@ -164,8 +164,8 @@ pub fn alone_with_a_record(world: &mut World) {
 }
 
 /// A follower loses power after it has truncated its log and fetched new records.
-pub fn power_lost_after_a_cut(world: &mut World) {
-    let [leader, follower, other] = world.cast()[..] else { return };
+pub fn power_lost_after_truncation(world: &mut World) {
+    let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 2);
     world.fetch(follower, 2);
     world.nodes[follower].disk.logs[0].sync();
@@ -180,7 +180,7 @@ pub fn power_lost_after_a_cut(world: &mut World) {
 /// A leader knows a follower's position from an earlier epoch, but the follower has since truncated under
 /// another leader.
 pub fn position_of_an_earlier_epoch(world: &mut World) {
-    let [leader, follower, other] = world.cast()[..] else { return };
+    let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 2);
     world.elect(other);
@@ -195,8 +195,8 @@ pub fn position_of_an_earlier_epoch(world: &mut World) {
 
 /// A leader accepts a fetch. Before it reads the records, it becomes a follower, truncates its log and
 /// appends other records. The broker that sent the fetch does not learn of the new leader.
-pub fn answer_read_late(world: &mut World) {
-    let [leader, follower, other] = world.cast()[..] else { return };
+pub fn late_response_read(world: &mut World) {
+    let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 1);
     world.fetch_all(follower);
@@ -210,8 +210,8 @@ pub fn answer_read_late(world: &mut World) {
 }
 
 /// A follower loses power. Before the operator notices, it considers the leader dead.
-pub fn power_lost_unseen(world: &mut World) {
-    let [leader, follower] = world.cast()[..] else { return };
+pub fn unnoticed_power_loss(world: &mut World) {
+    let [leader, follower] = world.replicas_leader_first()[..] else { return };
     (0..2).for_each(|broker| world.store.write_lease(broker, |_| {}));
     world.operate_all(0);
     world.write(leader, 1);
@@ -223,7 +223,7 @@ pub fn power_lost_unseen(world: &mut World) {
 /// All brokers lose power but keep their records. The elected broker then loses its disk before the election
 /// is stored.
 pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
-    let [leader, follower] = world.cast()[..] else { return };
+    let [leader, follower] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 3);
     for broker in [leader, follower] {
@@ -236,7 +236,7 @@ pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
         (0..2).for_each(|broker| world.tick_all(broker));
         world.deliver_all();
         world.operate_all(0);
-        if let Some(elected) = world.recovery_on_its_way() {
+        if let Some(elected) = world.pending_recovery_leader() {
             world.new_disk(elected);
             return;
         }
@@ -271,7 +271,7 @@ pub fn power_lost_after_a_hand_over(world: &mut World) {
 /// A caught-up follower's fetch is delayed. The follower is reassigned away, deletes its log, and is added
 /// back while it is paused.
 pub fn late_fetch_of_a_removed_replica(world: &mut World) {
-    let [leader, other] = world.cast()[..] else { return };
+    let [leader, other] = world.replicas_leader_first()[..] else { return };
     let Some(third) = (0..world.nodes.len()).find(|broker| ![leader, other].contains(broker)) else { return };
     (0..3).for_each(|broker| world.store.write_lease(broker, |_| {}));
     world.write(leader, 1);

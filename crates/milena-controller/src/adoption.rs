@@ -15,13 +15,13 @@ use uuid::Uuid;
 use crate::broker::Liveness;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
-use crate::gathering::FIRST_BROKERS_TIMEOUT;
-use crate::status::Standing;
+use crate::startup::FIRST_BROKERS_TIMEOUT;
+use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
 /// The topics that are in the brokers' log directories but not served.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Disks {
+pub(crate) struct DiskTopics {
     listings: BTreeMap<i32, Listing>,
     /// The ids of those topics, by topic name.
     ids: BTreeMap<String, BTreeSet<Uuid>>,
@@ -40,7 +40,7 @@ struct Listing {
     topics: BTreeMap<Uuid, DiskTopic>,
 }
 
-impl Disks {
+impl DiskTopics {
     /// Returns when new topics stop waiting for a broker that does not respond.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.unheard.values().min().copied().filter(|_| self.waits)
@@ -144,13 +144,13 @@ impl Controller {
         cluster: &Cluster,
         object: &KafkaTopic,
         writes: &Writes<'_>,
-    ) -> Option<Standing> {
+    ) -> Option<TopicReadiness> {
         if self.disks.waits {
             let message = format!(
                 "{} not reported the topics on disk yet",
                 brokers(self.disks.unheard.keys().copied().collect())
             );
-            return Some(Standing::not_ready("WaitingForBrokers", message));
+            return Some(TopicReadiness::not_ready("WaitingForBrokers", message));
         }
         let is_named =
             object.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(names::TOPIC_ID));
@@ -175,19 +175,19 @@ impl Controller {
                     self.list(&found),
                     brokers(unheard)
                 );
-                Some(Standing::not_ready("WaitingForRecords", message))
+                Some(TopicReadiness::not_ready("WaitingForRecords", message))
             }
             [id] => {
                 let message =
                     format!("adopting the records of an earlier topic with this name: {}", self.list(&found));
-                Some(Standing::not_ready("RecordsFound", message).with_id(*id))
+                Some(TopicReadiness::not_ready("RecordsFound", message).with_id(*id))
             }
             _ => {
                 let message = format!(
                     "found records of several earlier topics with this name on disk: {}; {choose}",
                     self.list(&found)
                 );
-                Some(Standing::not_ready("SeveralRecordsFound", message))
+                Some(TopicReadiness::not_ready("SeveralRecordsFound", message))
             }
         }
     }
@@ -201,7 +201,7 @@ impl Controller {
         let is_nobodys = |id: &Uuid| {
             self.disks.of(*id).any(|(_, topic)| may_be_there(topic))
                 && !self.ids.contains_key(id)
-                && !self.was_seen_to_go(*id)
+                && !self.deletion_was_observed(*id)
                 && !writes.is_known(*id)
                 && !writes.is_deleted(*id)
                 && !self.disks.was_deleted(*id)

@@ -1,17 +1,17 @@
 //! Load-based balancing: moves leaders and replicas, a few at a time, if the brokers' disk usage or traffic
 //! stays uneven.
 //!
-//! The controller periodically polls all brokers; each poll yields one sample. [`readings`] keeps the
-//! samples, [`scales`] finds imbalances and selects moves, [`origins`] tracks the producers' zones, and
-//! [`words`] builds the condition and the Events.
+//! The controller periodically polls all brokers; each poll yields one sample. [`samples`] keeps the
+//! samples, [`planner`] finds imbalances and selects moves, [`origins`] tracks the producers' zones, and
+//! [`messages`] builds the condition and the Events.
 //!
 //! None of this state is persisted. Measuring starts over after an operator failover, and after a broker was
 //! down.
 
+mod messages;
 mod origins;
-mod readings;
-mod scales;
-mod words;
+mod planner;
+mod samples;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,30 +20,30 @@ use milena_crds::balance::{Balance, Pinned};
 use milena_crds::elections::{ElectionType, Wish};
 use milena_crds::names;
 use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_internal::usage::{Answer, Origin};
+use milena_internal::usage::{Origin, Response};
 
 use crate::balance::is_being_restored;
 use crate::broker::Liveness;
-use crate::chunks::{Chunks, Found};
+use crate::chunks::{Chunks, StoredPartition};
 use crate::cluster::Cluster;
 use crate::controller::Controller;
 use crate::moves::reassign;
 use crate::plan::Note;
-use crate::rebalance::goes_back;
+use crate::preferred_leaders::is_auto_rebalance_enabled;
 use crate::writes::Writes;
 
-use readings::Readings;
-use scales::{Candidate, Choice, Scales, Weight};
-use words::Hindrance;
+use messages::Blocker;
+use planner::{Candidate, MovePlanner, ReplicaLoad, SelectedMove};
+use samples::Samples;
 
-pub use words::{BalanceStanding, MOVE_REASONS};
+pub use messages::{BalanceStatus, MOVE_REASONS};
 
 /// Minimum number of samples in which an imbalance must appear.
-const LOOKS: i64 = 10;
+const MIN_SAMPLES: i64 = 10;
 /// Maximum interval between polls, in seconds.
 const LONGEST_INTERVAL: i64 = 60;
 /// Time after which a poll is abandoned if a broker has not responded.
-const LOOK_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
+const POLL_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 /// Time during which a partition does not return to a broker that it left. Load follows daily and weekly
 /// cycles.
 const NO_RETURN: SignedDuration = SignedDuration::from_hours(7 * 24);
@@ -56,109 +56,110 @@ const ELECTION_ATTEMPTS: u8 = 3;
 /// seconds.
 const PAYBACK_SECONDS: u64 = 24 * 3600;
 /// Interval at which the numbers in the condition are refreshed if nothing else changes.
-const FIGURES_KEPT: SignedDuration = SignedDuration::from_mins(15);
+const STATUS_REFRESH_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
 
 /// The state of load-based balancing.
 #[derive(Debug, Default)]
-pub(crate) struct ByLoad {
+pub(crate) struct LoadBalancer {
     /// The broker epoch of each broker that is being compared.
     epochs: BTreeMap<i32, i64>,
-    look: Look,
-    readings: Readings,
+    poll: Poll,
+    samples: Samples,
     under_way: Vec<Move>,
     /// The brokers that partitions have left, as a replica or as the leader. Oldest first.
     departures: VecDeque<(Timestamp, PartitionKey, i32)>,
     /// The current status and the time at which it was set.
-    standing: Option<(BalanceStanding, Timestamp)>,
+    standing: Option<(BalanceStatus, Timestamp)>,
 }
 
 /// The state of the next or current poll.
 #[derive(Debug, Default)]
-enum Look {
+enum Poll {
     /// Starts as soon as nothing blocks balancing.
     #[default]
     Due,
     /// Starts at this time.
     At(Timestamp),
     /// Starts at this time, or earlier if all replicas are in sync and no broker is handing over leadership.
-    OnceCalm(Timestamp),
+    OnceHealthy(Timestamp),
     /// In progress, with its deadline and the responses so far.
-    Open(Timestamp, BTreeMap<i32, Answer>),
+    Open(Timestamp, BTreeMap<i32, Response>),
 }
 
 /// A move that a plan has started.
 #[derive(Debug)]
 struct Move {
-    choice: Choice,
+    choice: SelectedMove,
     /// The Event to publish once the move is stored.
     note: Option<Note>,
     elections_left: u8,
 }
 
-impl ByLoad {
+impl LoadBalancer {
     /// Returns when the next plan is needed even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         if self.under_way.iter().any(|one| one.note.is_some()) {
             // A leader-only move may write nothing, so no watch event would trigger the next plan.
             return Some(Timestamp::UNIX_EPOCH);
         }
-        match self.look {
-            Look::Due => None,
-            Look::At(time) | Look::OnceCalm(time) | Look::Open(time, _) => Some(time),
+        match self.poll {
+            Poll::Due => None,
+            Poll::At(time) | Poll::OnceHealthy(time) | Poll::Open(time, _) => Some(time),
         }
     }
 
-    pub(crate) fn standing(&self) -> Option<BalanceStanding> {
+    pub(crate) fn standing(&self) -> Option<BalanceStatus> {
         self.standing.as_ref().map(|(standing, _)| standing.clone())
     }
 
     /// Updates the status. Changes that affect only the numbers are rate limited, because the numbers change
     /// with every sample.
-    fn stand(&mut self, standing: BalanceStanding, now: Timestamp) {
-        let is_known = |(known, since): &(BalanceStanding, Timestamp)| {
-            known.says_the_same(&standing) && now.duration_since(*since).abs() < FIGURES_KEPT
+    fn set_status(&mut self, standing: BalanceStatus, now: Timestamp) {
+        let is_known = |(known, since): &(BalanceStatus, Timestamp)| {
+            known.differs_only_in_numbers(&standing)
+                && now.duration_since(*since).abs() < STATUS_REFRESH_INTERVAL
         };
         if !self.standing.as_ref().is_some_and(is_known) {
             self.standing = Some((standing, now));
         }
     }
 
-    fn begin_anew(&mut self, epochs: BTreeMap<i32, i64>) {
-        (self.epochs, self.look) = (epochs, Look::Due);
-        self.readings.forget();
+    fn reset(&mut self, epochs: BTreeMap<i32, i64>) {
+        (self.epochs, self.poll) = (epochs, Poll::Due);
+        self.samples.forget();
     }
 
     fn unanswered(&self) -> Vec<i32> {
-        let Look::Open(_, answers) = &self.look else { return Vec::new() };
+        let Poll::Open(_, answers) = &self.poll else { return Vec::new() };
         self.epochs.keys().filter(|id| !answers.contains_key(id)).copied().collect()
     }
 
     /// Returns the responses of the current poll once all have arrived. Starts a poll that is due, and
     /// abandons a poll that has timed out.
-    fn take_answers(
+    fn take_responses(
         &mut self,
         next: Timestamp,
         is_calm: bool,
         now: Timestamp,
-    ) -> Option<BTreeMap<i32, Answer>> {
-        let (unanswered, timeout) = (self.unanswered(), after(now, LOOK_TIMEOUT));
+    ) -> Option<BTreeMap<i32, Response>> {
+        let (unanswered, timeout) = (self.unanswered(), after(now, POLL_TIMEOUT));
         // The `min` calls keep a clock that jumped backward from delaying a poll.
-        self.look = match std::mem::replace(&mut self.look, Look::At(next)) {
-            Look::Open(_, answers) if unanswered.is_empty() => return Some(answers),
-            Look::Open(until, answers) if now < until => Look::Open(until.min(timeout), answers),
-            Look::Open(..) => {
-                self.readings.forget();
-                self.stand(Hindrance::Silent(unanswered).into(), now);
-                Look::At(next)
+        self.poll = match std::mem::replace(&mut self.poll, Poll::At(next)) {
+            Poll::Open(_, answers) if unanswered.is_empty() => return Some(answers),
+            Poll::Open(until, answers) if now < until => Poll::Open(until.min(timeout), answers),
+            Poll::Open(..) => {
+                self.samples.forget();
+                self.set_status(Blocker::Silent(unanswered).into(), now);
+                Poll::At(next)
             }
-            Look::At(time) if now < time => Look::At(time.min(next)),
-            Look::OnceCalm(time) if now < time && !is_calm => Look::OnceCalm(time.min(next)),
-            Look::Due | Look::At(_) | Look::OnceCalm(_) => Look::Open(timeout, BTreeMap::new()),
+            Poll::At(time) if now < time => Poll::At(time.min(next)),
+            Poll::OnceHealthy(time) if now < time && !is_calm => Poll::OnceHealthy(time.min(next)),
+            Poll::Due | Poll::At(_) | Poll::OnceHealthy(_) => Poll::Open(timeout, BTreeMap::new()),
         };
         None
     }
 
-    fn note_departure(&mut self, choice: &Choice, now: Timestamp) {
+    fn note_departure(&mut self, choice: &SelectedMove, now: Timestamp) {
         let left: BTreeSet<i32> = choice.gone.into_iter().chain([choice.from]).collect();
         self.departures.extend(left.into_iter().map(|broker| (now, choice.key, broker)));
         let surplus = self.departures.len().saturating_sub(MAX_DEPARTURES);
@@ -170,14 +171,14 @@ impl Controller {
     /// Returns the brokers whose disk usage and traffic the caller should request.
     #[must_use]
     pub fn wanted_usage(&self) -> Vec<i32> {
-        self.by_load.unanswered()
+        self.load_balancer.unanswered()
     }
 
     /// Applies a broker's response to a usage request.
-    pub fn apply_usage(&mut self, answer: Answer) {
-        let is_expected = self.by_load.epochs.get(&answer.broker) == Some(&answer.epoch);
+    pub fn apply_usage(&mut self, answer: Response) {
+        let is_expected = self.load_balancer.epochs.get(&answer.broker) == Some(&answer.epoch);
         let has_disks = answer.disks.iter().any(|disk| disk.size > 0);
-        if let (Look::Open(_, answers), true) = (&mut self.by_load.look, is_expected && has_disks) {
+        if let (Poll::Open(_, answers), true) = (&mut self.load_balancer.poll, is_expected && has_disks) {
             answers.insert(answer.broker, answer);
         }
     }
@@ -185,13 +186,13 @@ impl Controller {
     /// Tracks the moves of earlier plans: publishes an Event for each stored move, and requests the election
     /// of its new leader.
     pub(crate) fn follow_moves_by_load(&mut self, notes: &mut Vec<Note>, now: Timestamp) {
-        for mut one in std::mem::take(&mut self.by_load.under_way) {
-            let Choice { key, ref target, leads, .. } = one.choice;
+        for mut one in std::mem::take(&mut self.load_balancer.under_way) {
+            let SelectedMove { key, ref target, leads, .. } = one.choice;
             let found = self.chunks.find(key).filter(|(_, state)| state.target() == *target);
             let Some((_, state)) = found else { continue };
             if let Some(note) = one.note.take() {
                 notes.push(note);
-                self.by_load.note_departure(&one.choice, now);
+                self.load_balancer.note_departure(&one.choice, now);
             }
             if !state.is_reassigning() {
                 if !leads || state.leader == target.first().copied() || one.elections_left == 0 {
@@ -202,80 +203,84 @@ impl Controller {
                     Wish { kind: ElectionType::Preferred, partition: key.partition, leader_epoch: None };
                 self.ask_elections(key.topic_id, [wish]);
             }
-            self.by_load.under_way.push(one);
+            self.load_balancer.under_way.push(one);
         }
     }
 
     /// Polls the brokers when due, and starts moves if an imbalance has persisted.
     pub(crate) fn balance_by_load(&mut self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
-        let mut by_load = std::mem::take(&mut self.by_load);
+        let mut load_balancer = std::mem::take(&mut self.load_balancer);
         match self.cluster.as_ref().filter(|cluster| cluster.staying().count() > 1) {
-            Some(cluster) => self.look_at_load(&mut by_load, cluster, chunks, writes, now),
-            None => by_load = ByLoad::default(),
+            Some(cluster) => self.sample_and_balance(&mut load_balancer, cluster, chunks, writes, now),
+            None => load_balancer = LoadBalancer::default(),
         }
         // Even with balancing disabled, brokers may be polled for their producers' zones.
-        if by_load.standing.is_some() && self.cluster.as_ref().is_some_and(|cluster| !cluster.balance.enabled)
+        if load_balancer.standing.is_some()
+            && self.cluster.as_ref().is_some_and(|cluster| !cluster.balance.enabled)
         {
-            by_load.stand(Hindrance::Off.into(), now);
+            load_balancer.set_status(Blocker::Off.into(), now);
         }
-        self.by_load = by_load;
+        self.load_balancer = load_balancer;
     }
 
-    fn look_at_load(
+    fn sample_and_balance(
         &self,
-        by_load: &mut ByLoad,
+        load_balancer: &mut LoadBalancer,
         cluster: &Cluster,
         chunks: &Chunks,
         writes: &mut Writes<'_>,
         now: Timestamp,
     ) {
-        if let Some(hindrance) = self.hindrance(cluster, chunks) {
-            by_load.begin_anew(BTreeMap::new());
-            return by_load.stand(hindrance.into(), now);
+        if let Some(blocker) = self.blocker(cluster, chunks) {
+            load_balancer.reset(BTreeMap::new());
+            return load_balancer.set_status(blocker.into(), now);
         }
         let epochs = cluster.staying().filter_map(|id| Some((id, self.brokers.get(&id)?.epoch))).collect();
-        if by_load.epochs != epochs {
-            by_load.begin_anew(epochs);
-            by_load.stand(Hindrance::Measuring.into(), now);
+        if load_balancer.epochs != epochs {
+            load_balancer.reset(epochs);
+            load_balancer.set_status(Blocker::Measuring.into(), now);
         }
         if chunks.totals().moving > 0 {
-            by_load.look = Look::Due;
-            by_load.readings.note_moves(now);
-            if by_load.under_way.is_empty() {
-                by_load.stand(Hindrance::OtherMoves.into(), now);
+            load_balancer.poll = Poll::Due;
+            load_balancer.samples.note_moves(now);
+            if load_balancer.under_way.is_empty() {
+                load_balancer.set_status(Blocker::OtherMoves.into(), now);
             }
             return;
         }
-        let (interval, looks) = pace(&cluster.balance);
-        let (next, troubled) = (after(now, interval), self.troubled(cluster, chunks));
-        let is_calm = troubled.is_empty() && chunks.totals().offline == 0;
-        let Some(mut answers) = by_load.take_answers(next, is_calm, now) else { return };
+        let (interval, sample_count) = pace(&cluster.balance);
+        let (next, unhealthy_brokers) = (after(now, interval), self.unhealthy_brokers(cluster, chunks));
+        let is_calm = unhealthy_brokers.is_empty() && chunks.totals().offline == 0;
+        let Some(mut answers) = load_balancer.take_responses(next, is_calm, now) else { return };
         // A broker with a full disk leads nothing and falls behind. That must not block balancing, because
         // this broker needs it most.
         let is_full = |id: &i32| answers.get(id).is_some_and(|answer| answer.full);
-        let troubled: Vec<i32> = troubled.into_iter().filter(|id| !is_full(id)).collect();
-        if !troubled.is_empty() || chunks.totals().offline > 0 {
-            by_load.look = Look::OnceCalm(next);
-            by_load.readings.interrupt();
-            let hindrance =
-                if troubled.is_empty() { Hindrance::Offline } else { Hindrance::Behind(troubled) };
-            return by_load.stand(hindrance.into(), now);
+        let unhealthy_brokers: Vec<i32> = unhealthy_brokers.into_iter().filter(|id| !is_full(id)).collect();
+        if !unhealthy_brokers.is_empty() || chunks.totals().offline > 0 {
+            load_balancer.poll = Poll::OnceHealthy(next);
+            load_balancer.samples.interrupt();
+            let blocker = if unhealthy_brokers.is_empty() {
+                Blocker::Offline
+            } else {
+                Blocker::Behind(unhealthy_brokers)
+            };
+            return load_balancer.set_status(blocker.into(), now);
         }
-        if goes_back(cluster) {
+        if is_auto_rebalance_enabled(cluster) {
             count_for_preferred_leaders(&mut answers, chunks);
         }
-        by_load.readings.add(answers, &cluster.balance, looks, now);
+        load_balancer.samples.add(answers, &cluster.balance, sample_count, now);
         if cluster.leads_near_producers {
-            self.move_to_producers(by_load, &cluster.balance, chunks, writes, now);
+            self.move_to_producers(load_balancer, &cluster.balance, chunks, writes, now);
         }
         if cluster.balance.enabled {
-            let standing = self.move_for_load(by_load, &cluster.balance, chunks, writes, now);
-            by_load.stand(standing, now);
+            let standing = self.move_for_load(load_balancer, &cluster.balance, chunks, writes, now);
+            load_balancer.set_status(standing, now);
         }
     }
 
     /// Returns the reason why brokers cannot be compared, if any. Measuring starts over afterward.
-    fn hindrance(&self, cluster: &Cluster, chunks: &Chunks) -> Option<Hindrance> {
+    fn blocker(&self, cluster: &Cluster, chunks: &Chunks) -> Option<Blocker> {
         let those = |wanted: &dyn Fn(i32) -> bool| {
             Some(cluster.staying().filter(|id| wanted(*id)).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
         };
@@ -283,23 +288,23 @@ impl Controller {
         let is_old = |id: i32| self.brokers.get(&id).is_some_and(|broker| !broker.tells_usage);
         let leaving = || {
             let leaving: Vec<i32> = chunks.load().ids().filter(|id| cluster.is_leaving(*id)).collect();
-            (!leaving.is_empty()).then_some(Hindrance::Leaving(leaving))
+            (!leaving.is_empty()).then_some(Blocker::Leaving(leaving))
         };
         (!cluster.balance.enabled && !cluster.leads_near_producers)
-            .then_some(Hindrance::Off)
-            .or_else(|| cluster.paused.then_some(Hindrance::Paused))
-            .or_else(|| those(&|id| liveness(id) == Liveness::Dead).map(Hindrance::Down))
-            .or_else(|| those(&|id| liveness(id) == Liveness::Unknown).map(|_| Hindrance::Measuring))
-            .or_else(|| those(&is_old).map(Hindrance::Old))
-            .or_else(|| is_being_restored(cluster, chunks).then_some(Hindrance::Restored))
+            .then_some(Blocker::Off)
+            .or_else(|| cluster.paused.then_some(Blocker::Paused))
+            .or_else(|| those(&|id| liveness(id) == Liveness::Dead).map(Blocker::Down))
+            .or_else(|| those(&|id| liveness(id) == Liveness::Unknown).map(|_| Blocker::Measuring))
+            .or_else(|| those(&is_old).map(Blocker::Old))
+            .or_else(|| is_being_restored(cluster, chunks).then_some(Blocker::Restored))
             .or_else(leaving)
-            .or_else(|| those(&|id| !self.settled.contains(&id)).map(Hindrance::Joining))
+            .or_else(|| those(&|id| !self.settled.contains(&id)).map(Blocker::Joining))
     }
 
     /// Returns the brokers that are missing from an ISR or are handing over their leadership.
-    fn troubled(&self, cluster: &Cluster, chunks: &Chunks) -> BTreeSet<i32> {
+    fn unhealthy_brokers(&self, cluster: &Cluster, chunks: &Chunks) -> BTreeSet<i32> {
         let behind = chunks
-            .lacking()
+            .under_replicated()
             .values()
             .flat_map(|state| state.replicas.iter().copied().filter(|id| state.in_isr(*id).is_none()));
         let draining =
@@ -310,75 +315,79 @@ impl Controller {
     /// Starts the moves that the latest sample calls for, and returns the resulting status.
     fn move_for_load(
         &self,
-        by_load: &mut ByLoad,
+        load_balancer: &mut LoadBalancer,
         balance: &Balance,
         chunks: &Chunks,
         writes: &mut Writes<'_>,
         now: Timestamp,
-    ) -> BalanceStanding {
-        let due = by_load.readings.due();
-        if due.is_empty() || !by_load.readings.are_settled() {
-            let goes_on =
-                by_load.standing().filter(|standing| !due.is_empty() && *standing == words::moving());
-            return goes_on
-                .unwrap_or_else(|| words::before_moves(by_load.readings.latest(balance).widest(), balance));
+    ) -> BalanceStatus {
+        let due = load_balancer.samples.due();
+        if due.is_empty() || !load_balancer.samples.are_settled() {
+            let goes_on = load_balancer
+                .standing()
+                .filter(|standing| !due.is_empty() && *standing == messages::moving());
+            return goes_on.unwrap_or_else(|| {
+                messages::before_moves(load_balancer.samples.latest(balance).widest(), balance)
+            });
         }
-        by_load.departures.retain(|(time, ..)| now.duration_since(*time) < NO_RETURN);
-        let departures: BTreeSet<_> = by_load.departures.iter().map(|(_, key, id)| (*key, *id)).collect();
+        load_balancer.departures.retain(|(time, ..)| now.duration_since(*time) < NO_RETURN);
+        let departures: BTreeSet<_> =
+            load_balancer.departures.iter().map(|(_, key, id)| (*key, *id)).collect();
         let givers: BTreeSet<i32> = due.iter().map(|(_, id)| *id).collect();
         let candidates: Vec<Candidate> = givers
             .into_iter()
-            .flat_map(|id| by_load.readings.partitions(id).map(move |(key, weight)| (id, key, weight)))
+            .flat_map(|id| load_balancer.samples.partitions(id).map(move |(key, weight)| (id, key, weight)))
             .filter_map(|(holder, key, weight)| {
                 let state = self.movable(key, holder, chunks, writes)?;
                 let left = departures.range((key, i32::MIN)..=(key, i32::MAX)).map(|(_, id)| *id).collect();
-                let zone = by_load.readings.origins.zone_of(key).map(str::to_owned);
+                let zone = load_balancer.samples.origins.zone_of(key).map(str::to_owned);
                 Some(Candidate { key, holder, weight, state, left, zone })
             })
             .collect();
-        let mut scales: Scales<'_> = by_load.readings.averages(balance);
-        let choices = scales.choose(&due, &candidates, &self.brokers);
+        let mut planner: MovePlanner<'_> = load_balancer.samples.averages(balance);
+        let choices = planner.choose(&due, &candidates, &self.brokers);
         if choices.is_empty() {
-            by_load.readings.end_tolerated(&scales);
-            let stuck = due.iter().find_map(|(resource, id)| scales.difference(*resource, *id));
-            return stuck.map_or_else(|| words::before_moves(scales.widest(), balance), words::stuck);
+            load_balancer.samples.end_tolerated(&planner);
+            let stuck = due.iter().find_map(|(resource, id)| planner.difference(*resource, *id));
+            return stuck.map_or_else(|| messages::before_moves(planner.widest(), balance), messages::stuck);
         }
         for choice in choices {
-            by_load.under_way.extend(self.plan_choice(choice, None, chunks, writes));
+            load_balancer.under_way.extend(self.plan_choice(choice, None, chunks, writes));
         }
-        by_load.readings.note_moves(now);
-        words::moving()
+        load_balancer.samples.note_moves(now);
+        messages::moving()
     }
 
     /// Moves each partition's leader to the zone that has persistently produced most of its records.
     fn move_to_producers(
         &self,
-        by_load: &mut ByLoad,
+        load_balancer: &mut LoadBalancer,
         balance: &Balance,
         chunks: &Chunks,
         writes: &mut Writes<'_>,
         now: Timestamp,
     ) {
-        let mut scales = by_load.readings.averages(balance);
+        let mut planner = load_balancer.samples.averages(balance);
         let mut moves = Vec::new();
-        for (holder, origin) in by_load.readings.origins.due(pace(balance).1) {
+        for (holder, origin) in load_balancer.samples.origins.due(pace(balance).1) {
             if moves.len() >= usize::try_from(balance.moves_at_a_time).unwrap_or(1) {
                 break;
             }
             let key = origin.key();
             let Some(state) = self.movable(key, holder, chunks, writes) else { continue };
             let is_recent = |time: &Timestamp| now.duration_since(*time) < NO_RETURN;
-            let departures = by_load.departures.iter().filter(|(time, of, _)| *of == key && is_recent(time));
+            let departures =
+                load_balancer.departures.iter().filter(|(time, of, _)| *of == key && is_recent(time));
             let left = departures.map(|(.., broker)| *broker).collect();
-            let weight = Weight { size: origin.size, traffic: origin.from_zone };
+            let weight = ReplicaLoad { size: origin.size, traffic: origin.from_zone };
             let candidate = Candidate { key, holder, weight, state, left, zone: Some(origin.zone.clone()) };
             let may_copy = origin.size <= origin.saving().saturating_mul(PAYBACK_SECONDS);
-            let choice = scales.choose_in_zone(&candidate, may_copy, &self.brokers);
+            let choice = planner.choose_in_zone(&candidate, may_copy, &self.brokers);
             moves.extend(choice.and_then(|choice| self.plan_choice(choice, Some(&origin), chunks, writes)));
         }
         if !moves.is_empty() {
-            by_load.under_way.extend(moves);
-            by_load.readings.note_moves(now);
+            load_balancer.under_way.extend(moves);
+            load_balancer.samples.note_moves(now);
         }
     }
 
@@ -386,19 +395,19 @@ impl Controller {
     /// load.
     fn plan_choice(
         &self,
-        choice: Choice,
+        choice: SelectedMove,
         origin: Option<&Origin>,
         chunks: &Chunks,
         writes: &mut Writes<'_>,
     ) -> Option<Move> {
         let (chunk, state) = chunks.find(choice.key)?;
-        let there = Found { chunk, partition: choice.key.partition, state: None };
+        let there = StoredPartition { chunk, partition: choice.key.partition, state: None };
         // If the replica order is already right, an election is enough.
         if state.target() != choice.target {
             reassign(&there, choice.key, &state, &choice.target, writes).ok()?;
         }
         let topic = self.object_of(choice.key).map(|object| object.topic_name()).unwrap_or_default();
-        let note = Some(words::note(topic, &choice, origin));
+        let note = Some(messages::note(topic, &choice, origin));
         Some(Move { choice, note, elections_left: ELECTION_ATTEMPTS })
     }
 
@@ -417,7 +426,7 @@ impl Controller {
         let is_being_placed = annotations
             .is_some_and(|all| all.contains_key(names::REASSIGN) || all.contains_key(names::ASSIGN));
         let stays = is_being_placed
-            || self.is_left_alone(key)
+            || self.is_topic_paused(key)
             || names::is_internal(object.topic_name())
             || Pinned::of(annotations).contains(key.partition);
         let (chunk, state) = chunks.find(key).filter(|_| !stays)?;
@@ -432,8 +441,8 @@ impl Controller {
 
 /// Returns the poll interval and the number of samples for which an imbalance must persist.
 fn pace(balance: &Balance) -> (SignedDuration, i64) {
-    let after = i64::from(balance.after_seconds).max(LOOKS);
-    let interval = (after / LOOKS).min(LONGEST_INTERVAL);
+    let after = i64::from(balance.after_seconds).max(MIN_SAMPLES);
+    let interval = (after / MIN_SAMPLES).min(LONGEST_INTERVAL);
     (SignedDuration::from_secs(interval), (after + interval - 1) / interval)
 }
 
@@ -443,7 +452,7 @@ fn after(now: Timestamp, wait: SignedDuration) -> Timestamp {
 
 /// Attributes each partition's traffic to its preferred leader. The automatic leader rebalance will move that
 /// traffic anyway, so no other move is needed.
-fn count_for_preferred_leaders(answers: &mut BTreeMap<i32, Answer>, chunks: &Chunks) {
+fn count_for_preferred_leaders(answers: &mut BTreeMap<i32, Response>, chunks: &Chunks) {
     let willing: BTreeSet<i32> = answers.values().filter(|one| !one.full).map(|one| one.broker).collect();
     let mut returning = Vec::new();
     for answer in answers.values_mut() {

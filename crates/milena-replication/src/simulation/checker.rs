@@ -61,7 +61,7 @@ impl Violation {
 
 /// The observed history of one partition.
 #[derive(Debug, Default)]
-struct Seen {
+struct History {
     /// By offset: the record that a leader's high watermark has passed, so that a consumer may have read it.
     records: Vec<Option<Record>>,
     /// By offset: whether the record was acknowledged to a producer.
@@ -82,7 +82,7 @@ struct Seen {
     /// Offset below which retention has deleted records.
     kept_from: i64,
     /// By broker: the offset up to which its records were checked during its current leadership.
-    looked_at: Vec<i64>,
+    checked_up_to: Vec<i64>,
     /// Whether etcd was restored while brokers were running. The latest offset may then go backward.
     lenient: bool,
     /// Whether a broker changed a restored state before any operator could detect the restore. No guarantee
@@ -91,8 +91,8 @@ struct Seen {
 }
 
 #[derive(Debug)]
-pub struct Ghost {
-    seen: Vec<Seen>,
+pub struct Checker {
+    seen: Vec<History>,
     /// Whether to report an electable replica that lacks a committed record, even before clients can notice.
     strict: bool,
     found: Option<(Violation, String)>,
@@ -101,7 +101,7 @@ pub struct Ghost {
 }
 
 /// A snapshot of the records held by each partition's ISR and ELR, taken before a fault or a state change.
-pub struct Before(Vec<Held>);
+pub struct HeldSnapshot(Vec<Held>);
 
 /// The records that the ISR and ELR members of one partition hold.
 struct Held {
@@ -115,11 +115,11 @@ fn at(offset: i64) -> usize {
     usize::try_from(offset).unwrap()
 }
 
-impl Ghost {
-    pub fn new(partitions: usize, brokers: usize, strict: bool) -> Ghost {
-        let seen = || Seen { looked_at: vec![0; brokers], ..Seen::default() };
+impl Checker {
+    pub fn new(partitions: usize, brokers: usize, strict: bool) -> Checker {
+        let seen = || History { checked_up_to: vec![0; brokers], ..History::default() };
         let seen = (0..partitions).map(|_| seen()).collect();
-        Ghost { seen, strict, found: None, acknowledgements: 0, cuts: 0 }
+        Checker { seen, strict, found: None, acknowledgements: 0, cuts: 0 }
     }
 
     /// Records a violation. If one step finds several, the most severe is kept.
@@ -129,7 +129,7 @@ impl Ghost {
         }
     }
 
-    fn find_in(&mut self, partition: usize, violation: Violation, what: String) {
+    fn record_in(&mut self, partition: usize, violation: Violation, what: String) {
         let seen = &self.seen[partition];
         let excused = seen.void || (seen.lenient && violation == Violation::WatermarkBack);
         if !excused {
@@ -148,7 +148,7 @@ impl Ghost {
     }
 
     /// Stops checking the partition, because a broker changed a restored state.
-    pub fn promise_nothing(&mut self, partition: usize) {
+    pub fn void_guarantees(&mut self, partition: usize) {
         self.seen[partition].void = true;
     }
 
@@ -160,14 +160,14 @@ impl Ghost {
         let other = self.seen[partition].written.insert((record.epoch, offset), record.value);
         if other.is_some() {
             let what = format!("partition {partition}, offset {offset}, {record:?}");
-            self.find_in(partition, Violation::EpochsDiffer, what);
+            self.record_in(partition, Violation::EpochsDiffer, what);
         }
     }
 
     pub fn copied(&mut self, partition: usize, offset: i64, record: Record) {
         if self.seen[partition].written.get(&(record.epoch, offset)) != Some(&record.value) {
             let what = format!("partition {partition}, offset {offset}, {record:?}");
-            self.find_in(partition, Violation::EpochsDiffer, what);
+            self.record_in(partition, Violation::EpochsDiffer, what);
         }
     }
 
@@ -177,7 +177,7 @@ impl Ghost {
     }
 
     pub fn begins_to_lead(&mut self, broker: usize, partition: usize) {
-        self.seen[partition].looked_at[broker] = 0;
+        self.seen[partition].checked_up_to[broker] = 0;
     }
 
     /// Checks the records below a follower's high watermark, which consumers may read from it.
@@ -192,7 +192,7 @@ impl Ghost {
         });
         if let Some(offset) = differs {
             let what = format!("partition {partition}, offset {offset}, from a follower");
-            self.find_in(partition, Violation::TwoValues, what);
+            self.record_in(partition, Violation::TwoValues, what);
         }
     }
 
@@ -202,8 +202,8 @@ impl Ghost {
         let log = &nodes[broker].disk.logs[partition];
         let high_watermark = leader.high_watermark();
         let seen = &mut self.seen[partition];
-        let from = seen.looked_at[broker].max(log.log_start());
-        seen.looked_at[broker] = high_watermark;
+        let from = seen.checked_up_to[broker].max(log.log_start());
+        seen.checked_up_to[broker] = high_watermark;
         if at(high_watermark) > seen.records.len() {
             seen.records.resize(at(high_watermark), None);
             seen.acknowledged.resize(at(high_watermark), false);
@@ -228,24 +228,25 @@ impl Ghost {
             }
         }
         if let Some(what) = differs {
-            self.find_in(partition, Violation::TwoValues, what);
+            self.record_in(partition, Violation::TwoValues, what);
         }
-        if leader.tells_latest() {
-            self.tells(partition, leader.epoch(), high_watermark);
+        if leader.can_report_latest_offset() {
+            self.check_latest_offset(partition, leader.epoch(), high_watermark);
         }
     }
 
-    fn tells(&mut self, partition: usize, epoch: i32, latest: i64) {
+    fn check_latest_offset(&mut self, partition: usize, epoch: i32, latest: i64) {
         let seen = &mut self.seen[partition];
         let back = seen.told.range(..=epoch).find(|(_, told)| **told > latest);
-        let back = back
-            .map(|(e, told)| format!("partition {partition}: latest offset {told} in epoch {e}, {latest} in epoch {epoch}"));
+        let back = back.map(|(e, told)| {
+            format!("partition {partition}: latest offset {told} in epoch {e}, {latest} in epoch {epoch}")
+        });
         let sure =
             seen.excused.iter().position(|excused| *excused).map_or(latest, |at| i64::try_from(at).unwrap());
         let told = seen.told.entry(epoch).or_default();
         *told = (*told).max(latest.min(sure));
         if let Some(what) = back {
-            self.find_in(partition, Violation::WatermarkBack, what);
+            self.record_in(partition, Violation::WatermarkBack, what);
         }
     }
 
@@ -263,16 +264,16 @@ impl Ghost {
             seen.acknowledged[index] = true;
         } else if offset >= seen.kept_from {
             let what = format!("partition {partition}, offset {offset}: {record:?}, expected {known:?}");
-            self.find_in(partition, Violation::WrongAcknowledged, what);
+            self.record_in(partition, Violation::WrongAcknowledged, what);
         }
         if first != broker {
             let what = format!("partition {partition}, epoch {}: {first} and {broker}", record.epoch);
-            self.find_in(partition, Violation::TwoLeaders, what);
+            self.record_in(partition, Violation::TwoLeaders, what);
         }
     }
 
     /// Returns whether any committed record is still covered by the durability guarantee.
-    pub fn owes(&self, partition: usize) -> bool {
+    pub fn has_guaranteed_records(&self, partition: usize) -> bool {
         let seen = &self.seen[partition];
         let kept = at(seen.kept_from.max(0));
         seen.records
@@ -283,7 +284,7 @@ impl Ghost {
     }
 
     /// Takes a snapshot of the records that the ISR and ELR members hold.
-    pub fn before(&self, store: &Store, nodes: &[Node]) -> Before {
+    pub fn before(&self, store: &Store, nodes: &[Node]) -> HeldSnapshot {
         let held = |partition: usize| {
             let logs = || members_logs(store.true_state(partition), nodes, partition);
             let records = logs().flat_map(|log| {
@@ -291,11 +292,11 @@ impl Ghost {
             });
             Held { records: records.collect(), end: logs_end(logs()) }
         };
-        Before((0..self.seen.len()).map(held).collect())
+        HeldSnapshot((0..self.seen.len()).map(held).collect())
     }
 
     /// Exempts the records that every ISR and ELR member has lost since the snapshot `before`.
-    pub fn excuse(&mut self, before: &Before, store: &Store, nodes: &[Node]) {
+    pub fn excuse(&mut self, before: &HeldSnapshot, store: &Store, nodes: &[Node]) {
         for (partition, (seen, before)) in self.seen.iter_mut().zip(&before.0).enumerate() {
             let state = store.true_state(partition);
             let end = logs_end(members_logs(state, nodes, partition));
@@ -351,14 +352,14 @@ impl Ghost {
                     _ => Violation::MemberLacks,
                 };
                 let what = format!("partition {partition}, offset {offset}, broker {broker}: {state}");
-                self.find_in(partition, violation, what);
+                self.record_in(partition, violation, what);
             }
         }
         lacking
     }
 }
 
-impl Seen {
+impl History {
     /// Returns the first offset at which `log` lacks a committed record, and whether that record was
     /// acknowledged.
     fn lacks(&self, log: &Log) -> Option<(i64, bool)> {

@@ -10,12 +10,12 @@ pub(crate) const FIRST_BROKERS_TIMEOUT: SignedDuration = SignedDuration::from_se
 
 /// The wait of a cluster without partitions for brokers that have never started.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Gathering {
+pub(crate) struct StartupWait {
     until: Option<Timestamp>,
     waits: bool,
 }
 
-impl Gathering {
+impl StartupWait {
     /// Returns the updated wait. `wanted` lists the desired broker ids, and `empty` is whether the cluster
     /// has no partitions.
     pub(crate) fn update(

@@ -10,14 +10,14 @@ use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;
 
 use crate::chunks::Chunks;
-use crate::controller::{Controller, Entry};
-use crate::election::{Ballot, Why};
+use crate::controller::{CachedTopic, Controller};
+use crate::election::{Election, ElectionReason};
 use crate::plan::{Note, Plan};
-use crate::rebalance::MAX_ELECTIONS;
+use crate::preferred_leaders::MAX_ELECTIONS;
 
-/// A handled election annotation to remove. Call [`Controller::wishes_done`] after the attempt.
+/// A handled election annotation to remove. Call [`Controller::election_request_done`] after the attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WishesDone {
+pub struct HandledElectionRequest {
     /// Name of the KafkaTopic.
     pub name: String,
     /// The KafkaTopic's uid.
@@ -30,27 +30,27 @@ pub struct WishesDone {
 
 /// The elections that are requested for one plan.
 #[derive(Debug, Default)]
-pub(crate) struct Asked {
+pub(crate) struct ElectionRequests {
     wishes: HashMap<PartitionKey, Wish>,
     /// Name and topic id of each KafkaTopic with an election annotation, and the parse error if it is
     /// invalid.
     topics: Vec<(String, Uuid, Option<String>)>,
     /// Number of automatic preferred leader elections that this plan may still run.
-    going_back: Cell<usize>,
+    preferred_elections_left: Cell<usize>,
 }
 
-impl Asked {
+impl ElectionRequests {
     /// Runs the requested or automatic election for a partition, if it is possible.
-    pub(crate) fn hold(&self, ballot: &Ballot<'_>) -> Option<(PartitionState, Why)> {
+    pub(crate) fn hold(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
         let wish = self.wishes.get(&ballot.key);
         let wish =
             wish.filter(|wish| wish.leader_epoch.is_none_or(|epoch| epoch == ballot.state.leader_epoch));
         if let Some(held) = wish.and_then(|wish| ballot.hold(wish.kind)) {
             return Some(held);
         }
-        let left = self.going_back.get().checked_sub(1)?;
+        let left = self.preferred_elections_left.get().checked_sub(1)?;
         let held = ballot.hold(ElectionType::Preferred)?;
-        self.going_back.set(left);
+        self.preferred_elections_left.set(left);
         Some(held)
     }
 
@@ -60,13 +60,13 @@ impl Asked {
     }
 
     /// Returns whether the limit of automatic elections was reached, so that more may be needed.
-    pub(crate) fn has_gone_back_enough(&self) -> bool {
-        self.going_back.get() == 0
+    pub(crate) fn reached_preferred_limit(&self) -> bool {
+        self.preferred_elections_left.get() == 0
     }
 
     /// Enables automatic preferred leader elections for this plan.
-    pub(crate) fn go_back(&mut self) {
-        self.going_back.set(MAX_ELECTIONS);
+    pub(crate) fn enable_preferred_elections(&mut self) {
+        self.preferred_elections_left.set(MAX_ELECTIONS);
     }
 }
 
@@ -83,24 +83,26 @@ impl Controller {
 
     /// Reports that the removal of an election annotation has finished, successfully or not. After a success,
     /// first pass the response to [`Controller::apply_topic`].
-    pub fn wishes_done(&mut self, name: &str) {
+    pub fn election_request_done(&mut self, name: &str) {
         if let Some(entry) = self.topics.get_mut(name) {
-            entry.wishes_sent = None;
+            entry.election_request_sent = None;
             self.dirty.insert(name.to_owned());
         }
     }
 
     /// Collects all pending election requests.
-    pub(crate) fn gather_wishes(&mut self) -> Asked {
+    pub(crate) fn collect_election_requests(&mut self) -> ElectionRequests {
         let wishes = std::mem::take(&mut self.asked).into_iter().collect();
-        let mut asked = Asked { wishes, ..Asked::default() };
+        let mut asked = ElectionRequests { wishes, ..ElectionRequests::default() };
         if self.cluster.is_none() {
             return asked;
         }
-        for name in &self.wishing {
+        for name in &self.election_topics {
             let Some(entry) = self.topics.get(name) else { continue };
-            let (Some(text), Some(id)) = (wishes_of(entry), entry.object.topic_id()) else { continue };
-            if entry.wishes_sent.as_deref() == Some(text) {
+            let (Some(text), Some(id)) = (election_annotation(entry), entry.object.topic_id()) else {
+                continue;
+            };
+            if entry.election_request_sent.as_deref() == Some(text) {
                 continue;
             }
             match parse(text) {
@@ -118,9 +120,9 @@ impl Controller {
 
     /// Schedules the removal of the election annotations that caused no change in this plan, because nothing
     /// more can be done for them.
-    pub(crate) fn finish_wishes(
+    pub(crate) fn finish_election_requests(
         &mut self,
-        asked: &Asked,
+        asked: &ElectionRequests,
         changed: &[PartitionKey],
         chunks: &Chunks,
         plan: &mut Plan,
@@ -147,16 +149,16 @@ impl Controller {
                 });
             }
             let Some(entry) = self.topics.get_mut(name) else { continue };
-            let Some(text) = wishes_of(entry).map(str::to_owned) else { continue };
-            entry.wishes_sent = Some(text.clone());
+            let Some(text) = election_annotation(entry).map(str::to_owned) else { continue };
+            entry.election_request_sent = Some(text.clone());
             let uid = entry.object.metadata.uid.clone();
-            plan.wishes.push(WishesDone { name: name.clone(), uid, text, refused });
+            plan.wishes.push(HandledElectionRequest { name: name.clone(), uid, text, refused });
         }
     }
 }
 
 /// Returns the value of a KafkaTopic's election annotation.
-pub(crate) fn wishes_of(entry: &Entry) -> Option<&str> {
+pub(crate) fn election_annotation(entry: &CachedTopic) -> Option<&str> {
     let annotations = entry.object.metadata.annotations.as_ref()?;
     annotations.get(names::ELECT_LEADERS).map(String::as_str)
 }

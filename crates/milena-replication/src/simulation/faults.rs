@@ -2,18 +2,18 @@
 
 use milena_crds::partition::Generation;
 
-use super::ghost::Before;
+use super::checker::HeldSnapshot;
 use super::log::Log;
 use super::rules::Broken;
 use super::world::{Event, World};
 
 impl World {
     /// Injects or heals at most one random fault.
-    pub fn trouble(&mut self, broker: usize) {
+    pub fn inject_fault(&mut self, broker: usize) {
         let odds = self.profile.odds;
         let at = u32::try_from(self.rng.below(10_000)).unwrap();
         let events: [(u32, Event); 18] = [
-            (odds.start, World::come_back),
+            (odds.start, World::restart_if_down),
             (odds.wake, World::wake),
             (odds.kill, World::kill),
             (odds.power, World::lose_power),
@@ -24,13 +24,13 @@ impl World {
             (odds.cut, World::cut),
             (odds.api, World::api),
             (odds.skew, World::set_clock),
-            (odds.rumour, World::rumour),
-            (odds.operator, World::trouble_operator),
+            (odds.false_death, World::false_death),
+            (odds.operator, World::disturb_operator),
             (odds.min, World::change_min),
-            (odds.moves, World::ask_for_a_move),
+            (odds.moves, World::request_reassignment),
             (odds.restore, World::restore),
             (odds.fill, World::fill),
-            (odds.deletion, World::delete_and_bring_back),
+            (odds.deletion, World::delete_and_undelete),
         ];
         let mut from = 0;
         for (odds, event) in events {
@@ -48,8 +48,10 @@ impl World {
         if self.exposed.replace(broker).is_some() {
             return;
         }
-        self.say(|| format!("broker {broker} is electable but lacks a committed record; killing all other brokers"));
-        (self.net.api_away, self.nodes[broker].paused) = (false, false);
+        self.trace(|| {
+            format!("broker {broker} is electable but lacks a committed record; killing all other brokers")
+        });
+        (self.net.api_down, self.nodes[broker].paused) = (false, false);
         self.net.cut_off.clear();
         for other in (0..self.nodes.len()).filter(|other| *other != broker) {
             self.end(other);
@@ -60,7 +62,7 @@ impl World {
         }
     }
 
-    fn come_back(&mut self, broker: usize) {
+    fn restart_if_down(&mut self, broker: usize) {
         let stays_away = self.exposed.is_some_and(|exposed| exposed != broker);
         if self.nodes[broker].process.is_none() && !stays_away {
             self.start(broker);
@@ -69,13 +71,13 @@ impl World {
 
     fn wake(&mut self, broker: usize) {
         if std::mem::take(&mut self.nodes[broker].paused) {
-            self.say(|| format!("broker {broker} resumes"));
+            self.trace(|| format!("broker {broker} resumes"));
         }
     }
 
     /// Kills the broker's process. The page cache survives.
     fn kill(&mut self, broker: usize) {
-        self.say(|| format!("the process of broker {broker} is killed"));
+        self.trace(|| format!("the process of broker {broker} is killed"));
         self.end(broker);
         if self.rng.percent(60) {
             self.connection_refused(broker);
@@ -88,8 +90,8 @@ impl World {
         node.paused = false;
     }
 
-    pub fn before(&self) -> Before {
-        self.ghost.before(&self.store, &self.nodes)
+    pub fn before(&self) -> HeldSnapshot {
+        self.checker.before(&self.store, &self.nodes)
     }
 
     /// Cuts the machine's power, which loses some of the unsynced data.
@@ -105,8 +107,8 @@ impl World {
             node.disk.memory.fill(None);
         }
         let ends: Vec<i64> = node.disk.logs.iter().map(crate::LogView::log_end).collect();
-        self.say(|| format!("the machine of broker {broker} loses power; logs end at {ends:?}"));
-        self.ghost.excuse(&before, &self.store, &self.nodes);
+        self.trace(|| format!("the machine of broker {broker} loses power; logs end at {ends:?}"));
+        self.checker.excuse(&before, &self.store, &self.nodes);
     }
 
     fn lose_all_power(&mut self, _: usize) {
@@ -115,7 +117,7 @@ impl World {
 
     /// Replaces the broker's disk with an empty disk.
     pub fn new_disk(&mut self, broker: usize) {
-        self.say(|| format!("broker {broker} gets an empty disk"));
+        self.trace(|| format!("broker {broker} gets an empty disk"));
         let before = self.before();
         self.end(broker);
         self.disks += u32::from(self.broken != Some(Broken::FreshGeneration));
@@ -132,7 +134,7 @@ impl World {
         if self.broken != Some(Broken::FreshGeneration) {
             node.disk.memory_of = Generation::default();
         }
-        self.ghost.excuse(&before, &self.store, &self.nodes);
+        self.checker.excuse(&before, &self.store, &self.nodes);
     }
 
     /// Starts a clean shutdown.
@@ -142,7 +144,7 @@ impl World {
         let Some(process) = node.process.as_mut().filter(|_| !node.paused) else { return };
         if patient {
             process.draining = true;
-            self.say(|| format!("broker {broker} drains"));
+            self.trace(|| format!("broker {broker} drains"));
         } else {
             // No other broker took over leadership in time.
             self.stop(broker);
@@ -151,7 +153,7 @@ impl World {
 
     fn pause(&mut self, broker: usize) {
         if self.nodes[broker].process.is_some() {
-            self.say(|| format!("broker {broker} is paused"));
+            self.trace(|| format!("broker {broker} is paused"));
             self.nodes[broker].paused = true;
         }
     }
@@ -159,43 +161,43 @@ impl World {
     /// Cuts one connection, or heals all connections.
     fn cut(&mut self, broker: usize) {
         if self.rng.percent(40) {
-            self.say(|| "all connections are healed".to_owned());
+            self.trace(|| "all connections are healed".to_owned());
             self.net.cut.clear();
             self.net.cut_off.clear();
         } else if self.rng.percent(40) {
-            self.say(|| format!("broker {broker} cannot reach the API server"));
+            self.trace(|| format!("broker {broker} cannot reach the API server"));
             self.net.cut_off.push(broker);
         } else {
             let other = self.rng.below(self.nodes.len());
-            self.say(|| format!("brokers {broker} and {other} cannot reach each other"));
+            self.trace(|| format!("brokers {broker} and {other} cannot reach each other"));
             self.net.cut.push((broker, other));
         }
     }
 
     fn api(&mut self, _: usize) {
-        self.net.api_away = !self.net.api_away;
-        self.say(|| format!("the API server is {}", if self.net.api_away { "down" } else { "up" }));
+        self.net.api_down = !self.net.api_down;
+        self.trace(|| format!("the API server is {}", if self.net.api_down { "down" } else { "up" }));
     }
 
     fn set_clock(&mut self, broker: usize) {
         let skew = self.rng.within(-5000, 5000);
-        self.say(|| format!("the clock of broker {broker} is off by {skew} ms"));
+        self.trace(|| format!("the clock of broker {broker} is off by {skew} ms"));
         self.nodes[broker].skew = skew;
     }
 
     /// Makes the operators consider a broker dead although it may be running.
-    fn rumour(&mut self, broker: usize) {
-        self.say(|| format!("broker {broker} is reported dead"));
+    fn false_death(&mut self, broker: usize) {
+        self.trace(|| format!("broker {broker} is reported dead"));
         self.connection_refused(broker);
     }
 
-    fn trouble_operator(&mut self, _: usize) {
+    fn disturb_operator(&mut self, _: usize) {
         let at = self.rng.below(self.operators.len());
         match self.rng.below(3) {
             0 => self.start_operator(at),
             1 => {
                 self.operators[at].paused = !self.operators[at].paused;
-                self.say(|| format!("operator {at}: paused={}", self.operators[at].paused));
+                self.trace(|| format!("operator {at}: paused={}", self.operators[at].paused));
             }
             _ => {
                 // The operator's monotonic clock jumps ahead.
@@ -206,16 +208,16 @@ impl World {
 
     fn change_min(&mut self, _: usize) {
         self.min_in_sync = 1 + self.rng.below(self.nodes.len());
-        self.say(|| format!("min.insync.replicas is {}", self.min_in_sync));
+        self.trace(|| format!("min.insync.replicas is {}", self.min_in_sync));
     }
 
     /// Soft-deletes and undeletes the topic. Only some brokers see the deletion.
-    fn delete_and_bring_back(&mut self, _: usize) {
+    fn delete_and_undelete(&mut self, _: usize) {
         let waits = self.store.version(self.store.newest()).spec.not_settled(None).next().is_some();
         if waits || self.store.truth.iter().any(Option::is_some) {
             return;
         }
-        self.say(|| "the topic is soft-deleted and undeleted".to_owned());
+        self.trace(|| "the topic is soft-deleted and undeleted".to_owned());
         for broker in 0..self.nodes.len() {
             if self.nodes[broker].process.is_some() && self.rng.percent(50) {
                 // The broker closes and reopens the log, which has the same effect on the log as a restart.
@@ -231,6 +233,8 @@ impl World {
         let node = &mut self.nodes[broker];
         node.full = !node.full;
         let full = node.full;
-        self.say(|| format!("the disk of broker {broker} {}", if full { "is full" } else { "has free space" }));
+        self.trace(|| {
+            format!("the disk of broker {broker} {}", if full { "is full" } else { "has free space" })
+        });
     }
 }

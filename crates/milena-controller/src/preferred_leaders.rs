@@ -18,7 +18,7 @@ pub(crate) struct Rebalance {
 impl Rebalance {
     /// Returns whether a round is due, and the updated schedule.
     pub(crate) fn update(self, cluster: Option<&Cluster>, now: Timestamp) -> (bool, Self) {
-        let Some(cluster) = cluster.filter(|cluster| goes_back(cluster)) else {
+        let Some(cluster) = cluster.filter(|cluster| is_auto_rebalance_enabled(cluster)) else {
             return (false, Self::default());
         };
         let seconds = value(&cluster.config, "leader.imbalance.check.interval.seconds");
@@ -31,7 +31,7 @@ impl Rebalance {
     }
 
     /// Schedules the next round immediately, because the last round reached [`MAX_ELECTIONS`].
-    pub(crate) fn go_on(self, now: Timestamp) -> Self {
+    pub(crate) fn schedule_now(self, now: Timestamp) -> Self {
         Self { due: self.due.map(|_| now) }
     }
 
@@ -42,7 +42,7 @@ impl Rebalance {
 }
 
 /// Returns whether automatic preferred leader elections are enabled.
-pub(crate) fn goes_back(cluster: &Cluster) -> bool {
+pub(crate) fn is_auto_rebalance_enabled(cluster: &Cluster) -> bool {
     cluster.size() > 1 && value(&cluster.config, "auto.leader.rebalance.enable") == Some("true")
 }
 

@@ -20,12 +20,12 @@ fn moved(wanted: i32, there: i32) -> World {
     let mut world = World::new(there);
     let cluster = world.cluster.clone().unwrap();
     world.set_cluster(Some(Cluster { brokers: wanted, names_ids: true, ..cluster }));
-    (0..there).for_each(|id| speaks(&mut world, id));
+    (0..there).for_each(|id| enable_topic_listing(&mut world, id));
     world
 }
 
 /// Enables a broker's support for listing the topics on its disks.
-fn speaks(world: &mut World, id: i32) {
+fn enable_topic_listing(world: &mut World, id: i32) {
     let broker = Broker { lists_topics: true, ..world.brokers[&id].clone() };
     world.set_broker(id, broker);
 }
@@ -83,7 +83,7 @@ fn make(world: &mut World) {
 }
 
 #[test]
-fn a_topic_gets_the_records_that_its_name_has_on_disks() {
+fn new_topic_adopts_logs_with_its_name() {
     let mut world = moved(2, 2);
     make(&mut world);
     assert_eq!((world.reason("a").as_str(), world.states("a").len()), ("WaitingForBrokers", 0));
@@ -109,7 +109,7 @@ fn a_topic_gets_the_records_that_its_name_has_on_disks() {
 }
 
 #[test]
-fn a_topic_without_records_on_disks_is_made_once_all_brokers_have_said_so() {
+fn new_topic_is_created_after_all_brokers_list_their_topics() {
     let mut world = moved(2, 2);
     make(&mut world);
     lists(&mut world, 0, []);
@@ -134,7 +134,7 @@ fn logs_without_a_name_are_adopted_by_id_alone() {
 }
 
 #[test]
-fn brokers_that_do_not_know_the_question_hold_no_topic_up() {
+fn brokers_without_topic_listing_do_not_delay_creation() {
     let mut world = World::new(2);
     let cluster = world.cluster.clone().unwrap();
     world.set_cluster(Some(Cluster { names_ids: true, ..cluster }));
@@ -144,7 +144,7 @@ fn brokers_that_do_not_know_the_question_hold_no_topic_up() {
 }
 
 #[test]
-fn a_broker_that_runs_and_does_not_answer_is_not_waited_for_for_ever() {
+fn wait_for_unresponsive_broker_times_out() {
     let mut world = moved(2, 2);
     make(&mut world);
     lists(&mut world, 0, []);
@@ -158,7 +158,7 @@ fn a_broker_that_runs_and_does_not_answer_is_not_waited_for_for_ever() {
 }
 
 #[test]
-fn a_broker_that_is_not_there_yet_is_waited_for_where_others_know_of_records() {
+fn topic_waits_for_absent_broker_that_may_have_its_logs() {
     let mut world = moved(2, 1);
     make(&mut world);
     // Broker 0 has no logs of the topic but knows that it existed.
@@ -170,7 +170,7 @@ fn a_broker_that_is_not_there_yet_is_waited_for_where_others_know_of_records() {
     let message = world.condition("a").message;
     assert!(message.contains("broker 1 has not reported") && message.contains(names::TOPIC_ID), "{message}");
     world.start(1, true);
-    speaks(&mut world, 1);
+    enable_topic_listing(&mut world, 1);
     let found = records(&world, &[0, 1], &[1]);
     lists(&mut world, 1, [(OLD, found)]);
     assert_eq!((world.id("a"), world.reason("a").as_str()), (OLD, "Restoring"));
@@ -180,7 +180,7 @@ fn a_broker_that_is_not_there_yet_is_waited_for_where_others_know_of_records() {
 }
 
 #[test]
-fn a_person_may_do_without_the_records_on_disks() {
+fn own_id_annotation_skips_adoption() {
     let mut world = moved(2, 1);
     make(&mut world);
     let found = records(&world, &[0], &[0]);
@@ -197,7 +197,7 @@ fn a_person_may_do_without_the_records_on_disks() {
 }
 
 #[test]
-fn of_several_topics_of_one_name_a_person_chooses() {
+fn annotation_selects_among_topics_with_same_name() {
     let mut world = moved(2, 2);
     make(&mut world);
     let found = records(&world, &[0, 1], &[]);
@@ -217,7 +217,7 @@ fn of_several_topics_of_one_name_a_person_chooses() {
 
 /// Broker 1 was down while the topic was deleted and re-created. The volumes then moved to this cluster.
 #[test]
-fn what_one_broker_kept_of_a_deleted_topic_is_not_its_records() {
+fn leftover_logs_of_deleted_topic_are_not_adopted() {
     let mut world = moved(2, 2);
     make(&mut world);
     let deleted = records(&world, &[0, 1], &[0, 1]);
@@ -228,7 +228,7 @@ fn what_one_broker_kept_of_a_deleted_topic_is_not_its_records() {
 }
 
 #[test]
-fn a_topic_that_is_deleted_and_made_anew_does_not_get_them_again() {
+fn recreated_topic_does_not_adopt_logs_again() {
     for has_partitions in [true, false] {
         for restarts in [true, false] {
             let mut world = moved(2, 2);
@@ -258,7 +258,7 @@ fn a_topic_that_is_deleted_and_made_anew_does_not_get_them_again() {
 }
 
 #[test]
-fn where_no_broker_remembers_a_state_the_log_that_goes_furthest_leads() {
+fn longest_log_is_elected_if_no_broker_knows_a_state() {
     let mut world = moved(3, 2);
     let found = records(&world, &[0, 1], &[]);
     world.create_with("a", KafkaTopicSpec { replicas: Some(2), ..World::spec(2) }, Some(OLD));
@@ -271,7 +271,7 @@ fn where_no_broker_remembers_a_state_the_log_that_goes_furthest_leads() {
     assert_eq!(world.reason("a"), "Restoring");
     assert!(world.condition("a").message.contains("waiting for broker 2"), "{:?}", world.condition("a"));
     world.start(2, true);
-    speaks(&mut world, 2);
+    enable_topic_listing(&mut world, 2);
     lists(&mut world, 2, [(OLD, found)]);
     remember(&mut world, None);
     let states = world.states("a");
@@ -292,7 +292,7 @@ fn where_no_broker_remembers_a_state_the_log_that_goes_furthest_leads() {
 }
 
 #[test]
-fn a_manifest_that_takes_an_objects_place_while_no_operator_runs_says_whose_records_it_has() {
+fn reapplied_manifest_reports_earlier_records_once() {
     let mut world = moved(1, 1);
     make(&mut world);
     lists(&mut world, 0, []);

@@ -6,31 +6,31 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::balance::Balance;
 use milena_crds::partition::PartitionKey;
-use milena_internal::usage::Answer;
+use milena_internal::usage::Response;
 
 use super::origins::Origins;
-use super::scales::{Host, Resource, Scales, Weight};
+use super::planner::{BrokerLoad, MovePlanner, ReplicaLoad, Resource};
 
 /// Approximate number of samples in the moving average of traffic.
-const AVERAGED: u64 = 4;
+const AVERAGE_WINDOW: u64 = 4;
 /// Number of samples to wait after a move, so that its effect is measured before the next move.
-const LOOKS_BETWEEN_MOVES: u64 = 3;
+const SAMPLES_BETWEEN_MOVES: u64 = 3;
 /// Number of overloaded samples that one balanced sample cancels. Bursts do not add up, and a short lull does
 /// not reset the count.
-const LULL: i64 = 2;
+const DECAY: i64 = 2;
 /// Time after a move during which the old log may still occupy disk space.
-const REMOVAL: SignedDuration = SignedDuration::from_mins(10);
+const LOG_DELETION_TIME: SignedDuration = SignedDuration::from_mins(10);
 
 /// The measured load of all brokers.
 #[derive(Debug, Default)]
-pub(super) struct Readings {
-    brokers: BTreeMap<i32, Reading>,
+pub(super) struct Samples {
+    brokers: BTreeMap<i32, BrokerSamples>,
     /// By resource and broker: the number of samples in which the broker was overloaded.
-    lasted: BTreeMap<(Resource, i32), i64>,
+    overloaded_samples: BTreeMap<(Resource, i32), i64>,
     /// Number of samples that an overload must exceed before partitions move.
     needed: i64,
     /// Number of samples in the averages.
-    looks: u64,
+    sample_count: u64,
     /// Whether the next sample covers a period with leader changes, and must be skipped.
     is_interrupted: bool,
     last_move: Option<Timestamp>,
@@ -39,17 +39,17 @@ pub(super) struct Readings {
 }
 
 #[derive(Debug, Default)]
-struct Reading {
-    latest: Host,
+struct BrokerSamples {
+    latest: BrokerLoad,
     /// Disk space used by anything other than the logs that the broker serves, in bytes.
     other: u64,
     /// Average traffic, in bytes per second.
     traffic: u64,
     /// The heaviest partitions, with their average traffic.
-    partitions: BTreeMap<PartitionKey, Weight>,
+    partitions: BTreeMap<PartitionKey, ReplicaLoad>,
 }
 
-impl Readings {
+impl Samples {
     /// Discards all measurements.
     pub(super) fn forget(&mut self) {
         *self = Self { last_move: self.last_move, ..Self::default() };
@@ -57,7 +57,7 @@ impl Readings {
 
     /// Restarts the traffic averages and skips the next sample.
     pub(super) fn interrupt(&mut self) {
-        (self.looks, self.is_interrupted) = (0, true);
+        (self.sample_count, self.is_interrupted) = (0, true);
     }
 
     /// Records that partitions are moving.
@@ -69,79 +69,89 @@ impl Readings {
     /// Adds one sample. An imbalance becomes due once it has appeared in more than `needed` samples.
     pub(super) fn add(
         &mut self,
-        answers: BTreeMap<i32, Answer>,
+        answers: BTreeMap<i32, Response>,
         balance: &Balance,
         needed: i64,
         now: Timestamp,
     ) {
         let counts = !std::mem::take(&mut self.is_interrupted);
-        self.looks = self.looks.saturating_add(counts.into());
+        self.sample_count = self.sample_count.saturating_add(counts.into());
         self.needed = needed;
         self.origins.add(&answers);
-        let is_after_move = self.last_move.is_some_and(|time| now.duration_since(time).abs() < REMOVAL);
+        let is_after_move =
+            self.last_move.is_some_and(|time| now.duration_since(time).abs() < LOG_DELETION_TIME);
         for (id, answer) in answers {
             let before = self.brokers.remove(&id);
-            self.brokers.insert(id, Reading::next(before, &answer, self.looks, is_after_move));
+            self.brokers.insert(id, BrokerSamples::next(before, &answer, self.sample_count, is_after_move));
         }
         if !counts {
             return;
         }
-        let scales = self.latest(balance);
-        for (resource, id) in scales.all() {
-            let lasted = self.lasted.entry((resource, id)).or_default();
-            *lasted = match *lasted > needed {
+        let planner = self.latest(balance);
+        for (resource, id) in planner.all() {
+            let overloaded_samples = self.overloaded_samples.entry((resource, id)).or_default();
+            *overloaded_samples = match *overloaded_samples > needed {
                 // Keep moving until the imbalance is half the tolerance. Otherwise the next small change
                 // would start moves again.
-                true if scales.is_worth_moves(resource, id) => *lasted,
+                true if planner.is_worth_moves(resource, id) => *overloaded_samples,
                 true => 0,
-                false if scales.difference(resource, id).is_some() => *lasted + 1,
-                false => (*lasted - LULL).max(0),
+                false if planner.difference(resource, id).is_some() => *overloaded_samples + 1,
+                false => (*overloaded_samples - DECAY).max(0),
             };
         }
     }
 
     /// Returns the brokers that have been overloaded for long enough, disk overloads first.
     pub(super) fn due(&self) -> Vec<(Resource, i32)> {
-        self.lasted.iter().filter(|(_, lasted)| **lasted > self.needed).map(|(what, _)| *what).collect()
+        self.overloaded_samples
+            .iter()
+            .filter(|(_, overloaded_samples)| **overloaded_samples > self.needed)
+            .map(|(what, _)| *what)
+            .collect()
     }
 
     /// Returns whether enough samples were taken since the last move.
     pub(super) fn are_settled(&self) -> bool {
-        self.looks >= LOOKS_BETWEEN_MOVES
+        self.sample_count >= SAMPLES_BETWEEN_MOVES
     }
 
     /// Resets the count of each due imbalance that is within the tolerance again.
-    pub(super) fn end_tolerated(&mut self, scales: &Scales<'_>) {
+    pub(super) fn end_tolerated(&mut self, planner: &MovePlanner<'_>) {
         let needed = self.needed;
-        self.lasted.retain(|(resource, id), lasted| {
-            *lasted <= needed || scales.difference(*resource, *id).is_some()
+        self.overloaded_samples.retain(|(resource, id), overloaded_samples| {
+            *overloaded_samples <= needed || planner.difference(*resource, *id).is_some()
         });
     }
 
     /// Returns the brokers' load in the latest sample.
-    pub(super) fn latest<'a>(&self, balance: &'a Balance) -> Scales<'a> {
-        Scales::new(self.brokers.iter().map(|(id, reading)| (*id, reading.latest)).collect(), balance)
+    pub(super) fn latest<'a>(&self, balance: &'a Balance) -> MovePlanner<'a> {
+        MovePlanner::new(self.brokers.iter().map(|(id, reading)| (*id, reading.latest)).collect(), balance)
     }
 
     /// Returns the brokers' latest disk usage and average traffic.
-    pub(super) fn averages<'a>(&self, balance: &'a Balance) -> Scales<'a> {
-        let host = |reading: &Reading| Host { traffic: reading.traffic, ..reading.latest };
-        Scales::new(self.brokers.iter().map(|(id, reading)| (*id, host(reading))).collect(), balance)
+    pub(super) fn averages<'a>(&self, balance: &'a Balance) -> MovePlanner<'a> {
+        let host = |reading: &BrokerSamples| BrokerLoad { traffic: reading.traffic, ..reading.latest };
+        MovePlanner::new(self.brokers.iter().map(|(id, reading)| (*id, host(reading))).collect(), balance)
     }
 
     /// Returns a broker's heaviest partitions.
-    pub(super) fn partitions(&self, broker: i32) -> impl Iterator<Item = (PartitionKey, Weight)> {
+    pub(super) fn partitions(&self, broker: i32) -> impl Iterator<Item = (PartitionKey, ReplicaLoad)> {
         let partitions = self.brokers.get(&broker).into_iter().flat_map(|reading| &reading.partitions);
         partitions.map(|(key, weight)| (*key, *weight))
     }
 }
 
-impl Reading {
-    /// Returns a broker's load updated with a response. `looks` is the number of samples, including this one.
-    fn next(before: Option<Reading>, answer: &Answer, looks: u64, is_after_move: bool) -> Reading {
-        let parts = looks.clamp(1, AVERAGED);
+impl BrokerSamples {
+    /// Returns a broker's load updated with a response. `sample_count` is the number of samples, including this one.
+    fn next(
+        before: Option<BrokerSamples>,
+        answer: &Response,
+        sample_count: u64,
+        is_after_move: bool,
+    ) -> BrokerSamples {
+        let parts = sample_count.clamp(1, AVERAGE_WINDOW);
         let average = |before: u64, now: u64| before.saturating_mul(parts - 1).saturating_add(now) / parts;
-        let mut latest = Host::of(answer);
+        let mut latest = BrokerLoad::of(answer);
         let mut other = latest.used.saturating_sub(latest.logs);
         if let Some(before) = before.as_ref().filter(|before| is_after_move && before.other < other) {
             // Ignore moved logs that await deletion, or they would cause further moves off this broker.
@@ -151,9 +161,9 @@ impl Reading {
         let before = before.unwrap_or_default();
         let partitions = answer.partitions.iter().map(|one| {
             let traffic = before.partitions.get(&one.key()).map_or(0, |weight| weight.traffic);
-            (one.key(), Weight { size: one.size, traffic: average(traffic, one.traffic) })
+            (one.key(), ReplicaLoad { size: one.size, traffic: average(traffic, one.traffic) })
         });
-        Reading {
+        BrokerSamples {
             latest,
             other,
             traffic: average(before.traffic, answer.traffic),

@@ -7,7 +7,7 @@ use milena_crds::partition::PartitionState;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::scene::{GIB, LONG, MIB, Partition, Scene};
+use super::fixture::{Fixture, GIB, LONG, MIB, Partition};
 
 #[derive(Clone, Debug)]
 struct Cluster {
@@ -32,50 +32,50 @@ fn cluster() -> impl Strategy<Value = Cluster> {
     })
 }
 
-fn scene(cluster: &Cluster) -> Scene {
+fn build_fixture(cluster: &Cluster) -> Fixture {
     let disks: Vec<u64> = cluster.brokers.iter().map(|(size, _)| *size).collect();
-    let mut scene = Scene::new(&disks, &cluster.partitions);
-    scene.change_brokers(|id, broker| {
+    let mut fixture = Fixture::new(&disks, &cluster.partitions);
+    fixture.change_brokers(|id, broker| {
         broker.rack = Some(cluster.brokers[usize::try_from(id).unwrap()].1.to_string())
     });
-    scene
+    fixture
 }
 
 /// Advances one minute. Checks that moves keep the rack spread, fill no disk, and return to no broker in
 /// `left`.
-fn pass_checked(scene: &mut Scene, left: &mut BTreeSet<(usize, i32)>) {
-    let (before, filled) = (scene.states(), scene.percentages());
-    scene.pass(1);
+fn pass_checked(fixture: &mut Fixture, left: &mut BTreeSet<(usize, i32)>) {
+    let (before, filled) = (fixture.states(), fixture.percentages());
+    fixture.pass(1);
     let racks = |state: &PartitionState| {
-        state.replicas.iter().map(|id| &scene.world.brokers[id].rack).collect::<BTreeSet<_>>().len()
+        state.replicas.iter().map(|id| &fixture.world.brokers[id].rack).collect::<BTreeSet<_>>().len()
     };
-    for (partition, (old, new)) in before.iter().zip(scene.states()).enumerate() {
+    for (partition, (old, new)) in before.iter().zip(fixture.states()).enumerate() {
         assert!(racks(&new) >= racks(old) && new.replicas.len() == old.replicas.len(), "{old} became {new}");
         assert_eq!(new.leader, new.replicas.first().copied());
         let came = new.replicas.iter().filter(|id| !old.replicas.contains(id));
         let leads = new.leader.iter().filter(|_| new.leader != old.leader);
-        assert!(came.chain(leads).all(|id| !left.contains(&(partition, *id))), "{:?}", scene.moves());
+        assert!(came.chain(leads).all(|id| !left.contains(&(partition, *id))), "{:?}", fixture.moves());
         let gone = old.replicas.iter().filter(|id| !new.replicas.contains(id));
         left.extend(
             gone.chain(old.leader.iter().filter(|_| new.leader != old.leader)).map(|id| (partition, *id)),
         );
     }
-    assert!(filled.iter().zip(scene.percentages()).all(|(old, new)| new <= *old || new <= 85));
+    assert!(filled.iter().zip(fixture.percentages()).all(|(old, new)| new <= *old || new <= 85));
 }
 
 /// Runs until nothing has moved for longer than an imbalance must persist. Returns the number of moves.
-fn converge(scene: &mut Scene) -> usize {
-    let (first, mut left) = (scene.moves().len(), BTreeSet::new());
+fn converge(fixture: &mut Fixture) -> usize {
+    let (first, mut left) = (fixture.moves().len(), BTreeSet::new());
     let mut quiet = 0;
     for _ in 0..1000 {
-        let before = scene.moves().len();
-        pass_checked(scene, &mut left);
-        quiet = if scene.moves().len() == before { quiet + 1 } else { 0 };
+        let before = fixture.moves().len();
+        pass_checked(fixture, &mut left);
+        quiet = if fixture.moves().len() == before { quiet + 1 } else { 0 };
         if quiet > LONG + 5 {
-            return scene.moves().len() - first;
+            return fixture.moves().len() - first;
         }
     }
-    panic!("balancing does not converge: {:?}", scene.moves());
+    panic!("balancing does not converge: {:?}", fixture.moves());
 }
 
 /// Returns the number of test cases: a few by default, or `PROPTEST_CASES`.
@@ -87,27 +87,27 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn it_converges_and_rests_also_for_an_operator_that_remembers_nothing(cluster in cluster()) {
-        let mut scene = scene(&cluster);
-        converge(&mut scene);
+    fn balancing_converges_across_operator_restarts(cluster in cluster()) {
+        let mut fixture = build_fixture(&cluster);
+        converge(&mut fixture);
         // Partitions may now return to brokers that they left.
         let rests = (0..4).any(|_| {
-            scene.world.now += SignedDuration::from_hours(8 * 24);
-            scene.world.restart_controller();
-            converge(&mut scene) == 0
+            fixture.world.now += SignedDuration::from_hours(8 * 24);
+            fixture.world.restart_controller();
+            converge(&mut fixture) == 0
         });
-        prop_assert!(rests, "{:?}", scene.moves());
-        prop_assert!(["Balanced", "NoMoveHelps"].contains(&scene.reason()), "{}", scene.message());
-        prop_assert!(scene.moves().len() <= 3 * cluster.partitions.len(), "{:?}", scene.moves());
+        prop_assert!(rests, "{:?}", fixture.moves());
+        prop_assert!(["Balanced", "NoMoveHelps"].contains(&fixture.reason()), "{}", fixture.message());
+        prop_assert!(fixture.moves().len() <= 3 * cluster.partitions.len(), "{:?}", fixture.moves());
     }
 
     #[test]
-    fn traffic_that_wavers_sends_nothing_to_and_fro(cluster in cluster(), noise in prop::collection::vec(70..130u64, 97)) {
-        let (mut scene, mut left, mut noise) = (scene(&cluster), BTreeSet::new(), noise.into_iter().cycle());
+    fn noisy_traffic_causes_no_flapping(cluster in cluster(), noise in prop::collection::vec(70..130u64, 97)) {
+        let (mut fixture, mut left, mut noise) = (build_fixture(&cluster), BTreeSet::new(), noise.into_iter().cycle());
         for _ in 0..4 * LONG {
             let waver = |(_, size, traffic): &Partition| (*size, traffic * noise.next().unwrap() / 100);
-            scene.loads = cluster.partitions.iter().map(waver).collect();
-            pass_checked(&mut scene, &mut left);
+            fixture.loads = cluster.partitions.iter().map(waver).collect();
+            pass_checked(&mut fixture, &mut left);
         }
     }
 }
@@ -115,12 +115,12 @@ proptest! {
 #[test]
 fn many_light_partitions_end_within_the_tolerances() {
     for (brokers, replicas) in [(2, &[0][..]), (3, &[0, 1]), (4, &[0, 1])] {
-        let mut scene = Scene::new(&vec![100; brokers], &vec![(replicas.to_vec(), 3 * GIB, MIB); 24]);
-        converge(&mut scene);
+        let mut fixture = Fixture::new(&vec![100; brokers], &vec![(replicas.to_vec(), 3 * GIB, MIB); 24]);
+        converge(&mut fixture);
         let ends = |all: Vec<u64>| (*all.iter().max().unwrap(), *all.iter().min().unwrap());
-        let (disks, traffic) = (ends(scene.percentages()), ends(scene.traffic()));
-        assert!(disks.0 - disks.1 <= 15, "{:?}", scene.percentages());
-        assert!((traffic.0 - traffic.1) * 100 <= traffic.0 * 30, "{:?}", scene.traffic());
-        assert_eq!(scene.reason(), "Balanced");
+        let (disks, traffic) = (ends(fixture.percentages()), ends(fixture.traffic()));
+        assert!(disks.0 - disks.1 <= 15, "{:?}", fixture.percentages());
+        assert!((traffic.0 - traffic.1) * 100 <= traffic.0 * 30, "{:?}", fixture.traffic());
+        assert_eq!(fixture.reason(), "Balanced");
     }
 }

@@ -25,7 +25,7 @@ impl Controller {
 
     /// Returns the minimum ISR size to keep when removing dead members. Returns `None` if no member is dead
     /// or the leader has not confirmed that it is running.
-    fn to_stay(&self, key: PartitionKey, state: &PartitionState) -> Option<usize> {
+    fn min_isr_to_keep(&self, key: PartitionKey, state: &PartitionState) -> Option<usize> {
         let leader = state.leader?;
         let confirmed = self.confirmed.get(&leader).copied();
         let leaves = state.isr.iter().any(|member| self.is_dead(member.broker));
@@ -35,7 +35,7 @@ impl Controller {
 
     /// Removes dead brokers from the ISR of an election's result.
     pub(crate) fn without_dead(&self, key: PartitionKey, next: PartitionState) -> PartitionState {
-        match self.to_stay(key, &next) {
+        match self.min_isr_to_keep(key, &next) {
             Some(stay) => next.doing_without(|id| self.is_dead(id), stay),
             None => next,
         }
@@ -44,7 +44,7 @@ impl Controller {
     /// Returns the next state with the same leader and without dead ISR members, or `None` if none can be
     /// removed.
     pub(crate) fn remove_dead(&self, key: PartitionKey, state: &PartitionState) -> Option<PartitionState> {
-        let stay = self.to_stay(key, state)?;
+        let stay = self.min_isr_to_keep(key, state)?;
         state.remove_dead(|id| self.is_dead(id), stay).ok()
     }
 }

@@ -22,7 +22,7 @@ pub enum Evictable {
 
 /// A partition that would have too few in-sync replicas without a particular broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Need {
+pub(crate) struct BlockingPartition {
     pub(crate) key: PartitionKey,
     /// Number of other replicas that are in sync and running. `least` is the required number.
     pub(crate) others: usize,
@@ -56,7 +56,12 @@ impl Controller {
     /// Returns why a partition depends on a broker during a restart. Returns `None` if waiting would change
     /// nothing: enough other replicas are in sync, there are no others, or the broker itself is out of sync
     /// or down.
-    pub(crate) fn need(&self, broker: i32, key: PartitionKey, state: &PartitionState) -> Option<Need> {
+    pub(crate) fn need(
+        &self,
+        broker: i32,
+        key: PartitionKey,
+        state: &PartitionState,
+    ) -> Option<BlockingPartition> {
         let generation = state.in_isr(broker)?;
         let known = self.brokers.get(&broker)?;
         if known.liveness == Liveness::Dead || known.generation != generation {
@@ -73,14 +78,20 @@ impl Controller {
         let missing = |id: &i32| *id != broker && !state.adding.contains(id) && !is_there(*id);
         let mut missing: Vec<i32> = state.replicas.iter().copied().filter(missing).collect();
         missing.sort_unstable();
-        Some(Need { key, others, least, missing, is_writable: others.saturating_add(1) >= asked })
+        Some(BlockingPartition {
+            key,
+            others,
+            least,
+            missing,
+            is_writable: others.saturating_add(1) >= asked,
+        })
     }
 
     /// Returns the brokers that may be evicted. Only under-replicated partitions are checked, because the
     /// others tolerate any single eviction.
     pub(crate) fn find_evictable(&self) -> Evictable {
         let (mut needed, mut behind) = (BTreeSet::new(), BTreeSet::new());
-        for (key, state) in self.chunks.lacking() {
+        for (key, state) in self.chunks.under_replicated() {
             let members = state.isr.iter().map(|member| member.broker);
             needed.extend(members.filter(|id| self.need(*id, *key, state).is_some()));
             behind.extend(state.original().into_iter().filter(|id| state.in_isr(*id).is_none()));

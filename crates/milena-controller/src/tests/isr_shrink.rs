@@ -24,7 +24,7 @@ fn in_sync(state: &PartitionState) -> usize {
 }
 
 #[test]
-fn with_the_leaders_word_one_write_elects_and_removes() {
+fn one_write_elects_and_shrinks_isr_if_leader_confirms() {
     let mut world = world(6, 2);
     world.kill(0);
     vouch(&mut world);
@@ -36,7 +36,7 @@ fn with_the_leaders_word_one_write_elects_and_removes() {
 }
 
 #[test]
-fn without_it_or_where_all_are_needed_the_dead_stay_for_the_leader_to_remove() {
+fn dead_member_stays_without_confirmation_or_below_min_isr() {
     for (min_in_sync, has_word) in [(2, false), (3, true)] {
         let mut world = world(1, min_in_sync);
         world.kill(0);
@@ -49,7 +49,7 @@ fn without_it_or_where_all_are_needed_the_dead_stay_for_the_leader_to_remove() {
 }
 
 #[test]
-fn the_word_is_about_the_log_that_the_entry_names() {
+fn confirmation_must_match_log_generation() {
     let mut world = world(1, 2);
     let leader = world.states("a")[0].leader.unwrap();
     let other = (0..3).find(|id| *id != leader).unwrap();
@@ -62,7 +62,7 @@ fn the_word_is_about_the_log_that_the_entry_names() {
 }
 
 #[test]
-fn the_newest_setting_counts_the_topics_own_before_the_clusters() {
+fn latest_min_isr_applies_and_topic_overrides_cluster() {
     for (own, clusters, stay) in [(Some("2"), "3", 2), (None, "2", 2), (None, "3", 3)] {
         let mut world = world(1, 1);
         let mut cluster = world.cluster.clone().unwrap();

@@ -15,7 +15,7 @@ use crate::tests::World;
 
 pub const NAME: &str = "old";
 
-pub struct Scene {
+pub struct Fixture {
     pub world: World,
     pub wanted: Vec<WantedMirror>,
     pub records: MirrorRecords,
@@ -39,11 +39,11 @@ pub fn mirror(name: &str, topics: &[&str]) -> WantedMirror {
     WantedMirror { object: Arc::new(KafkaMirror::new(name, spec)), client: Ok(ClientProperties::default()) }
 }
 
-impl Scene {
+impl Fixture {
     /// Creates two brokers, the mirrored topic `orders` with two partitions, the coordinators' topics, and
     /// the local topic `own`.
     pub fn new() -> Self {
-        let mut scene = Self {
+        let mut fixture = Self {
             world: World::new(2),
             wanted: vec![mirror(NAME, &["orders*"])],
             records: MirrorRecords::new(),
@@ -51,13 +51,13 @@ impl Scene {
             notes: Vec::new(),
             clock: Duration::ZERO,
         };
-        scene.step(&Reports::new());
-        scene.create_mirrored("orders", 2);
+        fixture.step(&Reports::new());
+        fixture.create_mirrored("orders", 2);
         for topic in ["__consumer_offsets", "__transaction_state", "own"] {
-            scene.world.create(topic, 1);
+            fixture.world.create(topic, 1);
         }
-        scene.world.settle();
-        scene
+        fixture.world.settle();
+        fixture
     }
 
     pub fn create_mirrored(&mut self, topic: &str, partitions: i32) {
@@ -76,7 +76,7 @@ impl Scene {
         Arc::make_mut(&mut self.wanted[0].object)
     }
 
-    pub fn wish(&mut self, serving: Serving, without_source: bool) {
+    pub fn set_serving(&mut self, serving: Serving, without_source: bool) {
         let note = (names::CUT_WITHOUT_SOURCE.to_owned(), without_source.to_string());
         self.object().spec.serving = serving;
         self.object().metadata.annotations = Some([note].into());

@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::balance::Balance;
 use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_internal::usage::{Answer, Disk};
+use milena_internal::usage::{Disk, Response};
 
-use crate::broker::{Brokers, SharedSite, Site};
+use crate::broker::{Brokers, FailureDomain, Location};
 
 /// One percent, in the unit of disk usage (parts per million).
 pub(super) const PERCENT: u64 = 10_000;
 /// Maximum disk usage that a move may cause, in percent. Partitions grow, and the kubelet evicts pods at 90%.
-pub(super) const CEILING: u64 = 85;
+pub(super) const MAX_DISK_PERCENT: u64 = 85;
 /// A partition is not worth moving if its load is less than the gap divided by this number.
-const SMALLEST_PART: u64 = 1000;
+const MIN_GAP_DIVISOR: u64 = 1000;
 
 /// A resource by which brokers are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,12 +30,12 @@ pub(super) enum Resource {
 
 /// The load of one broker.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Host {
+pub(super) struct BrokerLoad {
     /// Total disk capacity, in bytes. `used` is the used space, and `logs` the part of it that logs occupy.
     pub(super) size: u64,
     pub(super) used: u64,
     pub(super) logs: u64,
-    /// Bytes left below [`CEILING`] on the emptiest disk, which is where new logs go.
+    /// Bytes left below [`MAX_DISK_PERCENT`] on the emptiest disk, which is where new logs go.
     pub(super) room: u64,
     pub(super) traffic: u64,
     /// Whether a disk is too full to accept records. Such a broker receives no load.
@@ -44,7 +44,7 @@ pub(super) struct Host {
 
 /// The load of one replica.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Weight {
+pub(super) struct ReplicaLoad {
     pub(super) size: u64,
     pub(super) traffic: u64,
 }
@@ -54,7 +54,7 @@ pub(super) struct Weight {
 pub(super) struct Candidate {
     pub(super) key: PartitionKey,
     pub(super) holder: i32,
-    pub(super) weight: Weight,
+    pub(super) weight: ReplicaLoad,
     pub(super) state: PartitionState,
     /// Brokers that the partition recently left and must not return to.
     pub(super) left: Vec<i32>,
@@ -64,7 +64,7 @@ pub(super) struct Candidate {
 
 /// An imbalance between two brokers, each given as broker id and load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Difference {
+pub(super) struct Imbalance {
     pub(super) resource: Resource,
     pub(super) high: (i32, u64),
     pub(super) low: (i32, u64),
@@ -72,9 +72,9 @@ pub(super) struct Difference {
 
 /// A selected move.
 #[derive(Clone, Debug)]
-pub(super) struct Choice {
+pub(super) struct SelectedMove {
     pub(super) key: PartitionKey,
-    pub(super) weight: Weight,
+    pub(super) weight: ReplicaLoad,
     /// The overloaded broker.
     pub(super) from: i32,
     /// The broker that loses its replica, or `None` if only the leader changes.
@@ -83,12 +83,12 @@ pub(super) struct Choice {
     /// Whether the first replica in `target` should become the leader.
     pub(super) leads: bool,
     /// The imbalance between the overloaded and the receiving broker before the move.
-    pub(super) why: Difference,
+    pub(super) why: Imbalance,
 }
 
 /// The ways to relieve a broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum MoveKind {
     /// Reduces disk usage by moving the replica to another broker.
     Replica,
     /// Reduces traffic by moving leadership to an existing replica.
@@ -98,15 +98,15 @@ enum Way {
 }
 
 /// The load of all brokers, for comparing them and simulating moves.
-pub(super) struct Scales<'a> {
-    hosts: BTreeMap<i32, Host>,
+pub(super) struct MovePlanner<'a> {
+    hosts: BTreeMap<i32, BrokerLoad>,
     balance: &'a Balance,
 }
 
-impl Host {
-    pub(super) fn of(answer: &Answer) -> Self {
+impl BrokerLoad {
+    pub(super) fn of(answer: &Response) -> Self {
         let sum = |bytes: fn(&Disk) -> u64| answer.disks.iter().map(bytes).fold(0, u64::saturating_add);
-        let room = |disk: &Disk| (disk.size / 100 * CEILING).saturating_sub(disk.used);
+        let room = |disk: &Disk| (disk.size / 100 * MAX_DISK_PERCENT).saturating_sub(disk.used);
         Self {
             size: sum(|disk| disk.size),
             used: sum(|disk| disk.used),
@@ -124,11 +124,11 @@ impl Host {
     }
 
     fn level(&self, resource: Resource) -> u64 {
-        self.step(resource, Weight { size: self.used, traffic: self.traffic })
+        self.step(resource, ReplicaLoad { size: self.used, traffic: self.traffic })
     }
 
     /// Returns how much a partition changes the broker's load.
-    fn step(&self, resource: Resource, weight: Weight) -> u64 {
+    fn step(&self, resource: Resource, weight: ReplicaLoad) -> u64 {
         match resource {
             Resource::Disk => self.share(weight.size),
             Resource::Traffic => weight.traffic,
@@ -136,8 +136,8 @@ impl Host {
     }
 }
 
-impl<'a> Scales<'a> {
-    pub(super) fn new(hosts: BTreeMap<i32, Host>, balance: &'a Balance) -> Self {
+impl<'a> MovePlanner<'a> {
+    pub(super) fn new(hosts: BTreeMap<i32, BrokerLoad>, balance: &'a Balance) -> Self {
         Self { hosts, balance }
     }
 
@@ -148,7 +148,7 @@ impl<'a> Scales<'a> {
     }
 
     /// Returns the imbalance between a broker and the least loaded broker if it exceeds the tolerance.
-    pub(super) fn difference(&self, resource: Resource, broker: i32) -> Option<Difference> {
+    pub(super) fn difference(&self, resource: Resource, broker: i32) -> Option<Imbalance> {
         self.beyond(resource, broker, 1)
     }
 
@@ -158,21 +158,21 @@ impl<'a> Scales<'a> {
     }
 
     /// Returns the imbalance of the most loaded broker. Disk imbalances take precedence.
-    pub(super) fn widest(&self) -> Option<Difference> {
+    pub(super) fn widest(&self) -> Option<Imbalance> {
         let all = self.all().filter_map(|(resource, id)| self.difference(resource, id));
         all.min_by_key(|one| (one.resource, Reverse(one.high.1)))
     }
 
-    fn beyond(&self, resource: Resource, broker: i32, parts: u64) -> Option<Difference> {
+    fn beyond(&self, resource: Resource, broker: i32, parts: u64) -> Option<Imbalance> {
         let host = self.hosts.get(&broker)?;
         // Moving a few small logs does not help a disk that is filled by other data, as a node's shared disk
         // can be.
         let has_logs = host.share(host.logs) >= number(self.balance.disk_tolerance_percent) * PERCENT / 2;
         let (high, low) =
-            ((broker, host.level(resource)), self.takers(resource).min_by_key(|(_, level)| *level)?);
+            ((broker, host.level(resource)), self.receivers(resource).min_by_key(|(_, level)| *level)?);
         let differs =
             (resource == Resource::Traffic || has_logs) && self.exceeds(resource, high.1, low.1, parts);
-        differs.then_some(Difference { resource, high, low })
+        differs.then_some(Imbalance { resource, high, low })
     }
 
     /// Returns whether two loads differ by more than the tolerance divided by `parts`.
@@ -192,7 +192,7 @@ impl<'a> Scales<'a> {
     }
 
     /// Returns the brokers that may receive load, with their current load.
-    fn takers(&self, resource: Resource) -> impl Iterator<Item = (i32, u64)> {
+    fn receivers(&self, resource: Resource) -> impl Iterator<Item = (i32, u64)> {
         self.hosts.iter().filter(|(_, host)| !host.is_full).map(move |(id, host)| (*id, host.level(resource)))
     }
 
@@ -203,13 +203,13 @@ impl<'a> Scales<'a> {
         due: &[(Resource, i32)],
         candidates: &[Candidate],
         brokers: &Brokers,
-    ) -> Vec<Choice> {
+    ) -> Vec<SelectedMove> {
         let most = usize::try_from(self.balance.moves_at_a_time).unwrap_or(1);
-        let mut choices: Vec<Choice> = Vec::new();
-        for way in [Way::Replica, Way::Leader, Way::LeaderOnNewReplica] {
+        let mut choices: Vec<SelectedMove> = Vec::new();
+        for way in [MoveKind::Replica, MoveKind::Leader, MoveKind::LeaderOnNewReplica] {
             // Copy logs for the sake of traffic only after measurements show that the other moves were not
             // enough.
-            if way == Way::LeaderOnNewReplica && !choices.is_empty() {
+            if way == MoveKind::LeaderOnNewReplica && !choices.is_empty() {
                 break;
             }
             while choices.len() < most {
@@ -217,7 +217,7 @@ impl<'a> Scales<'a> {
                 let free: Vec<&Candidate> =
                     candidates.iter().filter(|one| !chosen.contains(&one.key)).collect();
                 let Some(choice) = self.best(way, due, &free, brokers) else { break };
-                self.count_in(&choice);
+                self.apply_move(&choice);
                 choices.push(choice);
             }
         }
@@ -227,22 +227,22 @@ impl<'a> Scales<'a> {
     /// Returns the most effective move for the most loaded broker that has a possible move.
     fn best(
         &self,
-        way: Way,
+        way: MoveKind,
         due: &[(Resource, i32)],
         candidates: &[&Candidate],
         brokers: &Brokers,
-    ) -> Option<Choice> {
-        let resource = if way == Way::Replica { Resource::Disk } else { Resource::Traffic };
+    ) -> Option<SelectedMove> {
+        let resource = if way == MoveKind::Replica { Resource::Disk } else { Resource::Traffic };
         let due = due.iter().filter(|(what, _)| *what == resource);
         let mut givers: Vec<(i32, u64)> =
             due.filter_map(|(_, id)| Some(self.beyond(resource, *id, 2)?.high)).collect();
         givers.sort_by_key(|(_, level)| Reverse(*level));
-        let mut takers: Vec<(i32, u64)> = self.takers(resource).collect();
-        takers.sort_by_key(|(_, level)| *level);
+        let mut receivers: Vec<(i32, u64)> = self.receivers(resource).collect();
+        receivers.sort_by_key(|(_, level)| *level);
         givers.into_iter().find_map(|high| {
             let moves = candidates.iter().filter(|one| one.holder == high.0).filter_map(|candidate| {
-                takers.iter().filter(|(id, _)| !candidate.left.contains(id)).find_map(|low| {
-                    let why = Difference { resource, high, low: *low };
+                receivers.iter().filter(|(id, _)| !candidate.left.contains(id)).find_map(|low| {
+                    let why = Imbalance { resource, high, low: *low };
                     Some((self.gain(why, candidate.weight)?, self.arrange(way, candidate, why, brokers)?))
                 })
             });
@@ -252,43 +252,49 @@ impl<'a> Scales<'a> {
 
     /// Returns how much moving a partition reduces an imbalance, or `None` if the partition is too heavy or
     /// too light for the gap.
-    fn gain(&self, Difference { resource, high, low }: Difference, weight: Weight) -> Option<u128> {
+    fn gain(&self, Imbalance { resource, high, low }: Imbalance, weight: ReplicaLoad) -> Option<u128> {
         let step = |id: i32| self.hosts.get(&id).map(|host| u128::from(host.step(resource, weight)));
         let (fall, rise, gap) = (step(high.0)?, step(low.0)?, u128::from(high.1.saturating_sub(low.1)));
         let larger = fall.max(rise);
-        let fits = 3 * larger <= 2 * gap && larger * u128::from(SMALLEST_PART) >= gap;
+        let fits = 3 * larger <= 2 * gap && larger * u128::from(MIN_GAP_DIVISOR) >= gap;
         (fits && self.exceeds(resource, high.1, low.1, 2)).then(|| fall.saturating_mul(2 * gap - fall - rise))
     }
 
     /// Builds a move of the given kind between two brokers, if it is allowed.
-    fn arrange(&self, way: Way, candidate: &Candidate, why: Difference, brokers: &Brokers) -> Option<Choice> {
+    fn arrange(
+        &self,
+        way: MoveKind,
+        candidate: &Candidate,
+        why: Imbalance,
+        brokers: &Brokers,
+    ) -> Option<SelectedMove> {
         let Candidate { key, weight, state, .. } = candidate;
         let (from, to, replicas) = (why.high.0, why.low.0, &state.replicas);
         let is_leader = state.leader == Some(from);
-        if replicas.contains(&to) != (way == Way::Leader) || way != Way::Replica && !is_leader {
+        if replicas.contains(&to) != (way == MoveKind::Leader) || way != MoveKind::Replica && !is_leader {
             return None;
         }
-        if way != Way::Replica && candidate.zone.as_ref().is_some_and(|zone| !is_in(zone, to, brokers)) {
+        if way != MoveKind::Replica && candidate.zone.as_ref().is_some_and(|zone| !is_in(zone, to, brokers)) {
             return None;
         }
         let may_replace =
-            |gone: &i32| self.has_room(to, weight.size) && stays_apart(replicas, *gone, to, brokers);
+            |gone: &i32| self.has_room(to, weight.size) && keeps_spread(replicas, *gone, to, brokers);
         let gone = match way {
-            Way::Leader => None,
-            Way::Replica => Some(Some(from).filter(may_replace)?),
+            MoveKind::Leader => None,
+            MoveKind::Replica => Some(Some(from).filter(may_replace)?),
             // If the new replica shares a rack with a follower, it replaces that follower.
-            Way::LeaderOnNewReplica => {
+            MoveKind::LeaderOnNewReplica => {
                 let mut all = std::iter::once(from).chain(replicas.iter().copied());
                 Some(all.find(|gone| may_replace(gone) && self.keeps_disks_even(*gone, to, weight.size))?)
             }
         };
         let mut target: Vec<i32> =
             replicas.iter().map(|id| if Some(*id) == gone { to } else { *id }).collect();
-        if way != Way::Replica {
+        if way != MoveKind::Replica {
             target.sort_by_key(|id| *id != to);
         }
         let leads = is_leader && target.first() == Some(&to);
-        Some(Choice { key: *key, weight: *weight, from, gone, target, leads, why })
+        Some(SelectedMove { key: *key, weight: *weight, from, gone, target, leads, why })
     }
 
     /// Selects a move that puts a partition's leader in its producers' zone, and applies its effect to
@@ -298,21 +304,21 @@ impl<'a> Scales<'a> {
         candidate: &Candidate,
         may_copy: bool,
         brokers: &Brokers,
-    ) -> Option<Choice> {
+    ) -> Option<SelectedMove> {
         let zone = candidate.zone.as_ref().filter(|zone| !is_in(zone, candidate.holder, brokers))?;
         let high = (candidate.holder, self.hosts.get(&candidate.holder)?.traffic);
-        let mut takers: Vec<(i32, u64)> =
-            self.takers(Resource::Traffic).filter(|(id, _)| is_in(zone, *id, brokers)).collect();
-        takers.sort_by_key(|(_, level)| *level);
-        let arrange = |way: Way, low: &(i32, u64)| {
-            self.arrange(way, candidate, Difference { resource: Resource::Traffic, high, low: *low }, brokers)
+        let mut receivers: Vec<(i32, u64)> =
+            self.receivers(Resource::Traffic).filter(|(id, _)| is_in(zone, *id, brokers)).collect();
+        receivers.sort_by_key(|(_, level)| *level);
+        let arrange = |way: MoveKind, low: &(i32, u64)| {
+            self.arrange(way, candidate, Imbalance { resource: Resource::Traffic, high, low: *low }, brokers)
         };
         // Leadership may follow producers back to a zone that it left, but logs are not copied back and
         // forth.
-        let mut new = takers.iter().filter(|(id, _)| may_copy && !candidate.left.contains(id));
-        let choice = takers.iter().find_map(|low| arrange(Way::Leader, low));
-        let choice = choice.or_else(|| new.find_map(|low| arrange(Way::LeaderOnNewReplica, low)))?;
-        self.count_in(&choice);
+        let mut new = receivers.iter().filter(|(id, _)| may_copy && !candidate.left.contains(id));
+        let choice = receivers.iter().find_map(|low| arrange(MoveKind::Leader, low));
+        let choice = choice.or_else(|| new.find_map(|low| arrange(MoveKind::LeaderOnNewReplica, low)))?;
+        self.apply_move(&choice);
         Some(choice)
     }
 
@@ -330,7 +336,7 @@ impl<'a> Scales<'a> {
         (high, low) == before || !self.exceeds(Resource::Disk, high, low, 1)
     }
 
-    fn count_in(&mut self, choice: &Choice) {
+    fn apply_move(&mut self, choice: &SelectedMove) {
         let size = if choice.gone.is_some() { choice.weight.size } else { 0 };
         let traffic = if choice.leads { choice.weight.traffic } else { 0 };
         // The source gains no free space yet, because its log is deleted only after the move.
@@ -353,13 +359,15 @@ fn is_in(zone: &str, broker: i32, brokers: &Brokers) -> bool {
 }
 
 /// Returns whether `to` shares a rack or node with no more of the other replicas than `gone` does.
-fn stays_apart(replicas: &[i32], gone: i32, to: i32, brokers: &Brokers) -> bool {
-    let sharing = |id: i32, least: SharedSite| {
-        let site = Site::of(brokers, id);
+fn keeps_spread(replicas: &[i32], gone: i32, to: i32, brokers: &Brokers) -> bool {
+    let sharing = |id: i32, least: FailureDomain| {
+        let site = Location::of(brokers, id);
         let others = replicas.iter().filter(|other| **other != gone);
-        others.filter(|other| site.shared_with([Site::of(brokers, **other)]) >= least).count()
+        others.filter(|other| site.shared_with([Location::of(brokers, **other)]) >= least).count()
     };
-    [SharedSite::Rack, SharedSite::Node].into_iter().all(|least| sharing(to, least) <= sharing(gone, least))
+    [FailureDomain::Rack, FailureDomain::Node]
+        .into_iter()
+        .all(|least| sharing(to, least) <= sharing(gone, least))
 }
 
 fn number(setting: impl TryInto<u64>) -> u64 {

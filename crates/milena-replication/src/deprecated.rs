@@ -1,0 +1,38 @@
+//! Deprecated names of renamed items.
+
+use crate::{Follower, FollowerFetch, FollowerStep, Leader, LeaderResponse, LogView, PeerHealth};
+
+/// Deprecated name of [`PeerHealth`].
+#[deprecated(note = "renamed to `PeerHealth`")]
+pub type Belief = PeerHealth;
+
+/// Deprecated name of [`LeaderResponse`].
+#[deprecated(note = "renamed to `LeaderResponse`")]
+pub type LeaderAnswer = LeaderResponse;
+
+impl Leader {
+    /// Deprecated name of [`Self::can_report_latest_offset`].
+    #[deprecated(note = "renamed to `can_report_latest_offset`")]
+    pub fn tells_latest(&self) -> bool {
+        self.can_report_latest_offset()
+    }
+
+    /// Deprecated name of [`Self::restart_log_at`].
+    #[deprecated(note = "renamed to `restart_log_at`")]
+    pub fn go_on_from(&mut self, offset: i64) {
+        self.restart_log_at(offset);
+    }
+}
+
+impl Follower {
+    /// Deprecated name of [`Self::apply_response`].
+    #[deprecated(note = "renamed to `apply_response`")]
+    pub fn apply_answer(
+        &mut self,
+        asked: &FollowerFetch,
+        answer: &LeaderResponse,
+        log: &impl LogView,
+    ) -> FollowerStep {
+        self.apply_response(asked, answer, log)
+    }
+}

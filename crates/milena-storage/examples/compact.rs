@@ -1,4 +1,4 @@
-//! What a compaction costs: `cargo run --release -p milena-storage --example compact DIR`.
+//! Measures the CPU cost of compaction: `cargo run --release -p milena-storage --example compact DIR`.
 #![allow(clippy::unwrap_used, clippy::cast_precision_loss)]
 
 use std::{env, path::Path, sync::Arc, time::Duration};
@@ -14,7 +14,7 @@ fn on_cpu() -> Duration {
     Duration::from_nanos(stat.split(' ').next().unwrap().parse().unwrap())
 }
 
-/// Writes records of that size with so many keys, in batches of 16 KiB, and compacts them.
+/// Writes records of `size` bytes with `keys` distinct keys, in batches of 16 KiB, and compacts the log.
 fn compact(dir: &Path, size: usize, keys: u32, codec: Compression) {
     let config = LogConfig { cleanup_compact: true, segment_bytes: 128 << 20, ..LogConfig::default() };
     let mut log = Log::create(dir, None, Arc::new(config), NOW).unwrap();
@@ -41,7 +41,7 @@ fn compact(dir: &Path, size: usize, keys: u32, codec: Compression) {
     log.install(cleaned).unwrap().remove().unwrap();
     let cpu = (on_cpu() - began).as_secs_f64();
     println!(
-        "{size} B, {keys} keys, {codec}: {} MB to {} MB, {:.2} CPU s, {:.2} s for each GB of the log, {stats:?}",
+        "{size} B, {keys} keys, {codec}: {} MB to {} MB, {:.2} CPU s, {:.2} s per GB of log, {stats:?}",
         before >> 20,
         log.size_in_bytes() >> 20,
         cpu,

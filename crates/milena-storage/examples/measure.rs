@@ -1,4 +1,4 @@
-//! What an append costs and how long a start takes: `cargo run --release -p milena-storage --example measure DIR`.
+//! Measures append cost and startup time: `cargo run --release -p milena-storage --example measure DIR`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -21,7 +21,7 @@ use milena_storage::{LogConfig, LogDir, Origin, Owner, TopicPartition, ids};
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 0 };
 
-/// Wall time and this thread's time on a processor, which other programs on the machine do not change as much.
+/// Measures wall time and this thread's CPU time. Other load on the machine affects CPU time less.
 struct Watch(Instant, Duration);
 
 impl Watch {
@@ -41,7 +41,7 @@ impl Watch {
 
 impl fmt::Display for Watch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:.1?}, {:.1?} of it on a processor", self.0.elapsed(), self.cpu())
+        write!(f, "{:.1?}, CPU time {:.1?}", self.0.elapsed(), self.cpu())
     }
 }
 
@@ -120,7 +120,7 @@ fn open(root: &Path, count: i32) {
     drop(dir);
 }
 
-/// In a process of its own, so that memory freed before is not counted as nothing.
+/// Reopens the logs. Runs in a separate process, because reusing freed memory would hide the memory usage.
 fn reopen(root: &Path) {
     let before = resident();
     let config = Arc::new(LogConfig::default());
@@ -133,7 +133,7 @@ fn reopen(root: &Path) {
         .filter(|log| log.log_end_offset() == 3)
         .collect();
     println!("open {}, {:?}: {start}", logs.len(), dir.open_mode());
-    println!("memory: {} bytes a log", (resident() - before) * 4096 / logs.len());
+    println!("memory: {} bytes per log", (resident() - before) * 4096 / logs.len());
 }
 
 fn resident() -> usize {
@@ -154,6 +154,6 @@ fn main() {
             let mut again = Command::new(env::current_exe().unwrap());
             assert!(again.arg("reopen").arg(many).status().unwrap().success());
         }
-        _ => eprintln!("usage: measure DIR, an empty directory on the disk to measure"),
+        _ => eprintln!("usage: measure DIR, where DIR is an empty directory on the disk to measure"),
     }
 }

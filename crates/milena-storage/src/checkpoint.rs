@@ -1,8 +1,9 @@
-//! Kafka's checkpoint files: version 0, the number of entries, one entry a line.
+//! Kafka's checkpoint file format: a line with the version (0), a line with the entry count, then one entry
+//! per line.
 
 use std::fmt::Write;
 
-/// The file's content for these lines.
+/// Returns the content of a checkpoint file with the given entry lines.
 pub(crate) fn format(lines: impl Iterator<Item = String>) -> Vec<u8> {
     let mut body = String::new();
     let mut count = 0usize;
@@ -18,7 +19,7 @@ pub(crate) fn format(lines: impl Iterator<Item = String>) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// The entries of a file, or what is wrong with it. An empty file has no entries.
+/// Parses a checkpoint file, or returns the reason why it is malformed. An empty file has no entries.
 pub(crate) fn parse<T>(bytes: &[u8], entry: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, String> {
     let text = std::str::from_utf8(bytes).map_err(|_| "not UTF-8".to_owned())?;
     let mut lines = text.lines();
@@ -28,14 +29,14 @@ pub(crate) fn parse<T>(bytes: &[u8], entry: impl Fn(&str) -> Option<T>) -> Resul
         Some(version) => return Err(format!("unknown version {version:?}")),
     }
     let Some(count) = lines.next() else { return Ok(Vec::new()) };
-    let count: usize = count.parse().map_err(|_| format!("bad number of entries {count:?}"))?;
+    let count: usize = count.parse().map_err(|_| format!("invalid entry count {count:?}"))?;
     let entries = lines
         .map(|line| entry(line).ok_or_else(|| format!("malformed line {line:?}")))
         .collect::<Result<Vec<T>, String>>()?;
     if entries.len() == count {
         Ok(entries)
     } else {
-        Err(format!("{count} entries announced, {} found", entries.len()))
+        Err(format!("expected {count} entries, found {}", entries.len()))
     }
 }
 

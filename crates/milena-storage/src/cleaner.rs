@@ -1,13 +1,18 @@
-//! Compaction: of all records with the same key the newest one stays (`cleanup.policy=compact`), as in Kafka.
+//! Log compaction (`cleanup.policy=compact`): as in Kafka, only the newest record of each key is kept.
 //!
-//! A cleaning has three parts, of which only the first and the last hold up appends: [`Log::clean_task`] takes the
-//! sealed segments, [`CleanTask::run`] writes new ones beside them, [`Log::install`] puts these in their place. A run
-//! reads the log twice: what is new since the last cleaning, to learn the newest offset of each key
-//! (`offset_map`), and everything, to write what stays (`filter`, `transactions`).
+//! A cleaner run has three steps. Only the first and the last block appends:
 //!
-//! Offsets never change, and a batch keeps its header: of what goes, gaps are left. Tombstones and markers of
-//! transactions first get a time at which they may go, in the header of their batch (KIP-534), and go in a cleaning
-//! after that time.
+//! 1. [`Log::clean_task`] selects the sealed segments.
+//! 2. [`CleanTask::run`] writes new segments next to them.
+//! 3. [`Log::install`] swaps the new segments in.
+//!
+//! Step 2 reads the log twice. The first pass reads the dirty (not yet compacted) part to find the newest
+//! offset of each key (`offset_map`). The second pass reads everything and writes the retained records
+//! (`filter`, `transactions`).
+//!
+//! Offsets never change and batches keep their headers, so removed records leave gaps. Tombstones and
+//! transaction markers first get a delete horizon in their batch header (KIP-534). A run after that time
+//! removes them.
 
 mod candidate;
 mod elsewhere;
@@ -40,61 +45,62 @@ pub use throttle::Throttle;
 
 pub(crate) use install::adopt_swaps;
 
-/// What one cleaning may use.
+/// Resource limits of one cleaner run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanerLimits {
-    /// Memory for the newest offsets of keys, 24 bytes a key (`log.cleaner.dedupe.buffer.size`).
+    /// Size of the offset map in bytes, at 24 bytes per key (`log.cleaner.dedupe.buffer.size`).
     pub map_bytes: usize,
-    /// How much of it is used, percent (`log.cleaner.io.buffer.load.factor`).
+    /// Maximum load of the offset map, in percent (`log.cleaner.io.buffer.load.factor`).
     pub map_load_percent: usize,
-    /// Memory for reading, and as much again for writing (`log.cleaner.io.buffer.size`). A larger batch takes what it
-    /// needs.
+    /// Size of the read buffer and of the write buffer, in bytes each (`log.cleaner.io.buffer.size`). A
+    /// buffer grows if a batch is larger.
     pub io_bytes: usize,
 }
 
 impl Default for CleanerLimits {
-    /// Kafka's defaults for one thread.
+    /// Returns Kafka's defaults for one cleaner thread.
     fn default() -> CleanerLimits {
         CleanerLimits { map_bytes: 128 << 20, map_load_percent: 90, io_bytes: 256 << 10 }
     }
 }
 
-/// Sets the pace of a cleaning, by what it reads and writes.
+/// Throttles the I/O of a cleaner run, and can cancel the run.
 pub trait Pace {
-    /// Bytes were read or written: wait as long as that takes. False: the cleaning is to end.
+    /// Accounts for `bytes` read or written and blocks as long as the rate limit requires. Returns `false` to
+    /// cancel the run.
     fn charge(&self, bytes: u64) -> bool;
 }
 
-/// Without limit.
+/// No rate limit.
 impl Pace for () {
     fn charge(&self, _: u64) -> bool {
         true
     }
 }
 
-/// New segments, written but not in their place yet.
+/// The result of a cleaner run: new segments that are written but not installed yet.
 #[derive(Debug)]
-#[must_use = "the old segments stay until it is installed"]
+#[must_use = "the old segments remain until this is passed to `Log::install`"]
 pub struct Cleaned {
     groups: Vec<Group>,
-    /// The next cleaning begins to look for new keys there. None: another part follows.
+    /// First dirty offset for the next run. `None` if another part of this result follows.
     first_dirty: Option<i64>,
-    /// Of the log that was cleaned.
+    /// Shared state of the log that was cleaned.
     shared: Arc<Shared>,
     truncations: u64,
     stats: CleanStats,
-    /// Retention waits for it.
+    /// Guard that suspends retention while this result exists.
     under_way: Arc<()>,
 }
 
 impl Cleaned {
-    /// What it took.
+    /// Returns the statistics of the run.
     pub fn stats(&self) -> CleanStats {
         self.stats
     }
 
-    /// The same in parts, oldest first, each to be installed before the next: an append waits for one of
-    /// them at most.
+    /// Splits the result into parts, oldest first, which must be installed in order. An append then waits for
+    /// the installation of at most one part.
     pub fn parts(self) -> impl Iterator<Item = Cleaned> {
         let Cleaned { groups, first_dirty, shared, truncations, stats, under_way } = self;
         let part = move |groups, first_dirty| {
@@ -106,17 +112,17 @@ impl Cleaned {
     }
 }
 
-/// What a cleaning took.
+/// Statistics of a cleaner run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanStats {
     /// Bytes read, in both passes.
     pub bytes_read: u64,
     /// Bytes written.
     pub bytes_written: u64,
-    /// How full the map of keys was, percent of what it may take.
+    /// Utilization of the offset map, in percent of its capacity.
     pub map_percent: usize,
-    /// Whether everything that may be cleaned was; else there were too many keys for the memory, and another
-    /// cleaning goes on.
+    /// Whether the run covered all cleanable records. If not, the offset map was full and the next run
+    /// continues.
     pub complete: bool,
 }
 
@@ -124,9 +130,9 @@ pub struct CleanStats {
 #[derive(Debug)]
 struct Group {
     sources: Vec<Arc<Segment>>,
-    /// The new segment's size and indexes; none where no record was left.
+    /// Size in bytes and indexes of the new segment. `None` if no record was retained.
     replacement: Option<(u64, SegmentIndex)>,
-    /// Its aborted transactions.
+    /// Aborted transactions of the new segment.
     aborted: Vec<AbortedTransaction>,
 }
 
@@ -136,20 +142,20 @@ impl Group {
     }
 }
 
-/// The indexes of a new segment.
+/// File suffixes of a new segment's indexes.
 const INDEXES: [&str; 2] = [TimeEntry::SUFFIX, OffsetEntry::SUFFIX];
 
-/// A file of a new segment until it is in its place. The next start removes it.
+/// Returns the temporary path of a new segment's file. Startup removes files with such names.
 fn beside(dir: &Path, base_offset: i64, suffix: &str) -> PathBuf {
     dir.join(file_name(base_offset, suffix) + ".cleaned")
 }
 
-/// Removes what there is of a new segment.
+/// Removes the temporary files of a new segment.
 fn discard(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
     ["log"].iter().chain(&INDEXES).try_for_each(|suffix| fs::remove(&beside(dir, base_offset, suffix)))
 }
 
-/// Counts what a cleaning reads and writes, and waits where it is too fast.
+/// Counts the bytes that a cleaner run reads and writes, and throttles it.
 struct Meter<'a> {
     shared: &'a crate::log::Shared,
     pace: &'a dyn Pace,
@@ -158,7 +164,7 @@ struct Meter<'a> {
 }
 
 impl Meter<'_> {
-    /// So many bytes are charged at once.
+    /// Number of bytes that accumulate before they are charged to [`Pace`].
     const STEP: u64 = 64 << 10;
 
     fn read(&mut self, bytes: usize) -> Result<(), StorageError> {
@@ -182,7 +188,7 @@ impl Meter<'_> {
         if self.pace.charge(std::mem::take(&mut self.uncharged)) {
             return Ok(());
         }
-        Err(stopped(self.shared, "the cleaner was told to stop"))
+        Err(stopped(self.shared, "the cleaner is stopping"))
     }
 }
 

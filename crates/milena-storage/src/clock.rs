@@ -1,7 +1,8 @@
-//! How much of the machine's clock is believed where something is deleted by it. A clock that is days ahead would have
-//! retention take everything, and followers take what their leader has let go of.
+//! Protects time-based deletion from a wrong system clock. If the clock were days ahead, retention would
+//! delete everything, and followers would delete whatever their leader had deleted.
 //!
-//! The machine has one clock, so the process has one opinion of it. Until [`look`] is called it is believed.
+//! The state is global to the process, because the machine has one clock. The clock is trusted until [`look`]
+//! is first called.
 
 mod jumps;
 
@@ -14,12 +15,13 @@ use crate::{
 };
 use jumps::Jumps;
 
-/// In each data directory: what the clock said last, and its jumps.
+/// File in each data directory that stores the last clock reading and the untrusted jumps.
 const FILE_NAME: &str = "last-known-time";
 
 static JUMPS: Mutex<Jumps> = Mutex::new(Jumps::NONE);
 
-/// Goes on from what the last life noted, before logs are opened. The clock says `now_ms`.
+/// Loads the state saved by the previous broker run and compares it with the current time. Call this before
+/// opening logs.
 pub fn resume(dirs: &LogDirs, now_ms: i64) {
     let noted = dirs.in_service().find_map(|dir| {
         let bytes = fs::read_small(&dir.path().join(FILE_NAME)).ok()??;
@@ -30,26 +32,26 @@ pub fn resume(dirs: &LogDirs, now_ms: i64) {
     if let Some(ms) = jumps.look(now_ms).filter(|ms| *ms > 0) {
         info!(
             minutes = ms / 60_000,
-            "time has passed since this broker last ran, or its clock is wrong: for a day that time does not count for retention"
+            "the broker was down for a while or its clock is wrong; retention ignores this interval for the next 24 hours"
         );
     }
 }
 
-/// The clock says `now_ms`. To be called every few seconds; answers whether it has jumped.
+/// Records a clock reading and returns whether the clock has jumped. Call this every few seconds.
 pub fn look(now_ms: i64) -> bool {
     let jumped = JUMPS.lock().look(now_ms);
     match jumped.map(|ms| ms / 60_000) {
         Some(minutes @ 0..) => warn!(
             minutes,
-            "the clock has jumped ahead, or the machine slept: for a day that time does not count for retention; look at the clock"
+            "the clock jumped ahead or the machine was suspended; retention ignores this interval for the next 24 hours; check the system clock"
         ),
-        Some(minutes) => warn!(minutes, "the clock was put back"),
+        Some(minutes) => warn!(minutes, "the clock jumped backward"),
         None => {}
     }
     jumped.is_some()
 }
 
-/// Another machine, the API server, says `other_ms` while the clock says `own_ms`.
+/// Compares the local time `own_ms` with the API server's time `other_ms`.
 pub fn compare(own_ms: i64, other_ms: i64) {
     let (before, now) = {
         let mut jumps = JUMPS.lock();
@@ -58,34 +60,36 @@ pub fn compare(own_ms: i64, other_ms: i64) {
     if before == 0 && now > 0 {
         warn!(
             minutes = now / 60_000,
-            "THE CLOCK IS AHEAD of the API server's, by which retention goes meanwhile; set the clock of this node"
+            "the clock is ahead of the API server's; retention uses the API server's time until this node's clock is corrected"
         );
     }
 }
 
-/// Writes down what the next life goes on from. One that finds an older note believes less.
+/// Saves the state for the next broker run. If that run finds an outdated file, it only trusts the clock
+/// less.
 pub fn note(dirs: &LogDirs) {
     let text = JUMPS.lock().text();
     for dir in dirs.in_service() {
-        // A power cut is when clocks go wrong.
+        // The write is synced, because a power loss is when clocks tend to go wrong.
         let noted = fs::write_atomic(&dir.path().join(FILE_NAME), text.as_bytes(), Durability::Machine);
         if let Err(error) = noted {
-            debug!(%error, "the time is not noted");
+            debug!(%error, "cannot save the current time");
         }
     }
 }
 
-/// What time it is at least, where the clock says `now_ms`.
+/// Returns a lower bound of the real time for the clock reading `now_ms`.
 pub fn believed(now_ms: i64) -> i64 {
     JUMPS.lock().believed(now_ms)
 }
 
-/// By how much the clock is ahead of the API server's; 0 where that is little, or not known.
+/// Returns the milliseconds by which the clock is ahead of the API server's, or 0 if that is small or
+/// unknown.
 pub fn lead_ms() -> i64 {
     JUMPS.lock().lead_ms()
 }
 
-/// What the clock said when the broker had still `age_ms` to run until `now_ms`.
+/// Returns the clock reading from `age_ms` before `now_ms`, not counting untrusted jumps toward the age.
 pub(crate) fn before(now_ms: i64, age_ms: i64) -> i64 {
     JUMPS.lock().before(now_ms, age_ms)
 }

@@ -1,4 +1,4 @@
-//! Settings of one log.
+//! Configuration of a log.
 
 use std::time::Duration;
 
@@ -6,53 +6,56 @@ use milena_records::TimestampType;
 
 use crate::fs::Durability;
 
-/// Kafka's topic settings, as far as the log needs them. Names, units and defaults are Kafka's.
+/// The topic configs that the log needs, with Kafka's names, units and defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `segment.bytes`: a segment that would grow beyond it is sealed. At most `i32::MAX`.
+    /// `segment.bytes`: maximum segment size, at most `i32::MAX`.
     pub segment_bytes: u32,
-    /// `segment.ms`: a segment whose first record is older is sealed at the next append. A compacted log also seals
-    /// one that is older than `max_compaction_lag_ms`.
+    /// `segment.ms`: a segment whose first record is older than this is rolled at the next append. For a
+    /// compacted log, `max_compaction_lag_ms` applies too.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: up to so much is taken from `segment_ms`, so that not all logs roll at once.
+    /// `segment.jitter.ms`: maximum random amount subtracted from `segment_ms`, so that logs do not all roll
+    /// at once.
     pub segment_jitter_ms: i64,
-    /// `preallocate`: a segment takes all of its space on disk with its first batch.
+    /// `preallocate`: whether a segment allocates its full size on disk with its first batch.
     pub preallocate: bool,
-    /// `index.interval.bytes`: about so many bytes lie between two entries of an index.
+    /// `index.interval.bytes`: approximate number of log bytes between two index entries.
     pub index_interval_bytes: u32,
-    /// `segment.index.bytes`: a segment whose index is as large is sealed.
+    /// `segment.index.bytes`: index size at which a segment is rolled.
     pub index_size_max_bytes: u32,
-    /// `retention.ms`; -1: no limit.
+    /// `retention.ms`, or -1 for no limit.
     pub retention_ms: i64,
-    /// `retention.bytes`; -1: no limit.
+    /// `retention.bytes`, or -1 for no limit.
     pub retention_bytes: i64,
-    /// `cleanup.policy` contains `delete`.
+    /// Whether `cleanup.policy` contains `delete`.
     pub cleanup_delete: bool,
-    /// `cleanup.policy` contains `compact`.
+    /// Whether `cleanup.policy` contains `compact`.
     pub cleanup_compact: bool,
     /// `delete.retention.ms`: how long compaction keeps tombstones.
     pub delete_retention_ms: i64,
-    /// `min.compaction.lag.ms`: how long a record stays uncompacted at least.
+    /// `min.compaction.lag.ms`: minimum time that a record stays uncompacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: how long a record may stay uncompacted.
+    /// `max.compaction.lag.ms`: maximum time that a record stays uncompacted.
     pub max_compaction_lag_ms: i64,
-    /// `min.cleanable.dirty.ratio` in millionths: a log of which no more is uncompacted can wait.
+    /// `min.cleanable.dirty.ratio` in millionths: the dirty ratio above which compaction is due.
     pub min_cleanable_dirty_millionths: u32,
-    /// `flush.messages`: so many unflushed records call for a flush.
+    /// `flush.messages`: number of unflushed records that triggers a flush.
     pub flush_messages: i64,
-    /// `flush.ms`: so long after the last flush calls for another.
+    /// `flush.ms`: maximum time that an appended record stays unflushed.
     pub flush_ms: i64,
-    /// `file.delete.delay.ms`: how long files of deleted segments stay.
+    /// `file.delete.delay.ms`: delay before the files of deleted segments are removed.
     pub file_delete_delay: Duration,
-    /// `message.timestamp.type`. The log stores timestamps as they come; the broker stamps batches by this.
+    /// `message.timestamp.type`. The broker uses it to stamp batches. The log stores timestamps unchanged.
     pub message_timestamp_type: TimestampType,
-    /// `producer.id.expiration.ms` (a broker setting): idle producers are forgotten after it.
+    /// `producer.id.expiration.ms` (a broker config): idle time after which a producer's state is dropped.
     pub producer_id_expiration_ms: i64,
-    /// `remote.storage.enable`: batches may leave the disk while their producer still waits for the answer.
+    /// `remote.storage.enable`: batches may be deleted locally while their producer is still waiting for a
+    /// response.
     pub tiered: bool,
 }
 
-/// Kafka's topic settings of tiered storage (KIP-405, KIP-950, KIP-1241), with what stands for another setting resolved.
+/// Kafka's topic configs for tiered storage (KIP-405, KIP-950, KIP-1241). Values that refer to another config
+/// are already resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TierConfig {
     /// `remote.storage.enable`.
@@ -61,25 +64,27 @@ pub struct TierConfig {
     pub copy_disabled: bool,
     /// `remote.log.delete.on.disable`.
     pub delete_on_disable: bool,
-    /// `local.retention.ms`; negative: no limit.
+    /// `local.retention.ms`, or negative for no limit.
     pub local_retention_ms: i64,
-    /// `local.retention.bytes`; negative: no limit.
+    /// `local.retention.bytes`, or negative for no limit.
     pub local_retention_bytes: i64,
-    /// `remote.copy.lag.ms`: a sealed segment is copied once it is so old; negative: not by its age.
+    /// `remote.copy.lag.ms`: age at which a sealed segment is uploaded. Negative disables this trigger.
     pub copy_lag_ms: i64,
-    /// `remote.copy.lag.bytes`: or once so many bytes follow it; negative: not by them.
+    /// `remote.copy.lag.bytes`: a sealed segment is uploaded once this many bytes follow it. Negative
+    /// disables this trigger.
     pub copy_lag_bytes: i64,
 }
 
 impl TierConfig {
-    /// Whether sealed segments are copied.
+    /// Returns whether sealed segments are uploaded.
     pub fn copies(&self) -> bool {
         self.enabled && !self.copy_disabled
     }
 }
 
 impl LogConfig {
-    /// After a power cut the log itself tells its leader epochs, unless compaction has taken some of them.
+    /// Returns the durability that the leader epoch checkpoint needs. After a power loss, the epochs can be
+    /// rebuilt from the batches, unless compaction has removed some.
     pub(crate) fn epoch_durability(&self) -> Durability {
         if self.cleanup_compact { Durability::Machine } else { Durability::Process }
     }

@@ -1,4 +1,5 @@
-//! Data directories: whose they are, what they remember of their last life, and the partitions in them.
+//! Data directories (`log.dirs`): their ownership, the state left by the previous broker run, and their
+//! partitions.
 
 mod away;
 mod broker_epoch;
@@ -48,35 +49,36 @@ use lock::DirLock;
 use mark::Mark;
 use meta::Meta;
 
-/// Whose data directory it is to be.
+/// The broker that a data directory must belong to.
 #[derive(Clone, Copy, Debug)]
 pub struct Owner<'a> {
-    /// The cluster's id; none: what is on disk, or a new one.
+    /// Cluster ID. `None` accepts the ID on disk, or generates one for a new directory.
     pub cluster_id: Option<&'a str>,
-    /// The broker's id (`node.id`).
+    /// Broker ID (`node.id`).
     pub node_id: i32,
 }
 
-/// A data directory that this process has locked. Opening it removes the clean-shutdown marker, durably, so that
-/// appends may follow.
+/// A data directory that this process has locked. Opening it durably removes the clean shutdown marker, so
+/// appends are safe afterward.
 #[derive(Debug)]
 pub struct LogDir {
     path: PathBuf,
     meta: Meta,
     boot: Mutex<Boot>,
-    /// In which it was served last before this start; 0 where that is not known.
+    /// Broker epoch in which the directory was last used before this startup, or 0 if unknown.
     last_epoch: i32,
     mark: Mark,
     ignores_case: bool,
     mode: OpenMode,
     checkpoints: Arc<Checkpoints>,
-    /// Notes beside logs that were put away and are open again.
+    /// Paths of the `put-away` files of soft-deleted logs that have been reopened.
     returned: Mutex<Vec<PathBuf>>,
     disk: Arc<Disk>,
     _lock: DirLock,
 }
 
-/// A directory that is locked and not open yet: nothing in it was changed, but for what names its owner.
+/// A data directory that is locked but not open yet. Nothing in it has changed, except that a missing
+/// `meta.properties` was created.
 #[derive(Debug)]
 struct Claimed {
     path: PathBuf,
@@ -116,7 +118,7 @@ impl Claimed {
         })
     }
 
-    /// Whether something of the last life may be gone, although the machine was not down.
+    /// Returns whether data from the previous run may be missing even though the machine did not reboot.
     fn may_lack_something(&self, last: &Boot, mount_id: &str) -> bool {
         if sync_failed::is_noted(&self.path) || last.is_copied() {
             return true;
@@ -126,7 +128,7 @@ impl Claimed {
         }
         let directory = self.path.display();
         if last.is_of_other_mount(mount_id) {
-            tracing::warn!(%directory, "mounted anew since the broker ended without order: what it had not synced may be gone");
+            tracing::warn!(%directory, "the volume was remounted after an unclean shutdown; unsynced records may be lost");
             return true;
         }
         if !last.is_of_boot(&fs::boot_id()) || !last.is_recovered() {
@@ -135,7 +137,7 @@ impl Claimed {
         let noted = self.checkpoints.noted_ends();
         let short = short_logs::find(&self.path, &noted);
         if let Some((partition, noted)) = short {
-            tracing::error!(%directory, %partition, noted, "RECORDS ARE GONE: the log ends before the offset that is noted of it; look at the disk");
+            tracing::error!(%directory, %partition, checkpointed_offset = noted, "DATA LOSS: the log ends before its checkpointed offset; check the disk");
         }
         short.is_some()
     }
@@ -149,13 +151,15 @@ impl Claimed {
             (false, true) => OpenMode::SameBoot,
             (false, false) => OpenMode::Recover,
         };
-        // The generation first: a crash between the two must not look like a crash with the old one.
+        // Store the generation first. Otherwise, a crash between the two steps would look like a crash in the
+        // old generation.
         boot.store(&path)?;
         clean_shutdown::remove_marker(&path)?;
         partitions::purge_deleted(&path)?;
         let checkpoints = Arc::new(checkpoints);
         if mode == OpenMode::Recover {
-            // Logs may have lost what they say is committed, and get something else in its place.
+            // The logs may have lost records below the checkpointed high watermarks, and may get different
+            // records at those offsets.
             checkpoints.forget_high_watermarks()?;
         }
         let (boot, returned) = (Mutex::new(boot), Mutex::default());
@@ -176,53 +180,54 @@ impl Claimed {
 }
 
 impl LogDir {
-    /// Opens the only data directory of a broker, made where it is missing.
+    /// Opens the data directory of a broker that has only one. Creates it if it is missing.
     ///
     /// # Errors
-    /// [`StorageError::DirInUse`], [`StorageError::DirNotWritable`], [`StorageError::WrongOwner`], or a file in it
-    /// that cannot be read.
+    /// [`StorageError::DirInUse`], [`StorageError::DirNotWritable`], [`StorageError::WrongOwner`], or a file
+    /// in the directory cannot be read.
     pub fn open(path: &Path, owner: Owner<'_>) -> Result<LogDir, StorageError> {
         let claimed = Claimed::claim(path, owner)?;
         let mut started = generation::start(vec![claimed.seen()?], &fs::boot_id());
         match started.boots.pop() {
             Some(boot) => claimed.open(boot),
-            None => {
-                Err(StorageError::BadFile { path: path.to_path_buf(), reason: "no generation".to_owned() })
-            }
+            None => Err(StorageError::BadFile {
+                path: path.to_path_buf(),
+                reason: "cannot determine the log generation".to_owned(),
+            }),
         }
     }
 
-    /// The directory.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The cluster's id.
+    /// Returns the cluster ID.
     pub fn cluster_id(&self) -> &str {
         &self.meta.cluster_id
     }
 
-    /// The broker's id.
+    /// Returns the broker ID.
     pub fn node_id(&self) -> i32 {
         self.meta.node_id
     }
 
-    /// The directory's own id (KIP-858).
+    /// Returns the directory ID (KIP-858).
     pub fn directory_id(&self) -> Uuid {
         self.meta.directory_id
     }
 
-    /// What changes whenever the directory may have lost acknowledged records.
+    /// Returns the log generation, which changes whenever the directory may have lost acknowledged records.
     pub fn generation(&self) -> Generation {
         self.boot.lock().generation()
     }
 
-    /// Whether its file system takes `Orders` and `orders` for one name.
+    /// Returns whether the file system is case-insensitive, so that `Orders` and `orders` are the same name.
     pub fn ignores_case(&self) -> bool {
         self.ignores_case
     }
 
-    /// The broker serves it in this broker epoch from now on.
+    /// Durably records the broker epoch in which the directory is now used.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -231,13 +236,13 @@ impl LogDir {
         self.keep_mark()
     }
 
-    /// How much of the logs can be relied on in this start.
+    /// Returns how much of each log must be verified during this startup.
     pub fn open_mode(&self) -> OpenMode {
         self.mode
     }
 
-    /// All logs of this start are open: after a crash of this process alone, the next start can rely on what is
-    /// there. Without it, it verifies as much as this one did.
+    /// Records that all logs have been opened and recovered. After a later process crash, the next startup
+    /// then only verifies the log tails. Without this call, it verifies as much as this startup did.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -248,72 +253,77 @@ impl LogDir {
         sync_failed::forget(&self.path)
     }
 
-    /// All logs are closed in order ([`Log::close_clean`](crate::Log::close_clean)): syncs everything in the
-    /// directory at once and leaves the marker, so that the next start verifies nothing. Nothing may be appended
-    /// after it.
+    /// Syncs the whole directory and writes the clean shutdown marker, so that the next startup verifies
+    /// nothing. Call this after closing every log with [`Log::close_clean`](crate::Log::close_clean). Nothing
+    /// may be appended afterward.
     ///
     /// # Errors
-    /// Something cannot be synced, or the marker cannot be written.
+    /// The sync fails, or the marker cannot be written.
     pub fn mark_clean_shutdown(&self, broker_epoch: i64) -> Result<(), StorageError> {
         self.sync_all()?;
-        // Kafka's controller takes another epoch than the one that it gave for a sign that the stop was not clean.
+        // Kafka's controller treats the shutdown as unclean if the marker has an epoch other than the one it
+        // assigned.
         clean_shutdown::write(&self.path, self.boot.lock().kafka_epoch().unwrap_or(broker_epoch))
     }
 
-    /// Everything in the directory is made durable: with one system call, which is cheaper than a call for each of
-    /// many files, where the file system can do that.
+    /// Makes everything in the directory durable. Uses a single system call if the file system supports it,
+    /// which is cheaper than syncing many files.
     ///
     /// # Errors
-    /// The operating system refused, or could not write something at any time since the directory was opened.
+    /// The sync fails, or any write-back has failed since the directory was opened.
     pub fn sync_all(&self) -> Result<(), StorageError> {
         self.disk.check()?;
         self.disk.sync_all().inspect_err(|_| sync_failed::note(&self.path))
     }
 
-    /// Size of the directory's file system.
+    /// Returns the total and free space of the directory's file system.
     ///
     /// # Errors
-    /// The operating system refused.
+    /// The file system cannot be queried.
     pub fn space(&self) -> Result<Space, StorageError> {
         self.disk.space()
     }
 
-    /// Asks the file system how much room there is: records of clients are refused where they would need `reserved`
-    /// bytes (`log.dir.reserved.bytes`; -1: a twentieth, at most 1 GiB). To be called from time to time.
+    /// Refreshes the free space from the file system. Call this periodically.
+    ///
+    /// Produce requests are rejected if they would use the last `reserved` bytes (`log.dir.reserved.bytes`).
+    /// A value of -1 reserves 5% of the file system, at most 1 GiB.
     pub fn measure_free_space(&self, reserved: i64) {
         self.disk.measure_free_space(reserved);
     }
 
-    /// Lets so many bytes of logs be on their way to the disk at a time, ahead of any sync; 0 leaves it to the kernel when
-    /// they are written.
+    /// Limits the bytes in flight for background write-back, which runs ahead of any sync. 0 leaves
+    /// write-back to the kernel.
     pub fn limit_write_back(&self, bytes_in_flight: u64) {
         self.disk.write_back().limit(bytes_in_flight);
     }
 
-    /// Whether records of clients are refused because nothing but the reserve is left.
+    /// Returns whether produce requests are rejected because only the reserved space is left.
     pub fn is_full(&self) -> bool {
         self.disk.is_full()
     }
 
-    /// Whether little more than the reserve is left: what is not needed is to go, before clients are refused.
+    /// Returns whether free space is close to the reserve. Expendable data should then be deleted before
+    /// produce requests are rejected.
     pub fn is_short_of_room(&self) -> bool {
         self.disk.is_short_of_room()
     }
 
-    /// Why the directory is out of service, if it is: a write or a sync in it failed. It stays so.
+    /// Returns the reason if the directory is offline after an I/O failure. It stays offline until the broker
+    /// restarts.
     pub fn failure(&self) -> Option<&str> {
         self.disk.failure()
     }
 
-    /// Takes the directory out of service, where trouble with it was found elsewhere.
+    /// Takes the directory offline if `error`, which the caller encountered, is a disk failure.
     pub fn fail(&self, error: &StorageError) {
         if error.is_failed_disk() {
             self.disk.fail(&error.to_string());
         }
     }
 
-    /// Takes the directory out of service, where a file in it could not be read when it was to be sent as it lies there. Another
-    /// error than one of the disk, or a file of another place, is nothing to it.
+    /// Reports that `file` could not be read during a zero-copy transfer. Takes the directory offline if the
+    /// error is `EIO` and the file is in this directory.
     pub fn read_failed(&self, file: &Path, source: &io::Error) {
         let is_mine = || std::fs::canonicalize(&self.path).is_ok_and(|mine| file.starts_with(mine));
         if Errno::from_io_error(source) == Some(Errno::IO) && is_mine() {
@@ -321,18 +331,20 @@ impl LogDir {
         }
     }
 
-    /// Takes the directory out of service, where a file of another's in it could not be read or written. A lack of room,
-    /// descriptors or memory is nothing to it.
+    /// Reports an I/O error on a file that another component keeps in this directory. Takes the directory
+    /// offline, unless the cause is a lack of space, file descriptors or memory.
     pub fn file_failed(&self, action: &'static str, file: &Path, source: io::Error) {
         self.fail(&StorageError::io(action, file, source));
     }
 
-    /// Tells `listener` how long each round of syncs took. The first listener stays.
+    /// Registers a listener for the duration of each group commit round. Only the first registration takes
+    /// effect.
     pub fn on_flush(&self, listener: impl Fn(Duration) + Send + Sync + 'static) {
         let _ = self.disk.flusher().listener.set(Box::new(listener));
     }
 
-    /// Calls `listener` once, from any thread, when the directory goes out of service. The first listener stays.
+    /// Registers a listener that is called once, from any thread, when the directory goes offline. Only the
+    /// first registration takes effect.
     pub fn on_failure(&self, listener: impl Fn() + Send + Sync + 'static) {
         self.disk.on_failure(Box::new(listener));
     }

@@ -1,4 +1,4 @@
-//! Which leader epoch began at which offset: the leader epoch cache and its checkpoint file.
+//! The leader epoch cache, which holds the start offset of each leader epoch, and its checkpoint file.
 
 use std::path::Path;
 
@@ -10,51 +10,51 @@ use crate::{
 
 /// Name of the checkpoint file in a log's directory.
 pub(crate) const FILE_NAME: &str = "leader-epoch-checkpoint";
-/// Content of at most this length is written over what it begins with: a disk writes so much as one, and a process that is
-/// killed leaves all or nothing of it.
+/// Maximum file size in bytes for overwriting in place. A disk writes one sector atomically, and a killed
+/// process leaves either all or none of such a write.
 const SECTOR: usize = 512;
 
-/// The first offset that a leader epoch wrote.
+/// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
     /// Leader epoch.
     pub epoch: i32,
-    /// Its first offset.
+    /// First offset of the epoch.
     pub start_offset: i64,
 }
 
-/// The answer to "where does this leader epoch end" (OffsetForLeaderEpoch, KIP-101, KIP-279).
+/// The end of a leader epoch, as returned by OffsetForLeaderEpoch (KIP-101, KIP-279).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The largest known epoch that is not larger than the one asked for.
+    /// The largest known epoch that is less than or equal to the requested one.
     pub epoch: i32,
     /// The offset after its last record.
     pub end_offset: i64,
 }
 
-/// Leader epochs of one log. Epochs and start offsets both rise from entry to entry.
+/// The leader epochs of one log. Epochs and start offsets are both strictly increasing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderEpochs {
     entries: Vec<EpochEntry>,
-    /// The file does not say so yet.
+    /// Whether the checkpoint file is out of date.
     dirty: bool,
-    /// The file says so, but may not survive the machine.
+    /// Whether the checkpoint file is written but not synced.
     unsynced: bool,
-    /// The file has the first of these entries, and no others.
+    /// Whether the file's entries are a prefix of `entries`.
     begun: bool,
 }
 
-/// What is to be written to the checkpoint file.
+/// A pending write to the checkpoint file.
 #[derive(Debug)]
 pub(crate) struct Changes {
     content: Vec<u8>,
-    /// It says what the file says, and more.
+    /// Whether the new content only adds entries.
     adds: bool,
 }
 
 impl LeaderEpochs {
-    /// Reads the checkpoint, which may not survive the machine unless it is `synced`; one that is missing or unreadable
-    /// counts as empty, for the log can tell it again.
+    /// Reads the checkpoint file. `synced` says whether the file is known to be durable. Returns `None` if it
+    /// is missing or malformed, because it can be rebuilt from the log.
     pub(crate) fn load(dir: &Path, synced: bool) -> Result<Option<LeaderEpochs>, StorageError> {
         let path = dir.join(FILE_NAME);
         let Some(bytes) = fs::read_small(&path)? else { return Ok(None) };
@@ -62,12 +62,12 @@ impl LeaderEpochs {
             let (epoch, start) = line.split_once(' ')?;
             Some(EpochEntry { epoch: epoch.trim().parse().ok()?, start_offset: start.trim().parse().ok()? })
         };
-        // What a power cut left may have the length of the newest content and the bytes of the one before.
+        // After a power loss, the file can have its new length but its old content, padded with zeros.
         let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last.saturating_add(1));
         let text = bytes.get(..end).unwrap_or_default();
         let lines = match text.last() {
             None | Some(b'\n') => checkpoint::parse(text, parse),
-            Some(_) => Err("the last line is not whole".to_owned()),
+            Some(_) => Err("the last line is incomplete".to_owned()),
         };
         match lines {
             Ok(lines) => {
@@ -84,7 +84,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Notes that `epoch` writes from `start_offset` on. Entries that contradict it are dropped.
+    /// Records that `epoch` starts at `start_offset`. Drops conflicting entries.
     pub(crate) fn assign(&mut self, epoch: i32, start_offset: i64) {
         if epoch < 0 {
             return;
@@ -104,12 +104,12 @@ impl LeaderEpochs {
         self.dirty = true;
     }
 
-    /// The newest epoch.
+    /// Returns the latest epoch.
     pub(crate) fn latest(&self) -> Option<EpochEntry> {
         self.entries.last().copied()
     }
 
-    /// Where `epoch` ends in a log that ends at `log_end_offset`; none where nothing is known about it.
+    /// Returns the end of `epoch` in a log that ends at `log_end_offset`, or `None` if it is unknown.
     pub(crate) fn end_offset(&self, epoch: i32, log_end_offset: i64) -> Option<EpochEnd> {
         if epoch < 0 {
             return None;
@@ -119,18 +119,19 @@ impl LeaderEpochs {
         }
         let above = self.entries.partition_point(|entry| entry.epoch <= epoch);
         let higher = self.entries.get(above)?;
-        // Records of an epoch below all that are known are gone: the oldest start is the best answer.
+        // The records of an epoch older than all known ones are deleted, so the oldest start offset is the
+        // best result.
         let floor = above.checked_sub(1).and_then(|i| self.entries.get(i)).map_or(epoch, |entry| entry.epoch);
         Some(EpochEnd { epoch: floor, end_offset: higher.start_offset })
     }
 
-    /// The epoch that wrote `offset`.
+    /// Returns the epoch that wrote `offset`.
     pub(crate) fn epoch_at(&self, offset: i64) -> Option<i32> {
         let above = self.entries.partition_point(|entry| entry.start_offset <= offset);
         above.checked_sub(1).and_then(|i| self.entries.get(i)).map(|entry| entry.epoch)
     }
 
-    /// Forgets epochs that began at or after `end_offset`.
+    /// Removes the epochs that start at or after `end_offset`.
     pub(crate) fn truncate_from_end(&mut self, end_offset: i64) {
         let keep = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         if keep < self.entries.len() {
@@ -139,8 +140,9 @@ impl LeaderEpochs {
         self.entries.truncate(keep);
     }
 
-    /// Forgets epochs that ended before `start_offset`; the one that covers it begins there now. The file keeps them
-    /// until it is written for another reason: a crash may take a deletion back.
+    /// Removes the epochs that end before `start_offset`, and moves the start of the epoch that contains it
+    /// there. The file keeps them until it is written for another reason, because a crash can undo the
+    /// deletion of the records.
     pub(crate) fn truncate_from_start(&mut self, start_offset: i64) {
         let covered = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(first) = covered.checked_sub(1) else { return };
@@ -152,51 +154,54 @@ impl LeaderEpochs {
         self.entries.drain(..first);
     }
 
-    /// Forgets all.
+    /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.dirty |= !self.entries.is_empty();
         self.begun = false;
         self.entries.clear();
     }
 
-    /// All entries, oldest first.
+    /// Returns all entries, oldest first.
     pub(crate) fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }
 
-    /// The checkpoint file's new content, if it has changed since it was last taken.
+    /// Returns the new file content if the entries have changed since the last call.
     pub(crate) fn take_changes(&mut self) -> Option<Changes> {
         self.unsynced |= self.dirty;
         let dirty = std::mem::take(&mut self.dirty);
         dirty.then(|| Changes { content: content(self), adds: std::mem::replace(&mut self.begun, true) })
     }
 
-    /// The checkpoint file's content, if it is not known to be on disk.
+    /// Returns the file content if it is not known to be durable.
     pub(crate) fn take_unsynced(&mut self) -> Option<Vec<u8>> {
         let pending = self.dirty || self.unsynced;
         (self.dirty, self.unsynced) = (false, false);
         pending.then(|| content(self))
     }
 
-    /// Whether the file is to be written.
+    /// Returns whether the checkpoint file is out of date.
     pub(crate) fn is_dirty(&self) -> bool {
         self.dirty
     }
 
-    /// The file has to be written (again).
+    /// Forces the checkpoint file to be written again.
     pub(crate) fn mark_dirty(&mut self) {
         (self.dirty, self.begun) = (true, false);
     }
 }
 
-/// The checkpoint file's content.
+/// Serializes the epochs for the checkpoint file.
 pub(crate) fn content(epochs: &LeaderEpochs) -> Vec<u8> {
     checkpoint::format(epochs.entries.iter().map(|entry| format!("{} {}", entry.epoch, entry.start_offset)))
 }
 
-/// Writes what has changed. Where the machine's death does not count and a line is added, as thousands of logs do when a
-/// broker begins to lead them, the file is written over: to put another one in its place makes the file system write
-/// that to the disk at once. What a power cut leaves of it is the old content, the new one, or none that can be read.
+/// Writes pending changes to the checkpoint file.
+///
+/// If entries were only added and the write need not survive a power loss, the file is overwritten in place.
+/// Thousands of logs do this when a broker becomes their leader, and replacing a file by rename makes the
+/// file system write it to disk immediately. A power loss leaves the old content, the new content, or a file
+/// that does not parse.
 pub(crate) fn store_changes(
     dir: &Path,
     changes: &Changes,
@@ -209,7 +214,7 @@ pub(crate) fn store_changes(
     store(dir, &changes.content, durability)
 }
 
-/// Writes the checkpoint file.
+/// Replaces the checkpoint file atomically.
 pub(crate) fn store(dir: &Path, content: &[u8], durability: Durability) -> Result<(), StorageError> {
     fs::write_atomic(&dir.join(FILE_NAME), content, durability)
 }

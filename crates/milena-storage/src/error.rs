@@ -1,4 +1,4 @@
-//! What can go wrong with a log on disk.
+//! Storage errors.
 
 use std::{io, path::PathBuf};
 
@@ -6,13 +6,13 @@ use milena_records::RecordsError;
 
 use crate::producer::ProducerError;
 
-/// Errors of this crate. Messages name the file and the wrong value.
+/// An error of this crate. Messages name the file and the offending value.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The operating system refused; not a full disk, which is [`StorageError::DiskFull`].
+    /// An I/O operation failed. A full disk is reported as [`StorageError::DiskFull`] instead.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was tried, as a verb.
+        /// The operation that failed, as a verb.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
@@ -25,7 +25,7 @@ pub enum StorageError {
         /// The data directory.
         path: PathBuf,
     },
-    /// The data directory cannot be made or written.
+    /// The data directory cannot be created or written.
     #[error("data directory {path} is not writable: {source}")]
     DirNotWritable {
         /// The data directory.
@@ -33,64 +33,64 @@ pub enum StorageError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// `meta.properties` or another small file of the data directory does not say what it must.
+    /// `meta.properties` or another small file in the data directory is invalid.
     #[error("{path}: {reason}")]
     BadFile {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Why the file is invalid.
         reason: String,
     },
     /// The data directory belongs to another broker or another cluster.
-    #[error("data directory {path} belongs to {what} {stored}, not to {given}")]
+    #[error("data directory {path} belongs to {what} {stored}, not to {what} {given}")]
     WrongOwner {
         /// The data directory.
         path: PathBuf,
         /// `cluster` or `broker`.
         what: &'static str,
-        /// As stored on disk.
+        /// The ID stored on disk.
         stored: String,
-        /// As this broker was started.
+        /// The ID that this broker was started with.
         given: String,
     },
     /// The offset is not between the log start offset and the log end offset.
-    #[error("offset {offset} is out of range: the log is [{start}, {end})")]
+    #[error("offset {offset} is out of range: the log's range is [{start}, {end})")]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
         /// Log start offset.
         start: i64,
         /// Log end offset.
         end: i64,
     },
-    /// No room to write. The log is as it was before, and an append may succeed once there is room again.
+    /// The disk is full. The log is unchanged, and an append can succeed once space is available.
     #[error("no space left to write {path}")]
     DiskFull {
         /// The file that cannot grow.
         path: PathBuf,
     },
-    /// A write or an fsync failed before: what is on disk is not known any more, so nothing is written.
-    #[error("the log {path} takes no more writes: {reason}")]
+    /// An earlier write or sync failed. The state on disk is unknown, so the log rejects all writes.
+    #[error("log {path} rejects writes after an earlier failure: {reason}")]
     Poisoned {
         /// The log's directory.
         path: PathBuf,
         /// The first failure.
         reason: String,
     },
-    /// What is on disk is not what was written.
+    /// The data on disk is corrupt.
     #[error("{path} is corrupt at byte {position}: {reason}")]
     Corrupt {
         /// The segment file.
         path: PathBuf,
         /// Position of the bad batch in the file.
         position: u64,
-        /// What is wrong with it.
+        /// Why the batch is invalid.
         reason: String,
     },
-    /// A release that came after this one has written what is there. Nothing was changed.
+    /// A newer release wrote records in a format that this release does not support. No file was modified.
     #[error(
-        "{path} holds records of format {format} at byte {position}, which this release does not know: start the release \
-         that wrote them, or a newer one; nothing was changed"
+        "{path} has records of format {format} at byte {position}, which this release does not support; run the \
+         release that wrote them or a newer one; no file was modified"
     )]
     NewerFormat {
         /// The segment file.
@@ -100,73 +100,73 @@ pub enum StorageError {
         /// The magic byte.
         format: i8,
     },
-    /// The log's directory is out of service: a write or a sync in it failed.
-    #[error("log directory {path} is out of service: {reason}")]
+    /// The log directory is offline because an I/O operation in it failed.
+    #[error("log directory {path} is offline: {reason}")]
     DirOffline {
         /// The data directory.
         path: PathBuf,
-        /// What failed.
+        /// The failure that took the directory offline.
         reason: String,
     },
-    /// What is free is reserved for the broker's own needs.
+    /// The remaining free space is reserved for the broker's own writes.
     #[error(
-        "log directory {path} is full: {free} bytes were free when last looked at, and log.dir.reserved.bytes keeps \
-         {reserved}; delete topics or records, or add space"
+        "log directory {path} is full: {free} bytes were free at the last check, and log.dir.reserved.bytes keeps \
+         {reserved} bytes free; delete topics or records, or add disk space"
     )]
     Reserved {
         /// The data directory.
         path: PathBuf,
-        /// Bytes that were free.
+        /// Free bytes at the last measurement.
         free: u64,
-        /// Bytes that are kept.
+        /// Reserved bytes.
         reserved: u64,
     },
-    /// The log was closed in order; what is appended now would not be found by the next start.
-    #[error("the log {path} is closed")]
+    /// The log was closed cleanly. The next startup would not find records appended now.
+    #[error("log {path} is closed")]
     Closed {
         /// The log's directory.
         path: PathBuf,
     },
-    /// A cleaning of the log ended early: it was told to, or has to wait. The log is as before.
-    #[error("the cleaning of {path} was given up: {reason}")]
+    /// A cleaner run was canceled or has to be retried later. The log is unchanged.
+    #[error("compaction of {path} was aborted: {reason}")]
     CleaningStopped {
         /// The log's directory.
         path: PathBuf,
-        /// Why.
+        /// Why the run ended.
         reason: &'static str,
     },
     /// The log was deleted.
-    #[error("the log {path} was deleted")]
+    #[error("log {path} was deleted")]
     Deleted {
-        /// Where it was.
+        /// The log's former directory.
         path: PathBuf,
     },
-    /// A producer's epoch or sequence does not follow from what it wrote before.
+    /// A batch's producer epoch or sequence number conflicts with the producer's earlier batches.
     #[error(transparent)]
     Producer(#[from] ProducerError),
-    /// A batch with a preset offset does not follow the log's end.
-    #[error("batch has base offset {got}, the log ends at {expected}")]
+    /// A batch with preassigned offsets does not follow the log end offset.
+    #[error("batch has base offset {got}, but the log end offset is {expected}")]
     UnexpectedOffset {
         /// Log end offset.
         expected: i64,
         /// Base offset of the batch.
         got: i64,
     },
-    /// The batch is larger than a segment may be.
-    #[error("batch of {size} bytes is larger than a segment of {limit}")]
+    /// The batch is larger than the maximum segment size.
+    #[error("batch of {size} bytes is larger than segment.bytes ({limit})")]
     BatchTooLarge {
-        /// Bytes of the batch.
+        /// Batch size in bytes.
         size: u64,
         /// `segment.bytes`.
         limit: u64,
     },
-    /// Bytes given to the log are no record batch.
+    /// The bytes passed to the log are not a valid record batch.
     #[error(transparent)]
     Records(#[from] RecordsError),
 }
 
 impl StorageError {
-    /// An I/O error, or [`StorageError::DiskFull`] where the file cannot grow.
+    /// Wraps an I/O error. Returns [`StorageError::DiskFull`] if the file cannot grow.
     pub(crate) fn io(action: &'static str, path: impl Into<PathBuf>, source: io::Error) -> StorageError {
         let path = path.into();
         if is_full(&source) {
@@ -178,8 +178,9 @@ impl StorageError {
 }
 
 impl StorageError {
-    /// A sync that failed, whatever the reason: a file system that allocates late, or has a quota, may find only then
-    /// that there is no room, and drops what it had taken.
+    /// Wraps the error of a failed sync, which is never treated as a harmless full disk. A file system with
+    /// delayed allocation or quotas may run out of space only while syncing, and then drops writes that it
+    /// had accepted.
     pub(crate) fn not_synced(
         action: &'static str,
         path: impl Into<PathBuf>,
@@ -188,13 +189,15 @@ impl StorageError {
         StorageError::Io { action, path: path.into(), source }
     }
 
-    /// Whether a read failed because the disk did. A file that is gone may have been taken away.
+    /// Returns whether a read error indicates a disk failure. A missing file does not, because it may have
+    /// been deleted.
     pub(crate) fn is_failed_read(&self) -> bool {
         let gone = |source: &io::Error| source.kind() == io::ErrorKind::NotFound;
         self.is_failed_disk() && !matches!(self, StorageError::Io { source, .. } if gone(source))
     }
 
-    /// Whether nothing was written, and the same may succeed later: no room on disk, no file descriptor, no memory.
+    /// Returns whether nothing was written and a retry can succeed, as with a lack of disk space, file
+    /// descriptors or memory.
     pub(crate) fn leaves_log_intact(&self) -> bool {
         use rustix::io::Errno;
         match self {
@@ -210,14 +213,15 @@ impl StorageError {
 }
 
 impl StorageError {
-    /// Whether the operating system failed at a file for another reason than a lack of room, descriptors or memory:
-    /// after that nothing in the directory can be relied on.
+    /// Returns whether this is an I/O error other than a lack of disk space, file descriptors or memory.
+    /// After such an error, nothing in the directory can be trusted.
     pub(crate) fn is_failed_disk(&self) -> bool {
         matches!(self, StorageError::Io { .. }) && !self.leaves_log_intact()
     }
 }
 
-/// Whether an error says that a file cannot grow: disk full, quota, or file size limit.
+/// Returns whether `error` means that a file cannot grow: disk full, quota exceeded, or file size limit
+/// reached.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::DQUOT | Errno::FBIG))

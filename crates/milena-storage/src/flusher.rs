@@ -1,5 +1,5 @@
-//! Group commit: one thread of a data directory syncs for all that wait. What is asked for while a round is under way
-//! goes together in the next one.
+//! Group commit: one thread per data directory syncs all logs with pending flushes. Flushes requested during
+//! a round are combined in the next round.
 
 mod costs;
 
@@ -19,49 +19,49 @@ use crate::{
 };
 use costs::{Costs, Way};
 
-/// The thread ends when nothing was asked for so long; the next one to ask starts another.
+/// Idle time after which the thread exits. The next request starts a new one.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// The logs of one directory that are to be synced.
+/// The flush queue of one data directory.
 #[derive(Default)]
 pub(crate) struct Flusher {
     queue: Mutex<Queue>,
     wake: Condvar,
-    /// Told how long each round took.
+    /// Callback that receives the duration of each round.
     pub(crate) listener: OnceLock<Box<dyn Fn(Duration) + Send + Sync>>,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// Those of the next round, each once.
+    /// Logs for the next round, without duplicates.
     due: Vec<Arc<Shared>>,
-    /// Those whose sealed segments are to be synced, for which nothing waits.
+    /// Logs whose sealed segments need a sync. No request waits for these.
     sealed: Vec<Arc<Shared>>,
-    /// Those for which `flush.ms` runs.
+    /// Logs waiting for their `flush.ms` deadline.
     later: BinaryHeap<Reverse<Timed>>,
-    /// Whether there is a thread.
+    /// Whether the thread is running.
     running: bool,
     stopped: bool,
     costs: Costs,
 }
 
-/// What the thread does next.
+/// A unit of work for the thread.
 enum Round {
-    /// Syncs logs for those that wait.
+    /// Syncs the logs whose flush is due.
     Due(Vec<Arc<Shared>>, Costs),
-    /// Syncs the sealed segments of one log. Never by way of the whole file system: that would sync what others append to,
-    /// and they would wait.
+    /// Syncs the sealed segments of one log. This never uses `syncfs`, which would also sync active segments
+    /// and stall appends.
     Sealed(Arc<Shared>),
 }
 
-/// A log whose turn comes.
+/// A flush scheduled for a later time.
 struct Timed {
     at: Instant,
     log: Arc<Shared>,
 }
 
 impl Flusher {
-    /// Puts a log into the next round.
+    /// Queues a log for the next round.
     pub(crate) fn flush(&self, disk: &Arc<Disk>, log: &Arc<Shared>) {
         if log.flush.asked() {
             return;
@@ -71,7 +71,7 @@ impl Flusher {
         self.wake_thread(&mut queue, disk);
     }
 
-    /// Has the sealed segments of a log synced when nothing waits for a round.
+    /// Queues a sync of a log's sealed segments, which runs when no other flush is due.
     pub(crate) fn flush_sealed(&self, disk: &Arc<Disk>, log: &Arc<Shared>) {
         if log.flush.asked_for_sealed() {
             return;
@@ -81,7 +81,7 @@ impl Flusher {
         self.wake_thread(&mut queue, disk);
     }
 
-    /// Puts a log, whose turn comes by then, into the round that begins at that time.
+    /// Schedules a log for the round that starts at `at`. The caller has already set the log's deadline.
     pub(crate) fn flush_at(&self, disk: &Arc<Disk>, log: &Arc<Shared>, at: Instant) {
         let mut queue = self.queue.lock();
         let first = queue.later.peek().is_none_or(|Reverse(next)| at < next.at);
@@ -91,7 +91,7 @@ impl Flusher {
         }
     }
 
-    /// The thread ends, and no other one begins.
+    /// Stops the thread and prevents new ones from starting.
     pub(crate) fn stop(&self) {
         let mut queue = self.queue.lock();
         queue.stopped = true;
@@ -99,7 +99,7 @@ impl Flusher {
         self.wake.notify_one();
     }
 
-    /// Wakes the thread that looks at the queue, or starts it.
+    /// Wakes the thread, or starts it if it is not running.
     fn wake_thread(&self, queue: &mut Queue, disk: &Arc<Disk>) {
         if queue.running {
             self.wake.notify_one();
@@ -113,12 +113,15 @@ impl Flusher {
             std::thread::Builder::new().name("milena-flush".to_owned()).spawn(move || work(&worker));
         match spawned {
             Ok(_) => queue.running = true,
-            // What waits does so until the next append asks; a system without threads has other troubles.
-            Err(error) => tracing::error!(%error, "no thread to flush logs; tried again at the next append"),
+            // Pending flushes wait until the next append retries. A system that cannot spawn threads has
+            // bigger problems.
+            Err(error) => {
+                tracing::error!(%error, "cannot start the log flush thread; retrying at the next append")
+            }
         }
     }
 
-    /// The next round, once there is something to do; none when the thread is to end.
+    /// Blocks until there is work and returns it. Returns `None` when the thread should exit.
     fn next(&self) -> Option<Round> {
         let mut queue = self.queue.lock();
         loop {
@@ -173,7 +176,7 @@ fn work(disk: &Arc<Disk>) {
 }
 
 fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: Costs) {
-    // What is appended from here on asks anew: it may not be in this round.
+    // Appends after this point must request another flush, because this round may miss them.
     logs.iter().for_each(|log| log.flush.taken());
     let tasks: Vec<FlushTask> = logs.iter().filter_map(FlushTask::of).collect();
     let files = tasks.iter().map(FlushTask::files).sum();
@@ -184,12 +187,13 @@ fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: Costs) {
         Way::WholeFileSystem => whole_file_system(disk, tasks),
     }
     disk.flusher().queue.lock().costs.note(way, files, begun.elapsed());
-    // The last one first: a request waits for its logs in the order in which it wrote them, and is to find all of them
-    // done when it wakes up.
+    // Notify in reverse order. A request waits for its logs in the order in which it wrote them, and should
+    // find all of them done when it wakes up.
     logs.iter().rev().for_each(|log| log.flush.announce_end());
 }
 
-/// What goes wrong is kept by the log, and told to what waits for it.
+/// Syncs each file separately. Errors are ignored here, because the log records them and reports them to
+/// waiters.
 fn each_file(tasks: impl IntoIterator<Item = FlushTask>) {
     for task in tasks {
         let _ = task.run();
@@ -206,8 +210,8 @@ fn whole_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
         .collect();
     match disk.sync_all() {
         Ok(()) => {}
-        // Whose write was lost is not known, and it is told once: a sync of each file would not find it in a log that is not
-        // in this round.
+        // The kernel reports the error once and does not say which file lost data. Syncing this round's files
+        // would miss a loss in another log, so the whole directory goes offline.
         Err(error) => return disk.fail(&error.to_string()),
     }
     for (task, prepared) in prepared {
@@ -246,7 +250,7 @@ mod tests {
         ids,
     };
 
-    /// Another log's write may be what was lost, and it is told once.
+    /// The lost write may belong to another log, and the kernel reports the error only once.
     #[test]
     fn a_file_system_that_finds_no_room_while_it_syncs_is_out_of_service() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! File operations. All that this crate does to files goes through here, so that tests can let any of it fail.
+//! File operations. All file I/O of this crate goes through this module, so that tests can inject failures.
 
 #[cfg(test)]
 #[allow(clippy::indexing_slicing)]
@@ -24,23 +24,23 @@ use crate::{dir::Space, error::StorageError, num::to_u64};
 
 pub(crate) use milena_system::DirEntry;
 
-/// The largest small file (checkpoint, snapshot, properties) that is read.
+/// Maximum number of bytes read from a small file (checkpoint, snapshot, properties).
 const MAX_SMALL_FILE: u64 = 256 << 20;
 
-/// What a file is opened for. Each may read.
+/// The mode in which a file is opened. Every mode allows reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// Reading alone.
+    /// Read-only.
     Read,
-    /// Writing, where it is there.
+    /// Writable. The file must exist.
     Write,
-    /// Writing; made where it is missing, never shortened.
+    /// Writable. The file is created if it is missing, and never truncated.
     Create,
-    /// Writing; made where it is missing, emptied where it is not.
+    /// Writable. The file is created if it is missing, and truncated otherwise.
     Replace,
 }
 
-/// Turns an I/O error into one that says what was tried on which file.
+/// Returns a function that adds the operation and the path to an I/O error.
 pub(crate) fn failed<'a>(
     action: &'static str,
     path: &'a Path,
@@ -48,7 +48,8 @@ pub(crate) fn failed<'a>(
     move |source| StorageError::io(action, path, source)
 }
 
-/// As [`failed`] for a sync: a full disk is no excuse, for what the kernel had taken may be gone.
+/// Like [`failed`], for a sync. A full disk counts as a failure here, because the kernel may have dropped
+/// accepted writes.
 pub(crate) fn not_synced<'a>(
     action: &'static str,
     path: &'a Path,
@@ -61,7 +62,7 @@ pub(crate) fn open(path: &Path, access: Access) -> io::Result<File> {
     os::open(path, access)
 }
 
-/// Opens a file to read it; none where there is none.
+/// Opens a file for reading. Returns `None` if it does not exist.
 pub(crate) fn open_existing(path: &Path) -> Result<Option<File>, StorageError> {
     match os::open(path, Access::Read) {
         Ok(file) => Ok(Some(file)),
@@ -70,10 +71,10 @@ pub(crate) fn open_existing(path: &Path) -> Result<Option<File>, StorageError> {
     }
 }
 
-/// Reads a small file whole; none where there is none.
+/// Reads a small file completely. Returns `None` if it does not exist.
 pub(crate) fn read_small(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     let Some(file) = open_existing(path)? else { return Ok(None) };
-    // Most of them fit, and are read with one call and one more that finds the end.
+    // Most files fit into this buffer, so they need one read plus one to detect the end.
     let mut bytes = Vec::with_capacity(512);
     let mut position = 0;
     while position < MAX_SMALL_FILE {
@@ -87,12 +88,12 @@ pub(crate) fn read_small(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     Ok(Some(bytes))
 }
 
-/// Whether a file is to be on disk, or only with the operating system, when a call returns.
+/// The kind of failure that a write must survive once the call returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {
-    /// Survives the process.
+    /// A process crash. The data is in the page cache.
     Process,
-    /// Survives the machine.
+    /// A power loss. The data is synced to disk.
     Machine,
 }
 
@@ -102,8 +103,8 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_at(&file, 0, bytes, &[])
 }
 
-/// Writes over the beginning of a small file; false where there is none. A process that dies leaves all of it or nothing,
-/// as long as it is within a page.
+/// Overwrites the beginning of a small file. Returns `false` if the file does not exist. A write within one
+/// page is atomic if the process crashes.
 pub(crate) fn write_over(path: &Path, bytes: &[u8]) -> Result<bool, StorageError> {
     match os::open(path, Access::Write) {
         Ok(file) => write_at(&file, 0, bytes, &[]).map(|()| true).map_err(failed("write", path)),
@@ -112,12 +113,12 @@ pub(crate) fn write_over(path: &Path, bytes: &[u8]) -> Result<bool, StorageError
     }
 }
 
-/// Puts a file in place whole: a reader sees the old content or the new.
+/// Replaces a file atomically: a reader sees either the old or the new content.
 pub(crate) fn write_atomic(path: &Path, bytes: &[u8], durability: Durability) -> Result<(), StorageError> {
     write_atomic_knowing(path, |_| bytes, durability)
 }
 
-/// The same, of content that names the inode of the file that it is in.
+/// Like [`write_atomic`], but passes the new file's inode number to `content`.
 pub(crate) fn write_atomic_knowing<B: AsRef<[u8]>>(
     path: &Path,
     content: impl FnOnce(u64) -> B,
@@ -131,7 +132,7 @@ pub(crate) fn write_atomic_knowing<B: AsRef<[u8]>>(
         if durability == Durability::Machine { os::sync_data(&file) } else { Ok(()) }
     });
     if let Err(error) = written {
-        // A torn temporary file is worth nothing, and its space may be what is missing.
+        // The torn temporary file is useless, and its space may be needed.
         let _ = os::remove_file(&tmp);
         return Err(StorageError::io("write", tmp, error));
     }
@@ -142,22 +143,23 @@ pub(crate) fn write_atomic_knowing<B: AsRef<[u8]>>(
     }
 }
 
-/// Makes a file's content durable, and its length as far as that is needed to read it.
+/// Syncs a file's content and the metadata needed to read it (`fdatasync`).
 pub(crate) fn sync_data(file: &File) -> io::Result<()> {
     os::sync_data(file)
 }
 
-/// Makes all of a file durable.
+/// Syncs a file's content and all its metadata (`fsync`).
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     os::sync_all(file)
 }
 
-/// Has the next reads see what is on the disk. After a failed sync memory may have what never got there.
+/// Drops a file from the page cache, so that reads see the disk. After a failed sync, the cache can hold data
+/// that never reached the disk.
 pub(crate) fn drop_cache(file: &File) -> io::Result<()> {
     os::drop_cache(file).map_err(io::Error::from)
 }
 
-/// Makes a file durable, if there is one.
+/// Syncs a file if it exists.
 pub(crate) fn sync_existing(path: &Path) -> Result<(), StorageError> {
     match open_existing(path)? {
         Some(file) => os::sync_data(&file).map_err(not_synced("sync", path)),
@@ -170,23 +172,23 @@ pub(crate) fn sync_dir(path: &Path) -> Result<(), StorageError> {
     os::sync_dir(path).map_err(not_synced("sync directory", path))
 }
 
-/// Opens a directory, for [`sync_fs`].
+/// Opens a directory for use with [`sync_fs`].
 pub(crate) fn open_dir(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// Makes everything on the file system of an open directory durable. An error may be that of a write at any time since
-/// the directory was opened: each is told once to each file that was open then.
+/// Syncs the whole file system of an open directory. An error can stem from any write since the directory was
+/// opened: the kernel reports it once to each descriptor that was open at the time.
 pub(crate) fn sync_fs(dir: &File, path: &Path) -> Result<(), StorageError> {
     os::sync_fs(dir, path).map_err(not_synced("sync the file system of", path))
 }
 
-/// Size of the file system of an open directory, and what of it may still be written.
+/// Returns the total and free space of the file system of an open directory.
 pub(crate) fn space(dir: &File) -> io::Result<Space> {
     os::space(dir)
 }
 
-/// Removes a file; one that is gone already is no error.
+/// Removes a file. A missing file is not an error.
 pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
     match os::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::io("remove", path, error)),
@@ -194,7 +196,7 @@ pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Renames a file; one that is not there is no error.
+/// Renames a file. A missing file is not an error.
 pub(crate) fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     match os::rename(from, to) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::io("rename", from, error)),
@@ -207,12 +209,12 @@ pub(crate) fn rename_dir(from: &Path, to: &Path) -> Result<(), StorageError> {
     os::rename(from, to).map_err(failed("rename", from))
 }
 
-/// Makes a directory, and those above it.
+/// Creates a directory and its parents.
 pub(crate) fn create_dir_all(path: &Path) -> io::Result<()> {
     os::create_dir_all(path)
 }
 
-/// Removes a directory with all in it; one that is gone already is no error.
+/// Removes a directory recursively. A missing directory is not an error.
 pub(crate) fn remove_dir_all(path: &Path) -> Result<(), StorageError> {
     match os::remove_dir_all(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -222,7 +224,7 @@ pub(crate) fn remove_dir_all(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Shows each entry of a directory, `.` and `..` among them; the first error ends it.
+/// Calls `each` for every entry of a directory, including `.` and `..`. Stops at the first error.
 pub(crate) fn list(
     path: &Path,
     each: impl FnMut(&DirEntry<'_>) -> io::Result<()>,
@@ -230,77 +232,77 @@ pub(crate) fn list(
     os::list(path, each).map_err(failed("list", path))
 }
 
-/// The entries of a directory.
+/// Returns an iterator over the entries of a directory.
 pub(crate) fn read_dir(path: &Path) -> Result<ReadDir, StorageError> {
     os::read_dir(path).map_err(failed("list", path))
 }
 
-/// By what one mounting of the file system of an open directory is told from the next, on one boot of the machine; empty
-/// where that cannot be told.
+/// Returns an ID that distinguishes mounts of an open directory's file system within one boot, or an empty
+/// string if none is available.
 pub(crate) fn mount_id(dir: &File) -> String {
     os::mount_id(dir)
 }
 
-/// The id of the machine's boot; empty where there is none.
+/// Returns the kernel's boot ID, or an empty string if none is available.
 pub(crate) fn boot_id() -> String {
     os::boot_id()
 }
 
-/// Opens a file for reading and writing, made where it is missing, never shortened.
+/// Opens a file for reading and writing. Creates it if it is missing, and never truncates it.
 pub(crate) fn open_or_create(path: &Path) -> io::Result<File> {
     os::open(path, Access::Create)
 }
 
-/// Bytes of a file; 0 where there is none.
+/// Returns the size of a file in bytes, or 0 if it does not exist.
 pub(crate) fn size(path: &Path) -> u64 {
     std::fs::metadata(path).map_or(0, |file| file.len())
 }
 
-/// Bytes of an open file.
+/// Returns the size of an open file in bytes.
 pub(crate) fn len(file: &File) -> io::Result<u64> {
     file.metadata().map(|meta| meta.len())
 }
 
-/// Says when a file was last modified, ms since the epoch.
+/// Sets a file's modification time, in milliseconds since the Unix epoch.
 pub(crate) fn set_modified(file: &File, ms: i64) -> io::Result<()> {
     os::set_modified(file, u64::try_from(ms).unwrap_or(0))
 }
 
-/// Cuts or extends a file.
+/// Truncates or extends a file.
 pub(crate) fn set_len(file: &File, len: u64) -> io::Result<()> {
     os::set_len(file, len)
 }
 
-/// Takes disk space for a part of a file, whose length stays.
+/// Allocates disk space for a range of a file without changing its length.
 pub(crate) fn allocate(file: &File, position: u64, len: u64) -> io::Result<()> {
     space::timed(|| os::allocate(file, position, len)).map_err(io::Error::from)
 }
 
-/// Whether the disk took long to find space a short time ago: what can be done without is better left then.
+/// Returns whether a recent allocation was slow. Optional preallocation should then be skipped.
 pub(crate) fn is_slow_with_space() -> bool {
     os::is_slow_with_space()
 }
 
-/// Starts to write the dirty pages of a part of a file to the disk, and does not wait for them.
+/// Starts write-back of the dirty pages in a range of a file, without waiting for it.
 pub(crate) fn start_write_back(file: &File, position: u64, len: u64) -> io::Result<()> {
     os::start_write_back(file, position, len)
 }
 
-/// Waits until the pages of a part of a file whose write-back was started are with the disk. That makes nothing durable:
-/// neither the file's length nor the disk's own memory is synced.
+/// Waits for write-back of a range of a file to complete. This does not make the data durable, because it
+/// syncs neither the file's length nor the disk's write cache.
 pub(crate) fn wait_for_write_back(file: &File, position: u64, len: u64) -> io::Result<()> {
     os::wait_for_write_back(file, position, len)
 }
 
-/// Appends up to `len` bytes from `position` to `buffer`, fewer only at the end of the file. Memory is not
-/// zeroed first.
+/// Reads `len` bytes at `position` and appends them to `buffer`, without zeroing the memory first. Reads
+/// fewer only at the end of the file.
 pub(crate) fn read_at(file: &File, position: u64, len: usize, buffer: &mut Vec<u8>) -> io::Result<usize> {
     let goal = buffer.len().saturating_add(len);
     buffer.reserve_exact(len);
     let start = buffer.len();
     while buffer.len() < goal {
         let at = position.saturating_add(to_u64(buffer.len().saturating_sub(start)));
-        // The spare capacity may be larger than asked for: what is too much is cut below.
+        // This fills the spare capacity, which may exceed `len`. The excess is truncated below.
         match os::pread(file, buffer, at) {
             Ok(0) => break,
             Ok(_) | Err(Errno::INTR) => {}
@@ -311,12 +313,12 @@ pub(crate) fn read_at(file: &File, position: u64, len: usize, buffer: &mut Vec<u
     Ok(buffer.len().saturating_sub(start))
 }
 
-/// Whether that byte of a file can be read without waiting for the disk, as far as the system tells.
+/// Returns whether the byte at `position` is in the page cache, as far as the operating system reveals it.
 pub(crate) fn is_in_memory(file: &File, position: u64) -> bool {
     os::is_in_memory(file, position)
 }
 
-/// Writes two slices one after the other at `position` of the file, with one call where the system takes it.
+/// Writes `head` followed by `rest` at `position`, with a single system call if possible.
 pub(crate) fn write_at(file: &File, position: u64, head: &[u8], rest: &[u8]) -> io::Result<()> {
     let total = head.len().saturating_add(rest.len());
     let mut done = 0usize;

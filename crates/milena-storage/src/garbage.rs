@@ -1,6 +1,6 @@
-//! Files that no log needs any more, and how they go: a bit at a time. To free a large file at once can keep the disk
-//! busy for a good part of a second, most of all where the file system has it discard what is free, and every append that
-//! needs the disk meanwhile waits.
+//! Removes files that no log needs anymore, in small steps. Freeing a large file at once can keep the disk
+//! busy for a large part of a second, especially with the `discard` mount option. Appends that need the disk
+//! would stall meanwhile.
 
 use std::{
     fs::File,
@@ -16,31 +16,32 @@ use crate::{
     segment::{Segment, file_name},
 };
 
-/// The files that make a segment.
+/// Suffixes of the files of a segment.
 const SUFFIXES: [&str; 4] = ["log", "index", "timeindex", TXNINDEX];
 const TXNINDEX: &str = "txnindex";
-/// So much of a file is freed at a time. After each step the disk is left to others for as long as it took.
+/// Bytes freed per step. Each step is followed by a pause of the same duration, to leave the disk to others.
 const STEP: u64 = 4 << 20;
-/// The longest of these pauses.
+/// Maximum pause between steps.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// Files and directories that are out of their log's way. [`Garbage::remove`] can be slow and needs no lock.
+/// Files and directories that are detached from their log and await removal. [`Garbage::remove`] can be slow
+/// and needs no lock.
 #[derive(Debug, Default)]
-#[must_use = "the files stay until they are removed or the log is opened again"]
+#[must_use = "the files remain until `remove` is called or the log is reopened"]
 pub struct Garbage {
     paths: Vec<PathBuf>,
     segments: usize,
-    /// Open files, which may still be read.
+    /// Open files that readers may still be using.
     open: Vec<Weak<File>>,
 }
 
 impl Garbage {
-    /// A directory with all in it.
+    /// Creates garbage for a directory and its content.
     pub fn directory(path: PathBuf) -> Garbage {
         Garbage { paths: vec![path], ..Garbage::default() }
     }
 
-    /// Both.
+    /// Merges `other` into this garbage.
     pub fn and(mut self, other: Garbage) -> Garbage {
         self.paths.extend(other.paths);
         self.open.extend(other.open);
@@ -48,19 +49,19 @@ impl Garbage {
         self
     }
 
-    /// Adds what a start had cut from a log.
+    /// Adds a `.cut` file, which holds data that recovery truncated from a log.
     pub(crate) fn add_cut(&mut self, path: PathBuf) {
         self.paths.push(path);
         self.segments = self.segments.saturating_add(1);
     }
 
-    /// Number of segments deleted, and of files with what starts had cut.
+    /// Returns the number of deleted segments and `.cut` files.
     pub fn segments(&self) -> usize {
         self.segments
     }
 
-    /// Takes a segment's files out of the log. The log goes first: an index without one is removed at the next start.
-    /// `replaced`: the transaction index stays, for the segment that takes its place.
+    /// Detaches a segment's files from the log. The `.log` file is first, because startup removes indexes
+    /// without one. If `replaced` is true, the transaction index is left for the replacement segment.
     pub(crate) fn take(&mut self, dir: &Path, base_offset: i64, replaced: bool) -> Result<(), StorageError> {
         for suffix in SUFFIXES.into_iter().filter(|suffix| !replaced || *suffix != TXNINDEX) {
             self.take_file(&dir.join(file_name(base_offset, suffix)))?;
@@ -69,7 +70,7 @@ impl Garbage {
         Ok(())
     }
 
-    /// Takes one file out of the log: it gets the name of what the next start removes.
+    /// Detaches one file by renaming it to `.deleted`. Startup removes files with that suffix.
     pub(crate) fn take_file(&mut self, path: &Path) -> Result<(), StorageError> {
         let mut deleted = path.as_os_str().to_owned();
         deleted.push(".deleted");
@@ -78,12 +79,13 @@ impl Garbage {
         Ok(())
     }
 
-    /// Takes a segment out of use, and leaves the files whole while it is read.
+    /// Retires a segment and tracks its open file, so that the file is not shrunk while it is being read.
     pub(crate) fn spare_readers(&mut self, segment: &Segment) {
         self.open.extend(segment.retire());
     }
 
-    /// Removes the files. What is still read loses its name alone, and goes with the last reader.
+    /// Removes the files. Files that are still being read are only unlinked, and are freed when the last
+    /// reader closes them.
     ///
     /// # Errors
     /// A file cannot be removed.
@@ -106,12 +108,12 @@ impl Garbage {
     }
 }
 
-/// Removes all files of a segment. The log goes first: an index without a log is removed at the next start.
+/// Removes all files of a segment. The `.log` file is first, because startup removes indexes without one.
 pub(crate) fn remove_segment(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
     SUFFIXES.iter().try_for_each(|suffix| fs::remove(&dir.join(file_name(base_offset, suffix))))
 }
 
-/// Frees a file from its end, until little is left.
+/// Truncates a file step by step until at most one step remains.
 fn shrink(path: &Path) -> Result<(), StorageError> {
     let mut len = fs::size(path);
     if len <= STEP {
@@ -151,7 +153,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
         let reader = segment.file().unwrap();
-        // Idle files are closed, which does not end readers.
+        // Closing an idle file does not affect existing readers.
         segment.close_file();
         garbage(dir.path(), &segment).remove().unwrap();
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);
@@ -162,7 +164,7 @@ mod tests {
     fn what_nobody_reads_is_freed_in_steps() {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
-        // Not one of the broker's: it shows what has become of the file.
+        // The segment does not know about this descriptor. It shows the file's size after removal.
         let witness = File::open(dir.path().join(file_name(0, "log"))).unwrap();
         garbage(dir.path(), &segment).remove().unwrap();
         assert!(witness.metadata().unwrap().len() <= STEP);

@@ -1,13 +1,13 @@
-//! Kafka writes 16-byte ids as 22 characters of URL-safe base64 without padding.
+//! Kafka's text form of UUIDs: 22 characters of URL-safe base64 without padding.
 
 use uuid::Uuid;
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-/// 128 bits in digits of 6 bits; the last digit has 4 bits of padding.
+/// Number of 6-bit digits for 128 bits. The last digit has 4 bits of padding.
 const DIGITS: u32 = 22;
 const PADDING: u32 = 4;
 
-/// Kafka's text of an id.
+/// Encodes an ID in Kafka's text form.
 pub fn encode(id: Uuid) -> String {
     let value = id.as_u128();
     (0..DIGITS)
@@ -24,7 +24,7 @@ pub fn encode(id: Uuid) -> String {
         .collect()
 }
 
-/// An id from Kafka's text.
+/// Decodes an ID from Kafka's text form.
 pub fn decode(text: &str) -> Option<Uuid> {
     if text.len() != 22 {
         return None;
@@ -37,7 +37,8 @@ pub fn decode(text: &str) -> Option<Uuid> {
     Some(Uuid::from_u128(value))
 }
 
-/// A random id that Kafka would draw too: its text does not begin with a dash, which tools take for an option.
+/// Generates a random ID. As in Kafka, its text form never starts with a dash, which tools would parse as an
+/// option.
 pub fn random() -> Uuid {
     loop {
         let id = Uuid::new_v4();

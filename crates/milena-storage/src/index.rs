@@ -16,20 +16,20 @@ use crate::{
     segment::file_name,
 };
 
-/// A timestamp and the offset of the last record of the batch that has it.
+/// A timestamp and the last offset of the batch that contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IndexedTimestamp {
     pub(crate) timestamp: i64,
-    /// Relative to the segment's base offset.
+    /// Offset relative to the segment's base offset.
     pub(crate) relative: i32,
 }
 
 impl IndexedTimestamp {
-    /// No batch with a timestamp yet.
+    /// The value before any batch with a timestamp has been seen.
     pub(crate) const NONE: IndexedTimestamp = IndexedTimestamp { timestamp: -1, relative: 0 };
 }
 
-/// Both indexes of one segment and what decides on their next entry.
+/// The offset index and time index of one segment, and the state that determines their next entries.
 #[derive(Debug)]
 pub(crate) struct SegmentIndex {
     pub(crate) offsets: IndexTable<OffsetEntry>,
@@ -41,7 +41,7 @@ pub(crate) struct SegmentIndex {
 }
 
 impl SegmentIndex {
-    /// Indexes of an empty segment.
+    /// Creates the indexes of an empty segment.
     pub(crate) fn new() -> SegmentIndex {
         SegmentIndex {
             offsets: IndexTable::new(),
@@ -51,7 +51,7 @@ impl SegmentIndex {
         }
     }
 
-    /// Indexes as their files have them. An error says in words what is wrong with them; none: a file is missing.
+    /// Loads the indexes from their files. Returns `None` if a file is missing or invalid.
     pub(crate) fn load(
         dir: &Path,
         base_offset: i64,
@@ -63,7 +63,8 @@ impl SegmentIndex {
         if offsets.last().is_some_and(|entry| entry.relative < 0 || u64::from(entry.position) >= size) {
             return Ok(None);
         }
-        // Kafka takes the space of its indexes ahead and cuts it at a clean stop: after a crash zeros follow.
+        // Kafka preallocates its index files and trims them on clean shutdown. After a crash, they end in
+        // zeros.
         if offsets.last().is_some_and(|entry| entry.position == 0)
             || times.len() > 1 && times.last().is_some_and(|entry| entry.timestamp == 0)
         {
@@ -71,8 +72,8 @@ impl SegmentIndex {
         }
         let has_times = match times.last() {
             Some(entry) => entry.relative >= 0 && entry.timestamp >= 0,
-            // A file that a power cut has emptied looks like an index without entries, but a sealed segment has one, unless
-            // its records have no time.
+            // A file emptied by a power loss looks like an index without entries. A sealed segment always has
+            // an entry, unless its records have no timestamps.
             None => begins_without_times(dir, base_offset)?,
         };
         if !has_times {
@@ -82,7 +83,7 @@ impl SegmentIndex {
         Ok(Some(SegmentIndex { offsets, times, max_timestamp, since_entry: 0 }))
     }
 
-    /// Notes a batch that lies at `position`, as Kafka's `LogSegment.append` does.
+    /// Updates the indexes for an appended batch, like Kafka's `LogSegment.append`.
     pub(crate) fn add(&mut self, batch: IndexedBatch, interval: u32) {
         if batch.max_timestamp > self.max_timestamp.timestamp {
             self.max_timestamp =
@@ -96,7 +97,7 @@ impl SegmentIndex {
         self.since_entry = self.since_entry.saturating_add(batch.size);
     }
 
-    /// Brings the time index up to the largest timestamp.
+    /// Adds a time index entry if the largest timestamp has increased.
     fn add_time_entry(&mut self) {
         let IndexedTimestamp { timestamp, relative } = self.max_timestamp;
         let last = self.times.last().map_or(IndexedTimestamp::NONE.timestamp, |entry| entry.timestamp);
@@ -105,15 +106,15 @@ impl SegmentIndex {
         }
     }
 
-    /// Writes pending entries to the files. Times go first: what a crash then leaves behind the last offset is cut, what
-    /// was missing before it would be missed.
+    /// Writes pending entries to the files, time index first. After a crash, recovery truncates time entries
+    /// past the last offset entry, but it would not notice missing ones before it.
     pub(crate) fn flush(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         self.times.flush(dir, base_offset)?;
         self.offsets.flush(dir, base_offset)
     }
 
-    /// Makes the files what Kafka wants of a segment that is sealed or closed: both are there, and the time index ends
-    /// with the largest timestamp.
+    /// Finalizes the files as Kafka expects for a sealed or closed segment: both exist, and the time index
+    /// ends with the largest timestamp.
     pub(crate) fn complete(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         self.add_time_entry();
         self.flush(dir, base_offset)?;
@@ -121,25 +122,28 @@ impl SegmentIndex {
         self.offsets.ensure_file(dir, base_offset)
     }
 
-    /// The same for a segment that is not in its place yet: durable, in files of other names.
+    /// Like [`SegmentIndex::complete`], for a segment that is not installed yet. Writes and syncs the files
+    /// at the paths that `name` returns.
     pub(crate) fn complete_as(&mut self, name: impl Fn(&str) -> PathBuf) -> Result<(), StorageError> {
         self.add_time_entry();
         self.times.store(&name(TimeEntry::SUFFIX))?;
         self.offsets.store(&name(OffsetEntry::SUFFIX))
     }
 
-    /// Number of entries that are not in the files yet.
+    /// Returns the number of entries that are not written yet.
     pub(crate) fn pending(&self) -> usize {
         self.offsets.pending().saturating_add(self.times.pending())
     }
 
-    /// Whether one of the indexes has no room for another entry and the one at sealing.
+    /// Returns whether either index lacks space for another entry plus the one added when the segment is
+    /// sealed.
     pub(crate) fn is_full(&self, max_bytes: u32) -> bool {
         self.offsets.bytes() >= u64::from(max_bytes).saturating_sub(OffsetEntry::LEN_U64)
             || self.times.bytes() >= u64::from(max_bytes).saturating_sub(TimeEntry::LEN_U64.saturating_mul(2))
     }
 
-    /// Drops entries of batches that lie at `position` or behind, or whose last offset is `relative` or above.
+    /// Removes the entries of batches at or after `position`, or whose last relative offset is at least
+    /// `relative`.
     pub(crate) fn truncate(
         &mut self,
         dir: &Path,
@@ -151,13 +155,13 @@ impl SegmentIndex {
         self.cut_excess(dir, base_offset)
     }
 
-    /// Cuts the files behind their entries, where there is more.
+    /// Truncates the files after their last valid entries.
     pub(crate) fn cut_excess(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         self.offsets.cut_excess(dir, base_offset)?;
         self.times.cut_excess(dir, base_offset)
     }
 
-    /// As [`SegmentIndex::truncate`]; the files stay as they are until [`SegmentIndex::cut_excess`].
+    /// Like [`SegmentIndex::truncate`], but leaves the files unchanged until [`SegmentIndex::cut_excess`].
     pub(crate) fn forget(
         &mut self,
         dir: &Path,
@@ -174,7 +178,7 @@ impl SegmentIndex {
     }
 }
 
-/// Whether a segment begins with a message of magic 0, which has no timestamp.
+/// Returns whether a segment starts with a message of magic 0, which has no timestamp.
 fn begins_without_times(dir: &Path, base_offset: i64) -> Result<bool, StorageError> {
     let path = dir.join(file_name(base_offset, "log"));
     let Some(file) = fs::open_existing(&path)? else { return Ok(false) };
@@ -183,15 +187,15 @@ fn begins_without_times(dir: &Path, base_offset: i64) -> Result<bool, StorageErr
     Ok(entry_len(&prefix).is_ok() && magic_of(&prefix) == Some(0))
 }
 
-/// What the indexes need to know of a batch.
+/// The properties of a batch that the indexes need.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IndexedBatch {
-    /// Last offset less the segment's base offset.
+    /// Last offset, relative to the segment's base offset.
     pub(crate) last_relative: i32,
-    /// Where it begins in the file.
+    /// Position in the segment file.
     pub(crate) position: u32,
-    /// Its bytes.
+    /// Size in bytes.
     pub(crate) size: u64,
-    /// Its largest timestamp, ms.
+    /// Largest timestamp, in milliseconds.
     pub(crate) max_timestamp: i64,
 }

@@ -1,10 +1,22 @@
-//! The log on disk: segments, indexes, producer state, recovery. No tokio, no kube, no wire schemas.
+//! Kafka-compatible log storage: segments, indexes, producer state, compaction and crash recovery. The crate
+//! is synchronous and does not depend on Tokio, Kubernetes or the Kafka request schemas.
 //!
-//! A [`LogDir`] is the data directory of one broker. Each partition in it has a [`Log`], which one caller at a time
-//! appends to, and any number of [`LogReader`]s, which never wait. Files are Kafka's own, by format and name.
+//! # Main types
 //!
-//! What an append has acknowledged is with the operating system: it survives the process. What is below the
-//! recovery point ([`Log::flush`]) survives the machine.
+//! - [`LogDirs`] holds a broker's data directories, and [`LogDir`] is one of them.
+//! - [`Log`] is the log of one partition. It has one writer at a time.
+//! - [`LogReader`] reads a log. Any number of readers run concurrently with the writer.
+//! - [`FlushTask`], [`CleanTask`] and [`Garbage`] do slow work (syncing, compaction, deleting files) without
+//!   the log's lock.
+//!
+//! # Invariants
+//!
+//! - File names and formats are Kafka's, so Kafka and its tools can read them.
+//! - A successful append is in the page cache and survives a process crash. Records below the recovery point
+//!   ([`Log::flush`]) also survive a power loss.
+//! - The [`Generation`] changes whenever a directory may have lost acknowledged records (rule 3).
+//! - A failed write or sync is never retried, because the kernel may have dropped the data. The directory
+//!   goes offline instead. An append that fails because the disk is full leaves the log unchanged.
 
 mod checkpoint;
 mod cleaner;

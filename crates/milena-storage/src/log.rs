@@ -1,4 +1,4 @@
-//! The log of one partition: the writer's side.
+//! The write side of a partition's log.
 
 mod append;
 mod end;
@@ -45,7 +45,8 @@ use roll::RollClock;
 use set_aside::SetAside;
 use snapshots::Snapshots;
 
-/// The log of one partition. An append holds it by `&mut`; readers go by [`Log::reader`] and never wait.
+/// The log of one partition. Appending requires `&mut`. Readers from [`Log::reader`] never wait for the
+/// writer.
 #[derive(Debug)]
 pub struct Log {
     pub(crate) shared: Arc<Shared>,
@@ -53,36 +54,36 @@ pub struct Log {
     topic_id: Option<Uuid>,
     active: Arc<Segment>,
     pub(crate) producers: ProducerState,
-    /// Records below it have been compacted, as far as this process knows.
+    /// First offset that is not compacted yet, as far as this process knows.
     pub(crate) first_dirty: i64,
     snapshots: Snapshots,
-    /// What starts have cut from it.
+    /// The `.cut` files, which hold data that recovery truncated.
     set_aside: SetAside,
     clock: RollClock,
     preallocation: Preallocation,
-    /// Position in the active segment from which on the checkpoint must tell of the newest leader epochs.
+    /// Position in the active segment at which pending leader epochs must be written to the checkpoint.
     epochs_due: u64,
-    /// When something was appended last, or the log was opened.
+    /// Time of the last append, or of opening the log, in milliseconds.
     busy_at_ms: i64,
 }
 
 impl Log {
-    /// A reader of this log. Clones are cheap.
+    /// Returns a reader for this log. Readers are cheap to clone.
     pub fn reader(&self) -> LogReader {
         LogReader::new(self.shared.clone())
     }
 
-    /// The log's directory.
+    /// Returns the log's directory.
     pub fn dir(&self) -> &Path {
         &self.shared.dir
     }
 
-    /// The topic's id, where `partition.metadata` names it.
+    /// Returns the topic ID from `partition.metadata`, if known.
     pub fn topic_id(&self) -> Option<Uuid> {
         self.topic_id
     }
 
-    /// Writes down which topic the log belongs to, where that is not known: a power cut may have taken the file.
+    /// Writes `partition.metadata` if the topic ID is unknown. The file can be lost in a power loss.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -94,12 +95,12 @@ impl Log {
         Ok(())
     }
 
-    /// The settings in force.
+    /// Returns the current config.
     pub fn config(&self) -> &Arc<LogConfig> {
         &self.config
     }
 
-    /// Replaces the settings; they hold from the next append or retention on.
+    /// Replaces the config. It applies from the next append or retention check.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.config = config;
         if self.unflushed_records() > 0 {
@@ -107,67 +108,68 @@ impl Log {
         }
     }
 
-    /// The first offset that may be read.
+    /// Returns the first readable offset.
     pub fn log_start_offset(&self) -> i64 {
         self.shared.log_start_offset()
     }
 
-    /// The offset that the next record gets.
+    /// Returns the offset that the next record will get.
     pub fn log_end_offset(&self) -> i64 {
         self.shared.log_end_offset()
     }
 
-    /// Everything below this offset is on disk, not only with the operating system.
+    /// Returns the offset below which all records are synced to disk.
     pub fn recovery_point(&self) -> i64 {
         *self.shared.recovery_point.lock()
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of all segments in bytes.
     pub fn size_in_bytes(&self) -> u64 {
         self.shared.segments().iter().map(|segment| segment.size()).sum()
     }
 
-    /// What producers wrote last.
+    /// Returns the producer state.
     pub fn producers(&self) -> &ProducerState {
         &self.producers
     }
 
-    /// Forgets idle producers (`producer.id.expiration.ms`).
+    /// Drops the state of idle producers (`producer.id.expiration.ms`).
     pub fn expire_producers(&mut self, now_ms: i64) {
         self.producers.expire(crate::clock::believed(now_ms), self.config.producer_id_expiration_ms);
     }
 
-    /// The newest leader epoch that wrote to the log.
+    /// Returns the latest leader epoch of the log.
     pub fn latest_epoch(&self) -> Option<EpochEntry> {
         self.shared.epochs.read().latest()
     }
 
-    /// Where a leader epoch ends; none where nothing is known about it.
+    /// Returns the end of a leader epoch, or `None` if it is unknown.
     pub fn epoch_end_offset(&self, epoch: i32) -> Option<EpochEnd> {
         self.shared.epoch_end_offset(epoch)
     }
 
-    /// The leader epoch that wrote `offset`.
+    /// Returns the leader epoch that wrote `offset`.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.shared.epochs.read().epoch_at(offset)
     }
 
-    /// Notes that `epoch` leads from the log's end on, before its first record.
+    /// Records that `epoch` starts at the log end offset, before its first record is appended.
     ///
     /// # Errors
-    /// The log takes no writes, or the checkpoint cannot be written.
+    /// The log is not writable, or the checkpoint cannot be written.
     pub fn assign_epoch(&mut self, epoch: i32) -> Result<(), StorageError> {
         self.shared.check_writable()?;
         self.note_epoch(epoch, self.log_end_offset(), self.active.size())
     }
 
-    /// Forgets leader epochs that wrote nothing from `start` on: a log start offset that no crash takes back, for it is
-    /// written down. The checkpoint would grow with each election.
+    /// Drops the leader epochs that end before `start`. Otherwise, the checkpoint would grow with every
+    /// election. `start` must be a log start offset that is already checkpointed, so that a crash cannot
+    /// lower it again.
     pub fn forget_epochs_below(&self, start: i64) {
         self.shared.epochs.write().truncate_from_start(start);
     }
 
-    /// Closes files that were not used since the last call.
+    /// Closes the files that have not been used since the last call.
     pub fn close_idle_files(&self) {
         self.shared.segments().iter().for_each(|segment| segment.close_if_idle());
     }

@@ -10,10 +10,10 @@ use crate::{
     ids,
 };
 
-/// The file's name.
+/// Name of the file in a partition's directory.
 pub(crate) const FILE_NAME: &str = "partition.metadata";
 
-/// The topic id of a partition's directory; none where the file is missing or torn.
+/// Returns the topic ID of a partition's directory, or `None` if the file is missing or torn.
 pub(crate) fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     let Some(bytes) = fs::read_small(&dir.join(FILE_NAME))? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);
@@ -28,14 +28,14 @@ pub(crate) fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     })
 }
 
-/// Writes the file of a directory that is being made.
+/// Writes the file for a new partition directory.
 pub(crate) fn write(dir: &Path, topic_id: Uuid) -> Result<(), StorageError> {
     let text = format!("version: 0\ntopic_id: {}", ids::encode(topic_id));
     let path = dir.join(FILE_NAME);
     fs::write(&path, text.as_bytes()).map_err(failed("write", &path))
 }
 
-/// Makes the file durable, if there is one.
+/// Syncs the file if it exists.
 pub(crate) fn sync(dir: &Path) -> Result<(), StorageError> {
     fs::sync_existing(&dir.join(FILE_NAME))
 }

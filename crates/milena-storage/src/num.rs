@@ -1,16 +1,16 @@
-//! Conversions between the widths of lengths and offsets.
+//! Integer conversions for lengths and positions.
 
-/// A length in memory; saturates where `usize` is 16 bits wide, which no target is.
+/// Converts to an in-memory length. Lossless on all supported targets.
 pub(crate) fn to_usize(value: u32) -> usize {
     usize::try_from(value).unwrap_or(usize::MAX)
 }
 
-/// A length on disk.
+/// Converts to an on-disk length.
 pub(crate) fn to_u64(value: usize) -> u64 {
     u64::try_from(value).unwrap_or(u64::MAX)
 }
 
-/// A file position as the indexes store it. Segments are smaller than 2 GiB, so nothing is lost.
+/// Converts a file position for an index entry. Lossless, because segments are smaller than 2 GiB.
 pub(crate) fn to_u32(value: u64) -> u32 {
     u32::try_from(value).unwrap_or(u32::MAX)
 }

@@ -1,4 +1,5 @@
-//! What each producer wrote last, so that a retried batch is known as one (KIP-98, KIP-360). Pure.
+//! Producer state: the latest batches of each producer, used to detect retries and sequence gaps (KIP-98,
+//! KIP-360). Does no I/O.
 
 mod earlier;
 mod entry;
@@ -17,23 +18,24 @@ pub use memory::memory_bytes;
 /// Kafka's `NO_PRODUCER_EPOCH`.
 const NO_PRODUCER_EPOCH: i16 = -1;
 
-/// Where a batch comes from, which decides what is checked.
+/// The source of a batch, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// A Produce request: epoch and sequence are checked.
     Client,
-    /// A coordinator of this broker: its batches have an epoch at most, and no sequence.
+    /// A coordinator on this broker. Its batches may have a producer epoch, but have no sequence number.
     Coordinator,
-    /// The leader, or the log itself: nothing is checked, it was before.
+    /// Replication from the leader, or replay of the log. The batch was already validated, so nothing is
+    /// checked.
     Replication,
 }
 
-/// What is to be done with a batch.
+/// The result of checking a batch against the producer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// It has not been seen: append it.
+    /// The batch is new and should be appended.
     New,
-    /// It is in the log already, there.
+    /// The batch is already in the log at these offsets.
     Duplicate {
         /// Offset of its first record.
         base_offset: i64,
@@ -44,64 +46,69 @@ pub enum Check {
     },
 }
 
-/// A producer's batch that must not be appended.
+/// The reason why a producer's batch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerError {
-    /// Kafka's OUT_OF_ORDER_SEQUENCE_NUMBER.
-    #[error("out of order sequence of producer {producer_id}: expected {expected}, got {got}")]
+    /// Kafka's `OUT_OF_ORDER_SEQUENCE_NUMBER`.
+    #[error("out of order sequence number for producer {producer_id}: expected {expected}, got {got}")]
     OutOfOrderSequence {
-        /// The producer.
+        /// Producer ID.
         producer_id: i64,
-        /// The sequence that would follow.
+        /// The expected sequence number.
         expected: i32,
         /// The batch's base sequence.
         got: i32,
     },
-    /// Kafka's UNKNOWN_PRODUCER_ID: a transactional batch whose sequences other records have, or that follows on what is
-    /// deleted.
-    #[error("sequence {got} of producer {producer_id} was used before; it has to begin a new epoch")]
+    /// Kafka's `UNKNOWN_PRODUCER_ID`: a transactional batch reuses the sequence numbers of other records, or
+    /// continues from records that are deleted.
+    #[error(
+        "sequence number {got} of producer {producer_id} was already used; the producer must bump its epoch"
+    )]
     UnknownProducerId {
-        /// The producer.
+        /// Producer ID.
         producer_id: i64,
         /// The batch's base sequence.
         got: i32,
     },
-    /// Kafka's INVALID_PRODUCER_EPOCH: another instance of the producer has a newer epoch.
+    /// Kafka's `INVALID_PRODUCER_EPOCH`: another instance of the producer has a newer epoch.
     #[error("epoch {got} of producer {producer_id} is smaller than the last seen epoch {current}")]
     InvalidProducerEpoch {
-        /// The producer.
+        /// Producer ID.
         producer_id: i64,
         /// The newest epoch seen.
         current: i16,
         /// The batch's epoch.
         got: i16,
     },
-    /// Kafka's INVALID_TXN_STATE: a batch outside of a transaction while one is open.
+    /// Kafka's `INVALID_TXN_STATE`: a non-transactional batch arrived while the producer has an open
+    /// transaction.
     #[error(
-        "producer {producer_id} wrote outside of its open transaction that began at offset {first_offset}"
+        "producer {producer_id} sent a non-transactional batch while it has an open transaction at offset {first_offset}"
     )]
     InvalidTxnState {
-        /// The producer.
+        /// Producer ID.
         producer_id: i64,
         /// First offset of the open transaction.
         first_offset: i64,
     },
-    /// Kafka's TRANSACTION_COORDINATOR_FENCED: a marker of a coordinator that has been replaced.
-    #[error("coordinator epoch {got} for producer {producer_id} is smaller than {current}")]
+    /// Kafka's `TRANSACTION_COORDINATOR_FENCED`: the marker comes from a coordinator that has been replaced.
+    #[error(
+        "coordinator epoch {got} for producer {producer_id} is smaller than the last seen epoch {current}"
+    )]
     CoordinatorFenced {
-        /// The producer.
+        /// Producer ID.
         producer_id: i64,
         /// The newest coordinator epoch seen.
         current: i32,
-        /// The marker's.
+        /// The marker's coordinator epoch.
         got: i32,
     },
 }
 
-/// The end of a transaction, as a control record says it.
+/// A transaction marker, as stored in a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxnMarker {
-    /// Committed, or aborted.
+    /// `true` for a commit, `false` for an abort.
     pub commit: bool,
     /// Epoch of the transaction coordinator that wrote it.
     pub coordinator_epoch: i32,
@@ -114,52 +121,53 @@ pub(crate) struct EndedTransaction {
     pub(crate) first_offset: i64,
     /// Offset of the marker.
     pub(crate) marker: i64,
-    /// For the transaction index, where it was aborted.
+    /// The transaction index entry, if the transaction was aborted.
     pub(crate) aborted: Option<AbortedTransaction>,
 }
 
-/// A producer as DescribeProducers shows it.
+/// A producer as reported by DescribeProducers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// Producer id.
+    /// Producer ID.
     pub producer_id: i64,
     /// Producer epoch.
     pub producer_epoch: i16,
-    /// Last sequence, -1 for none.
+    /// Last sequence number, or -1 if there is none.
     pub last_sequence: i32,
-    /// Largest timestamp of its last batch, ms.
+    /// Largest timestamp of its last batch, in milliseconds.
     pub last_timestamp: i64,
-    /// Epoch of the last transaction coordinator that wrote a marker, -1 for none.
+    /// Epoch of the last transaction coordinator that wrote a marker, or -1 if there is none.
     pub coordinator_epoch: i32,
     /// First offset of its open transaction.
     pub current_txn_first_offset: Option<i64>,
 }
 
-/// What a producer wrote last: its newest data, or else a marker of this epoch.
+/// Identifies a producer's last record: its newest data record, or otherwise a marker in this epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastRecord {
-    /// Offset of its newest record.
+    /// Offset of its newest data record.
     pub(crate) last_data_offset: Option<i64>,
-    /// Its epoch.
+    /// Producer epoch.
     pub(crate) epoch: i16,
 }
 
-/// All producers of one log.
+/// The state of all producers of one log.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerState {
     producers: HashMap<i64, ProducerEntry>,
-    /// Open transactions: first offset to producer id.
+    /// Producer IDs of the open transactions, by first offset.
     ongoing: BTreeMap<i64, i64>,
 }
 
 impl ProducerState {
-    /// Whether `batch` is to be appended. Batches without a producer id always are.
+    /// Checks whether `batch` is new, a duplicate or invalid. Batches without a producer ID are always new.
     pub fn check(&self, batch: &BatchHeader, origin: Origin) -> Result<Check, ProducerError> {
         if batch.producer_id < 0 || origin == Origin::Replication {
             return Ok(Check::New);
         }
         let Some(entry) = self.producers.get(&batch.producer_id) else {
-            // Nothing is known, perhaps because its records were deleted: any sequence may begin.
+            // The producer is unknown, perhaps because its records were deleted, so any sequence number is
+            // accepted.
             return Ok(Check::New);
         };
         if origin == Origin::Client
@@ -187,7 +195,7 @@ impl ProducerState {
         }
     }
 
-    /// Notes a data batch that is in the log, with its final offsets.
+    /// Records a data batch that was appended at `base_offset`.
     pub fn update(&mut self, batch: &BatchHeader, base_offset: i64) {
         if batch.producer_id < 0 || batch.is_control() {
             return;
@@ -200,25 +208,25 @@ impl ProducerState {
         }
     }
 
-    /// Whether anything is known of a producer.
+    /// Returns whether the log has state for a producer.
     pub fn knows(&self, producer_id: i64) -> bool {
         self.producers.contains_key(&producer_id)
     }
 
-    /// Whether a producer has a transaction open here, in that epoch.
+    /// Returns whether a producer has an open transaction in this log in `epoch`.
     pub fn has_open_transaction(&self, producer_id: i64, epoch: i16) -> bool {
         let entry = self.producers.get(&producer_id);
         entry.is_some_and(|entry| entry.epoch == epoch && entry.current_txn_first_offset.is_some())
     }
 
-    /// Offset of a producer's last marker, none for one that was not seen: where it is another than before, a transaction has
-    /// ended meanwhile.
+    /// Returns the offset of a producer's last marker, or `None` if none was seen. A change in this value
+    /// shows that a transaction has ended in the meantime.
     pub fn last_marker(&self, producer_id: i64) -> Option<i64> {
         self.producers.get(&producer_id)?.last_marker
     }
 
-    /// Whether a coordinator may write for a producer in that epoch; as the transaction coordinator of `marker_epoch`, where
-    /// it ends a transaction.
+    /// Checks that a coordinator may write for a producer in `epoch`. For a marker, `marker_epoch` is the
+    /// transaction coordinator's epoch, which is checked too.
     pub fn check_epochs(
         &self,
         producer_id: i64,
@@ -241,12 +249,13 @@ impl ProducerState {
         }
     }
 
-    /// Whether a marker may be appended.
+    /// Checks that a marker may be appended.
     pub fn check_marker(&self, batch: &BatchHeader, marker: EndTxnMarker) -> Result<(), ProducerError> {
         self.check_epochs(batch.producer_id, batch.producer_epoch, Some(marker.coordinator_epoch))
     }
 
-    /// Notes a marker that is in the log. The answer is the first offset of the transaction that it ended.
+    /// Records an appended marker. Returns the first offset of the transaction that it ended, if one was
+    /// open.
     pub fn end_txn(&mut self, batch: &BatchHeader, marker: EndTxnMarker) -> Option<i64> {
         let entry = self.producers.entry(batch.producer_id).or_default();
         entry.set_epoch(batch.producer_epoch);
@@ -258,7 +267,7 @@ impl ProducerState {
         Some(first_offset)
     }
 
-    /// As [`ProducerState::end_txn`]; the answer is all that is to be noted of the transaction that it ended.
+    /// Like [`ProducerState::end_txn`], but returns the details of the ended transaction.
     pub(crate) fn end(&mut self, batch: &BatchHeader, marker: EndTxnMarker) -> Option<EndedTransaction> {
         let first_offset = self.end_txn(batch, marker)?;
         let last_offset = batch.last_offset();
@@ -271,13 +280,14 @@ impl ProducerState {
         Some(EndedTransaction { first_offset, marker: last_offset, aborted })
     }
 
-    /// First offset of the oldest open transaction; the last stable offset is not above it.
+    /// Returns the first offset of the oldest open transaction, which is an upper bound of the last stable
+    /// offset.
     pub fn first_undecided_offset(&self) -> Option<i64> {
         self.ongoing.keys().next().copied()
     }
 
-    /// Forgets producers that wrote nothing for `expiration_ms` and have no open transaction. Where nothing tells when they
-    /// wrote, the time counts from now.
+    /// Drops producers that have been idle for `expiration_ms` and have no open transaction. A producer
+    /// without a timestamp counts as idle from now.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.producers.retain(|_, entry| {
             if entry.last_timestamp < 0 {
@@ -291,7 +301,7 @@ impl ProducerState {
         }
     }
 
-    /// What each producer wrote last.
+    /// Returns the last record of each producer.
     pub(crate) fn last_records(&self) -> HashMap<i64, LastRecord> {
         let last = |entry: &ProducerEntry| LastRecord {
             last_data_offset: entry.last().map(|batch| batch.last_offset),
@@ -300,17 +310,17 @@ impl ProducerState {
         self.producers.iter().map(|(id, entry)| (*id, last(entry))).collect()
     }
 
-    /// Number of producers known.
+    /// Returns the number of known producers.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
-    /// Whether no producer is known.
+    /// Returns whether no producer is known.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
 
-    /// The producers, in no order.
+    /// Returns all producers in arbitrary order.
     pub fn active(&self) -> impl Iterator<Item = ActiveProducer> + '_ {
         self.producers.iter().map(|(&producer_id, entry)| ActiveProducer {
             producer_id,

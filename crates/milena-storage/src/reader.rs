@@ -1,4 +1,4 @@
-//! Reading a log, by as many as like, while one writes it.
+//! The read side of a log. Any number of readers run concurrently with the single writer.
 
 mod lookup;
 mod read;
@@ -24,7 +24,7 @@ use crate::{
     transactions::{self, AbortedTransaction},
 };
 
-/// A reader of one log. Clones are cheap; no lock is held while a file is read.
+/// A reader of one log. It is cheap to clone, and holds no lock while it reads a file.
 #[derive(Clone, Debug)]
 pub struct LogReader {
     pub(crate) shared: Arc<Shared>,
@@ -35,51 +35,51 @@ impl LogReader {
         LogReader { shared }
     }
 
-    /// The log's directory.
+    /// Returns the log's directory.
     pub fn dir(&self) -> &Path {
         &self.shared.dir
     }
 
-    /// Why nothing can be appended any more, if so.
+    /// Checks that the log still accepts appends.
     ///
     /// # Errors
-    /// The log is deleted or closed, a write to it failed, or its directory is out of service.
+    /// The log is deleted or closed, a write to it failed, or its directory is offline.
     pub fn check_writable(&self) -> Result<(), StorageError> {
         self.shared.check_writable()
     }
 
-    /// Counts truncations: what was read before one may not be there any more.
+    /// Returns the truncation counter. If it changes, records read earlier may no longer be in the log.
     pub fn truncations(&self) -> u64 {
         self.shared.truncations()
     }
 
-    /// Whether records have gone from its middle since it was opened, by compaction.
+    /// Returns whether the log was compacted since it was opened.
     pub fn was_cleaned(&self) -> bool {
         self.shared.cleaned.load(Ordering::Acquire)
     }
 
-    /// The first offset that may be read.
+    /// Returns the first readable offset.
     pub fn log_start_offset(&self) -> i64 {
         self.shared.log_start_offset()
     }
 
-    /// The offset that the next record gets.
+    /// Returns the offset that the next record will get.
     pub fn log_end_offset(&self) -> i64 {
         self.shared.log_end_offset()
     }
 
-    /// Records below are as durable as that value of `flush.messages` asks.
+    /// Returns the offset below which records are as durable as the given `flush.messages` requires.
     pub fn durable_end(&self, flush_messages: i64) -> i64 {
         self.shared.durable_end(flush_messages)
     }
 
-    /// Everything below it is decided: the high watermark, or where an open transaction began before it. An end of
-    /// a transaction counts once the high watermark has passed it.
+    /// Returns the last stable offset: the high watermark, or the first offset of an undecided transaction if
+    /// that is lower. A transaction is decided once the high watermark has passed its marker.
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         self.shared.last_stable_offset(high_watermark)
     }
 
-    /// Aborted transactions with records in `from..to`, by their markers.
+    /// Returns the aborted transactions with records in `from..to`, ordered by marker offset.
     ///
     /// # Errors
     /// A transaction index cannot be read.
@@ -90,7 +90,7 @@ impl LogReader {
             let mut found: Vec<AbortedTransaction> = Vec::new();
             for segment in segments.get(first..).unwrap_or_default() {
                 let entries = segment.aborted()?;
-                // While segments are compacted into one, an entry may be in both.
+                // While compaction merges segments, an entry can be in both the new and an old segment.
                 let known = found.last().map_or(-1, |last| last.last_offset);
                 let new = entries.partition_point(|entry| entry.last_offset <= known);
                 if !transactions::within(entries.get(new..).unwrap_or_default(), from, to, &mut found) {
@@ -101,7 +101,8 @@ impl LogReader {
         })
     }
 
-    /// As [`LogReader::aborted`], of a read from `from` on that has found `len` bytes.
+    /// Like [`LogReader::aborted`], but limited to the records covered by a read of `len` bytes at offset
+    /// `from`.
     ///
     /// # Errors
     /// An index cannot be read.
@@ -114,7 +115,7 @@ impl LogReader {
         let segments = self.shared.segments();
         let above = segments.partition_point(|segment| segment.base_offset <= from).max(1);
         let later = segments.get(above.saturating_sub(1)..).unwrap_or_default();
-        // Most logs have no transactions, and no read goes beyond the segment in which it ends.
+        // Fast path for the many logs without transactions. A read never spans segments.
         let Some(first) = later.first().filter(|_| len > 0) else { return Ok(Vec::new()) };
         if later.len() == 1 && first.aborted()?.is_empty() {
             return Ok(Vec::new());
@@ -126,17 +127,19 @@ impl LogReader {
         self.aborted(from, segment.offset_behind(end)?.map_or(to, |offset| offset.min(to)))
     }
 
-    /// Bytes that starts have cut from the log's end, and that are kept beside it for a person to look at.
+    /// Returns the total size in bytes of the `.cut` files, which hold data that recovery truncated from the
+    /// log.
     pub fn set_aside_bytes(&self) -> u64 {
         self.shared.set_aside_bytes()
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of all segments in bytes.
     pub fn size_in_bytes(&self) -> u64 {
         self.shared.segments().iter().map(|segment| segment.size()).sum()
     }
 
-    /// Bytes that follow `offset`, as near as indexes know; a segment whose index cannot be read counts as a whole.
+    /// Estimates the bytes from `offset` to the log end using the indexes. A segment whose index is
+    /// unreadable counts in full.
     pub fn bytes_from(&self, offset: i64) -> u64 {
         if offset >= self.shared.log_end_offset() {
             return 0;
@@ -155,17 +158,17 @@ impl LogReader {
         bytes
     }
 
-    /// The newest leader epoch that wrote to the log.
+    /// Returns the latest leader epoch of the log.
     pub fn latest_epoch(&self) -> Option<EpochEntry> {
         self.shared.epochs.read().latest()
     }
 
-    /// The leader epoch that wrote `offset`.
+    /// Returns the leader epoch that wrote `offset`.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.shared.epochs.read().epoch_at(offset)
     }
 
-    /// Where a leader epoch ends; none where nothing is known about it.
+    /// Returns the end of a leader epoch, or `None` if it is unknown.
     pub fn epoch_end_offset(&self, epoch: i32) -> Option<EpochEnd> {
         self.shared.epoch_end_offset(epoch)
     }

@@ -1,4 +1,4 @@
-//! One segment: batches, in a file or [elsewhere](SegmentSource), and their indexes.
+//! A log segment: its batches, in a local file or another [`SegmentSource`], and its indexes.
 
 mod aborted;
 mod handle;
@@ -36,39 +36,41 @@ use crate::{
     writeback::WriteBackTurn,
 };
 
-/// A segment, shared by the log that writes it and its readers.
+/// A segment, shared between the log and its readers.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    /// No record of the segment has a smaller offset.
+    /// Lower bound of the segment's offsets.
     pub(crate) base_offset: i64,
     dir: Arc<Path>,
-    /// Bytes that readers may see.
+    /// Number of bytes visible to readers.
     size: AtomicU64,
-    /// Bytes from the start whose checksums were right, or that this process has written.
+    /// Number of leading bytes that this process has written or whose checksums it has verified.
     verified: AtomicU64,
-    /// Opened at first use and closed when idle, so that 10,000 logs do not need 10,000 descriptors.
+    /// The `.log` file. Opened on first use and closed when idle, so that 10,000 logs do not need 10,000
+    /// descriptors.
     file: Mutex<Handle>,
-    /// Where the batches are, if not in a file of the log's directory.
+    /// The source of the batches if they are not in the log's directory.
     remote: Option<Arc<dyn SegmentSource>>,
     used: AtomicBool,
     removed: AtomicBool,
-    /// Whether there may be index files. A new segment gets them when it is sealed or closed.
+    /// Whether index files may exist. A new segment gets them at the latest when it is sealed or closed.
     has_index_files: AtomicBool,
-    /// Whether the index files are there and say all.
+    /// Whether the index files exist and are up to date.
     complete_index: AtomicBool,
-    /// Whether the index was built anew because a lookup was lost: what is lost again is damage of the log.
+    /// Whether the index was rebuilt after a failed lookup. If a lookup fails again, the log itself is
+    /// corrupt.
     repaired: AtomicBool,
-    /// Loaded at first use.
+    /// The offset and time indexes, loaded on first use.
     index: Mutex<Option<SegmentIndex>>,
-    /// Loaded at first use.
+    /// The transaction index, loaded on first use.
     aborted: Mutex<Option<AbortedTable>>,
     looked_at: Mutex<LookedAt>,
-    /// How far its pages went to the disk.
+    /// Write-back progress.
     pub(crate) write_back: WriteBackTurn,
 }
 
 impl Segment {
-    /// A new, empty segment. A file that is there already is emptied.
+    /// Creates an empty segment. An existing file is truncated.
     pub(crate) fn create(dir: &Arc<Path>, base_offset: i64) -> Result<Segment, StorageError> {
         let path = dir.join(file_name(base_offset, "log"));
         let file = fs::open_or_create(&path).map_err(failed("create", &path))?;
@@ -78,12 +80,12 @@ impl Segment {
         Ok(segment)
     }
 
-    /// A segment of that size that is on disk. Nothing is read.
+    /// Returns a handle for an existing segment of `size` bytes, without reading anything.
     pub(crate) fn existing(dir: &Arc<Path>, base_offset: i64, size: u64) -> Segment {
         Segment::with(dir, base_offset, size, None)
     }
 
-    /// A sealed segment whose batches are read from `source`, and whose indexes are kept in `dir`.
+    /// Returns a sealed segment whose batches are read from `source` and whose indexes are kept in `dir`.
     pub(crate) fn remote(
         dir: &Arc<Path>,
         base_offset: i64,
@@ -93,7 +95,7 @@ impl Segment {
         Segment { remote: Some(source), ..Segment::existing(dir, base_offset, size) }
     }
 
-    /// A segment that this process has just written under another name.
+    /// Returns a handle for a segment that this process has just written under a temporary name.
     pub(crate) fn adopt(dir: &Arc<Path>, base_offset: i64, size: u64, index: SegmentIndex) -> Segment {
         let segment = Segment::with(dir, base_offset, size, Some(index));
         segment.set_verified(0, size);
@@ -120,47 +122,49 @@ impl Segment {
         }
     }
 
-    /// Notes that there are no index files, so that none are looked for when the log is opened.
+    /// Records that no index files exist, so that opening the log does not look for them.
     pub(crate) fn note_no_index_files(&self) {
         self.has_index_files.store(false, Ordering::Relaxed);
     }
 
-    /// As [`Segment::has_index_files`]; from now on there may be.
+    /// Records that index files may exist from now on. Returns the previous value of
+    /// [`Segment::has_index_files`].
     pub(crate) fn expect_index_files(&self) -> bool {
         self.has_index_files.swap(true, Ordering::Relaxed)
     }
 
-    /// Whether there may be index files.
+    /// Returns whether index files may exist.
     pub(crate) fn has_index_files(&self) -> bool {
         self.has_index_files.load(Ordering::Relaxed)
     }
 
-    /// Notes whether the index files are there and say all, until the segment changes.
+    /// Records whether the index files exist and are up to date. The flag is cleared when the segment
+    /// changes.
     pub(crate) fn note_complete_index(&self, complete: bool) {
         self.complete_index.store(complete, Ordering::Relaxed);
     }
 
-    /// Whether the index files are there and say all.
+    /// Returns whether the index files exist and are up to date.
     pub(crate) fn has_complete_index(&self) -> bool {
         self.complete_index.load(Ordering::Relaxed)
     }
 
-    /// The log's directory.
+    /// Returns the log's directory.
     pub(crate) fn dir(&self) -> &Arc<Path> {
         &self.dir
     }
 
-    /// Path of the `.log` file.
+    /// Returns the path of the `.log` file.
     pub(crate) fn path(&self) -> PathBuf {
         self.dir.join(file_name(self.base_offset, "log"))
     }
 
-    /// Bytes of whole batches that are in the file.
+    /// Returns the size of the complete batches in bytes.
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
     }
 
-    /// Lets readers see the file up to `size`, which this process wrote or cut.
+    /// Sets the size visible to readers after an append or a truncation.
     pub(crate) fn set_size(&self, size: u64) {
         let old = self.size.swap(size, Ordering::AcqRel);
         self.note_complete_index(false);
@@ -172,19 +176,19 @@ impl Segment {
         }
     }
 
-    /// Up to where checksums need no check any more.
+    /// Returns the position up to which checksums need no verification.
     pub(crate) fn verified(&self) -> u64 {
         self.verified.load(Ordering::Acquire)
     }
 
-    /// Notes that the bytes of `from..to` are good.
+    /// Records that the bytes in `from..to` are valid. Has no effect if unverified bytes precede `from`.
     pub(crate) fn set_verified(&self, from: u64, to: u64) {
         if from <= self.verified() {
             self.verified.fetch_max(to.min(self.size()), Ordering::AcqRel);
         }
     }
 
-    /// What readers take batches from.
+    /// Returns the source from which batches are read.
     pub(crate) fn source(&self) -> Result<Arc<dyn SegmentSource>, StorageError> {
         match &self.remote {
             Some(source) => Ok(source.clone()),
@@ -192,7 +196,7 @@ impl Segment {
         }
     }
 
-    /// The open `.log` file, for writes, syncs and `sendfile`. A remote segment has none.
+    /// Returns the open `.log` file for writes, syncs and `sendfile`. A remote segment has none.
     pub(crate) fn file(&self) -> Result<Arc<File>, StorageError> {
         self.used.store(true, Ordering::Relaxed);
         let mut handle = self.file.lock();
@@ -207,20 +211,20 @@ impl Segment {
         Ok(handle.keep(file))
     }
 
-    /// Closes the file; the next use opens it again.
+    /// Closes the file. The next use reopens it.
     pub(crate) fn close_file(&self) {
         self.file.lock().close();
     }
 
-    /// Tells readers that come late that the file is gone on purpose. The answer is the open file, if there is one:
-    /// it may still be read.
+    /// Marks the segment as removed and closes its file. Returns a weak reference to the file if readers
+    /// still have it open.
     pub(crate) fn retire(&self) -> Option<Weak<File>> {
         self.mark_removed();
         let file = self.file.lock().close();
         (file.strong_count() > 0).then_some(file)
     }
 
-    /// Closes the file if it was not used since the last call.
+    /// Closes the file if it has not been used since the last call.
     pub(crate) fn close_if_idle(&self) {
         if !self.used.swap(false, Ordering::Relaxed) {
             self.close_file();
@@ -228,12 +232,12 @@ impl Segment {
         }
     }
 
-    /// Tells readers that come late that the file is gone on purpose.
+    /// Marks the segment as removed, so that late readers do not mistake the missing file for a failure.
     pub(crate) fn mark_removed(&self) {
         self.removed.store(true, Ordering::Release);
     }
 
-    /// Works on the indexes; they are loaded, and rebuilt where that is needed.
+    /// Runs `work` on the indexes, after loading or rebuilding them if necessary.
     pub(crate) fn with_index<T>(
         &self,
         work: impl FnOnce(&mut SegmentIndex) -> Result<T, StorageError>,
@@ -246,7 +250,7 @@ impl Segment {
         work(index).map_err(|error| self.removed_or(error))
     }
 
-    /// What goes wrong with files that were removed on purpose is no error of theirs.
+    /// Replaces `error` with [`StorageError::Deleted`] if the segment was removed on purpose.
     fn removed_or(&self, error: StorageError) -> StorageError {
         if self.removed.load(Ordering::Acquire) {
             return StorageError::Deleted { path: self.path() };
@@ -273,7 +277,7 @@ impl Segment {
         *self.index.lock() = Some(index);
     }
 
-    /// Throws the indexes away and builds them from the log, for they led to a place where no batch begins.
+    /// Rebuilds the indexes from the log after an entry pointed to a position where no batch starts.
     pub(crate) fn repair_index(&self) -> Result<(), StorageError> {
         let mut slot = self.index.lock();
         let old = match slot.as_ref() {
@@ -285,12 +289,12 @@ impl Segment {
         Ok(())
     }
 
-    /// Whether the indexes were built from the log already.
+    /// Returns whether the indexes have already been rebuilt by [`Segment::repair_index`].
     pub(crate) fn index_is_repaired(&self) -> bool {
         self.repaired.load(Ordering::Relaxed)
     }
 
-    /// A position at or before the batch that contains `offset`, as near as the index knows.
+    /// Returns the closest indexed position at or before the batch that contains `offset`.
     pub(crate) fn position_before(&self, offset: i64) -> Result<u64, StorageError> {
         let target = offset.saturating_sub(self.base_offset);
         let holds = |entry: &OffsetEntry| i64::from(entry.relative) <= target;
@@ -298,7 +302,7 @@ impl Segment {
         Ok(self.finish_lookup(found, holds)?.map_or(0, |entry| u64::from(entry.position)))
     }
 
-    /// An offset above all records that lie before `position`, as near as the index knows.
+    /// Returns the closest indexed offset that is greater than those of all records before `position`.
     pub(crate) fn offset_behind(&self, position: u64) -> Result<Option<i64>, StorageError> {
         let before = |entry: &OffsetEntry| u64::from(entry.position) < position;
         let entry =
@@ -306,8 +310,8 @@ impl Segment {
         Ok(entry.map(|entry| self.base_offset.saturating_add(i64::from(entry.relative)).saturating_add(1)))
     }
 
-    /// Where a batch begins that lies before `limit` in the file and whose every offset is below `up_to`: the last
-    /// one that the index knows, or the start of the segment.
+    /// Returns the position of the last indexed batch that starts before `limit` and whose offsets are all
+    /// below `up_to`, or 0 if there is none.
     pub(crate) fn position_of_batch_within(&self, limit: u64, up_to: i64) -> Result<u64, StorageError> {
         let target = up_to.saturating_sub(self.base_offset);
         let holds =
@@ -316,7 +320,7 @@ impl Segment {
         Ok(self.finish_lookup(found, holds)?.map_or(0, |entry| u64::from(entry.position)))
     }
 
-    /// The part of a lookup that reads a file, for which no lock is held.
+    /// Completes a lookup in the index file if necessary, without holding a lock.
     fn finish_lookup<E: IndexEntry>(
         &self,
         found: Lookup<E>,
@@ -330,31 +334,33 @@ impl Segment {
         }
     }
 
-    /// A position before which no batch from offset `from` on has that timestamp or a later one.
+    /// Returns a position to scan from for the first batch at or after offset `from` with a timestamp of at
+    /// least `timestamp`.
     pub(crate) fn position_before_time(&self, timestamp: i64, from: i64) -> Result<u64, StorageError> {
         let holds = |entry: &TimeEntry| entry.timestamp < timestamp;
         let found = self.with_index(|index| Ok(index.times.last_pending(holds)))?;
         let entry = self.finish_lookup(found, holds)?;
         let offset = entry.map_or(0, |entry| i64::from(entry.relative)).saturating_add(self.base_offset);
         if offset > from && self.newest_at(offset)? >= timestamp {
-            // The entry was made from a header that says too little.
+            // The index entry was built from a batch header that understates its timestamp.
             return self.position_before(from);
         }
         self.position_before(offset.max(from))
     }
 
-    /// The largest timestamp of the segment, and the last offset of the batch that has it.
+    /// Returns the segment's largest timestamp and the last offset of the batch that contains it.
     pub(crate) fn max_timestamp(&self) -> Result<IndexedTimestamp, StorageError> {
         self.with_index(|index| Ok(index.max_timestamp))
     }
 
-    /// The largest timestamp of the first batch; none in an empty segment.
+    /// Returns the largest timestamp of the first batch, or `None` if the segment is empty.
     pub(crate) fn first_timestamp(&self) -> Result<Option<i64>, StorageError> {
         let first = self.scan(0, self.size())?.chunk(0).next_timed()?;
         Ok(first.map(|batch| batch.header.max_timestamp))
     }
 
-    /// After a cut: the largest timestamp behind the last entry of the time index is looked up in the batches.
+    /// Recomputes the largest timestamp after a truncation by scanning the batches after the last time index
+    /// entry.
     pub(crate) fn find_max_timestamp(&self) -> Result<(), StorageError> {
         self.with_index(|index| {
             let known = index.times.last().map_or(-1, |entry| i64::from(entry.relative));
@@ -375,7 +381,7 @@ impl Segment {
         })
     }
 
-    /// The time of the newest record; where records have none, that of the last write.
+    /// Returns the largest record timestamp, or the modification time if the records have no timestamps.
     pub(crate) fn newest_ms(&self) -> Result<i64, StorageError> {
         match self.max_timestamp()?.timestamp {
             -1 => self.modified_ms(),
@@ -383,7 +389,7 @@ impl Segment {
         }
     }
 
-    /// When the `.log` file was last written, ms since the epoch.
+    /// Returns the modification time of the `.log` file, in milliseconds since the Unix epoch.
     pub(crate) fn modified_ms(&self) -> Result<i64, StorageError> {
         let path = self.path();
         let modified =
@@ -392,7 +398,7 @@ impl Segment {
         Ok(i64::try_from(age.as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// The bytes of a batch that a scan has found.
+    /// Reads the bytes of a batch found by a scan.
     pub(crate) fn read_batch(&self, batch: &Scanned) -> Result<Vec<u8>, StorageError> {
         let mut bytes = Vec::new();
         let len = batch.header.size_in_bytes();
@@ -400,18 +406,18 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// A corruption at `position`.
+    /// Returns a [`StorageError::Corrupt`] for `position` in this segment.
     pub(crate) fn corrupt(&self, position: u64, reason: impl Into<String>) -> StorageError {
         StorageError::Corrupt { path: self.path(), position, reason: reason.into() }
     }
 
-    /// Goes over the batches of a file that is no segment of a log yet.
+    /// Starts a scan of a segment file that is not part of a log yet.
     pub(crate) fn scan_file(path: &Path, base_offset: i64, size: u64) -> Result<Scan, StorageError> {
         let file = fs::open(path, Access::Read).map_err(failed("open", path))?;
         Ok(Scan::new(Arc::new(file), Name::Path(path.to_path_buf()), base_offset, 0, size))
     }
 
-    /// Goes over the batches of `from..to`.
+    /// Starts a scan of the batches in the byte range `from..to`.
     pub(crate) fn scan(&self, from: u64, to: u64) -> Result<Scan, StorageError> {
         let name = Name::Segment { dir: self.dir.clone(), base_offset: self.base_offset };
         Ok(Scan::new(self.source()?, name, self.base_offset, from, to))

@@ -1,7 +1,10 @@
-//! The whole of storage on a disk that fails ([`crate::fs::faulty`]), against a list of what it acknowledged.
+//! Simulation test: runs the storage layer on a faulty disk ([`crate::fs::faulty`]) and compares it with a
+//! model of the acknowledged batches.
 //!
-//! A case is a seed: it draws a configuration, operations, faults and crashes. A failure prints the seed. To repeat it:
-//! `MILENA_FAULT_SEED=SEED cargo test -p milena-storage --lib simulation`; `MILENA_FAULT_CASES=N` runs N fresh seeds.
+//! Each seed determines a config, operations, faults and crashes. A failure prints its seed. To reproduce it,
+//! run
+//! `MILENA_FAULT_SEED=SEED cargo test -p milena-storage --lib simulation`.
+//! `MILENA_FAULT_CASES=N` runs N random seeds.
 #![allow(clippy::indexing_slicing, clippy::cast_possible_truncation, clippy::cast_possible_wrap)]
 
 mod batches;
@@ -12,36 +15,38 @@ mod world;
 
 use world::World;
 
-/// Seeds that are the same in every run, and such that are not.
+/// Number of fixed seeds and of random seeds per run.
 const FIXED: u64 = 100;
 const FRESH: u64 = 100;
-/// Seeds that found something.
+/// Regression seeds, with the bugs that they found.
 const FOUND: [u64; 8] = [
-    // What was refused with a full disk came back at a power cut.
+    // A batch rejected because of a full disk reappeared after a power loss.
     9_692_046_896_646,
-    // What a full disk let through of an index stayed in its file when it was truncated.
+    // Index entries partially written to a full disk stayed in the file after truncation.
     7_257_226_176_361,
-    // A leader epoch that a full disk kept out of the checkpoint was forgotten once its segment was not the last one.
+    // A leader epoch that a full disk kept out of the checkpoint was lost once its segment was no longer the
+    // last.
     9_576_186_945_163,
     13_530_973_142_921,
     8_408_891_638_095,
-    // A power cut took one byte of a leader epoch, which no checksum covers.
+    // A power loss dropped one byte of a leader epoch, which no checksum covers.
     16_252_534_613_440,
-    // A full disk refused a lower recovery point, which counted as written from then on: a gap was not looked for.
+    // A lowered recovery point counted as written although the disk was full, so recovery missed a gap.
     8_973_267_545_473,
-    // Segments whose deletion failed were in no list, and no flush synced them: a recovery began there, and cut the log.
+    // Segments whose deletion failed were untracked and never synced. Recovery started there and truncated
+    // the log.
     650_194_025_572,
 ];
-/// Operations of a case.
+/// Number of operations per seed.
 const STEPS: usize = 80;
 
-/// Prints how to repeat a case that panics.
+/// Prints the seed if the test case panics.
 struct Told(u64);
 
 impl Drop for Told {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("the case of MILENA_FAULT_SEED={} failed", self.0);
+            eprintln!("failed; reproduce with MILENA_FAULT_SEED={}", self.0);
         }
     }
 }
@@ -50,7 +55,7 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().unwrap())
 }
 
-/// Runs a case with many seeds.
+/// Runs `case` with each seed.
 fn with_seeds(case: impl Fn(u64)) {
     let told = |seed| {
         let _told = Told(seed);

@@ -1,4 +1,4 @@
-//! Aborted transactions of a segment in Kafka's `.txnindex` (version 0), and what of a log is not decided yet.
+//! Kafka's transaction index files (`.txnindex`, version 0), and tracking of a log's undecided transactions.
 
 use std::{
     collections::VecDeque,
@@ -15,19 +15,19 @@ use crate::{
 
 const SUFFIX: &str = "txnindex";
 const VERSION: i16 = 0;
-/// Version, producer id, first offset, last offset, last stable offset.
+/// Entry size in bytes: version, producer ID, first offset, last offset and last stable offset.
 const ENTRY_LEN: usize = 2 + 8 + 8 + 8 + 8;
 
-/// A transaction that was aborted. Its entry lies in the segment of its marker.
+/// An aborted transaction. Its index entry belongs to the segment that contains its marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// The producer.
+    /// Producer ID.
     pub producer_id: i64,
     /// Offset of its first record.
     pub first_offset: i64,
     /// Offset of the marker that ends it.
     pub last_offset: i64,
-    /// The last stable offset once it had ended: no later entry is about records below it.
+    /// Last stable offset after the abort. No later entry covers records below it.
     pub last_stable_offset: i64,
 }
 
@@ -57,13 +57,13 @@ fn path(dir: &Path, base_offset: i64) -> PathBuf {
     dir.join(file_name(base_offset, SUFFIX))
 }
 
-/// The entries of a segment, oldest first. What is no entry, and all behind it, is left out.
+/// Reads a segment's entries, oldest first. Stops at the first invalid entry.
 pub(crate) fn read(dir: &Path, base_offset: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
     let bytes = fs::read_small(&path(dir, base_offset))?.unwrap_or_default();
     Ok(bytes.chunks_exact(ENTRY_LEN).map_while(AbortedTransaction::decode).collect())
 }
 
-/// Puts entries behind the first `count` that are there. What a crash has left behind them is replaced.
+/// Writes `entries` after the first `count` entries of the file, replacing anything that a crash left there.
 pub(crate) fn write(
     dir: &Path,
     base_offset: i64,
@@ -83,7 +83,7 @@ pub(crate) fn write(
         .map_err(failed("write", &path))
 }
 
-/// Has these entries and no others, durably: a crash leaves them or those of before.
+/// Replaces all entries atomically and durably.
 pub(crate) fn replace(
     dir: &Path,
     base_offset: i64,
@@ -97,43 +97,44 @@ pub(crate) fn replace(
     fs::write_atomic(&path(dir, base_offset), &bytes, Durability::Machine)
 }
 
-/// Makes the entries durable, if there are any.
+/// Syncs the file if it exists.
 pub(crate) fn sync(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
     fs::sync_existing(&path(dir, base_offset))
 }
 
-/// What is not decided in a log: where its open transactions begin, and those whose end may still be lost because the
-/// high watermark has not passed it.
+/// The undecided transactions of a log: those that are open, and those whose marker can still be truncated
+/// because the high watermark has not passed it.
 #[derive(Debug, Default)]
 pub(crate) struct Undecided {
     /// First offset of the oldest open transaction.
     open: Option<i64>,
-    /// First offset and marker of transactions that have ended, by marker.
+    /// First offset and marker offset of each ended transaction, ordered by marker offset.
     ended: VecDeque<(i64, i64)>,
 }
 
 impl Undecided {
-    /// As producers are when a log is opened.
+    /// Creates the initial state from the open transactions in `producers`.
     pub(crate) fn of(producers: &ProducerState) -> Undecided {
         Undecided { open: producers.first_undecided_offset(), ended: VecDeque::new() }
     }
 
-    /// Notes what is open now.
+    /// Updates the oldest open transaction.
     pub(crate) fn set_open(&mut self, producers: &ProducerState) {
         self.open = producers.first_undecided_offset();
     }
 
-    /// Notes that a transaction has ended with a marker.
+    /// Records that a transaction has ended with the marker at offset `marker`.
     pub(crate) fn end(&mut self, first_offset: i64, marker: i64) {
         self.ended.push_back((first_offset, marker));
     }
 
-    /// Whether nothing is undecided whatever the high watermark.
+    /// Returns whether no transaction is undecided, regardless of the high watermark.
     pub(crate) fn is_empty(&self) -> bool {
         self.open.is_none() && self.ended.is_empty()
     }
 
-    /// Where what is undecided begins. Ends that the high watermark has passed are forgotten.
+    /// Returns the first offset of the oldest undecided transaction. Drops transactions whose markers are
+    /// below `high_watermark`.
     pub(crate) fn first(&mut self, high_watermark: i64) -> Option<i64> {
         while self.ended.front().is_some_and(|(_, marker)| *marker < high_watermark) {
             self.ended.pop_front();
@@ -142,7 +143,7 @@ impl Undecided {
     }
 }
 
-/// Those of `entries` that have records in `from..to`, and whether later segments may have more.
+/// Adds the `entries` with records in `from..to` to `found`. Returns whether later segments may have more.
 pub(crate) fn within(
     entries: &[AbortedTransaction],
     from: i64,

@@ -1,11 +1,12 @@
-//! Write-back, paced: what was appended goes to the disk early and steadily, by one thread of a data directory. Left to
-//! itself the kernel gathers dirty pages for half a minute and then writes them all at once, and appends
-//! wait meanwhile for its journal and its limits.
+//! Paced write-back: one thread per data directory writes appended data to disk early and steadily. On its
+//! own, the kernel collects dirty pages for 30 seconds and then writes them all at once. Appends then stall
+//! on the file system journal and the dirty page limits.
 //!
-//! Nothing becomes durable by it: that is the flusher's. But a sync finds less to do, too.
+//! Write-back does not make data durable. That is the flusher's job, but it leaves less work for each sync.
 //!
-//! Other ways had appends wait longer. Write-back that the append itself starts, as an uncached write does, waits for the
-//! device's queue; each `fdatasync` is a commit of the journal; direct writes wait for the disk (`tests/bench/writes.c`).
+//! The alternatives stall appends longer (see `tests/bench/writes.c`). Write-back started by the append
+//! itself, as with uncached writes, waits for the device queue. Each `fdatasync` commits the journal. Direct
+//! I/O waits for the disk.
 
 mod turn;
 
@@ -26,49 +27,49 @@ use crate::{dir::Disk, error::StorageError, fs, log::Shared, segment::Segment};
 
 pub(crate) use turn::WriteBackTurn;
 
-/// How often the thread looks at logs that grow.
+/// Interval between checks of growing segments.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The thread ends when nothing was appended so long; the next append starts another.
+/// Idle time after which the thread exits. The next append starts a new one.
 const IDLE: Duration = Duration::from_secs(10);
-/// Bytes at the end of a log that are left alone: the next append writes to the same pages. What stays there is
-/// written by the kernel in its own time.
+/// Bytes at the end of a segment that are skipped, because the next append writes to the same pages. The
+/// kernel eventually writes them itself.
 const LAG: u64 = 256 << 10;
-/// Fewer bytes than this are not worth a write of their own.
+/// Minimum size of a write-back request in bytes.
 const LEAST: u64 = 256 << 10;
-/// Most bytes of a segment that are started at once.
+/// Maximum size of a write-back request in bytes.
 const MOST: u64 = 1 << 20;
-/// A write never begins or ends within a page: they have 4 KiB, or up to 64 on arm64.
+/// Alignment of write-back requests in bytes. Pages are 4 KiB, or up to 64 KiB on arm64.
 const PAGE: u64 = 64 << 10;
-/// Bytes on their way to the disk at a time, until the broker says what its setting is. What is on its way is waited for
-/// by the file system's journal, and appends wait for that.
+/// Limit on bytes in flight until the broker applies its config. The file system journal waits for writes in
+/// flight, and appends wait for the journal.
 const DEFAULT_IN_FLIGHT: u64 = 1 << 20;
 
-/// The write-back of one directory.
+/// The write-back queue of one data directory.
 pub(crate) struct WriteBack {
     queue: Mutex<Queue>,
     wake: Condvar,
-    /// Bytes on their way to the disk at a time; 0: the kernel is left to itself.
+    /// Limit on bytes in flight. 0 leaves write-back to the kernel.
     in_flight: AtomicU64,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// Segments that grew since the last look and were not in the thread's list.
+    /// Segments that have grown and are not in the thread's list yet.
     grown: Vec<Growing>,
-    /// Whether there is a thread.
+    /// Whether the thread is running.
     running: bool,
     stopped: bool,
 }
 
-/// A segment that is appended to.
+/// A segment that is receiving appends.
 struct Growing {
     log: Arc<Shared>,
     segment: Arc<Segment>,
-    /// Its size at the last look.
+    /// Its size in bytes at the last check.
     seen: u64,
 }
 
-/// A range whose write-back was started.
+/// A file range whose write-back has been started.
 struct Started {
     log: Arc<Shared>,
     segment: Arc<Segment>,
@@ -85,12 +86,12 @@ impl Default for WriteBack {
 }
 
 impl WriteBack {
-    /// Lets so many bytes be on their way to the disk at a time; 0 leaves all to the kernel.
+    /// Sets the limit on bytes in flight. 0 leaves write-back to the kernel.
     pub(crate) fn limit(&self, in_flight: u64) {
         self.in_flight.store(in_flight, Ordering::Relaxed);
     }
 
-    /// Notes that a segment has grown. Costs a look at a flag for all but the first append of a while.
+    /// Queues a segment that has grown. If it is already queued, as for most appends, this only reads a flag.
     pub(crate) fn grown(&self, disk: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>) {
         if self.in_flight.load(Ordering::Relaxed) == 0 || segment.write_back.queued() {
             return;
@@ -109,12 +110,12 @@ impl WriteBack {
         match std::thread::Builder::new().name(name).spawn(move || work(&worker)) {
             Ok(_) => queue.running = true,
             Err(error) => {
-                tracing::warn!(%error, "no thread for write-back; the kernel writes in its own time")
+                tracing::warn!(%error, "cannot start the write-back thread; leaving write-back to the kernel")
             }
         }
     }
 
-    /// The thread ends, and no other one begins.
+    /// Stops the thread and prevents new ones from starting.
     pub(crate) fn stop(&self) {
         let mut queue = self.queue.lock();
         queue.stopped = true;
@@ -122,8 +123,8 @@ impl WriteBack {
         self.wake.notify_one();
     }
 
-    /// Adds what has grown to the thread's list, at the next interval, or when there is something; false when the
-    /// thread is to end.
+    /// Waits for the next interval, or for work if `growing` is empty, and adds newly queued segments to it.
+    /// Returns `false` when the thread should exit.
     fn next(&self, growing: &mut Vec<Growing>) -> bool {
         if !growing.is_empty() {
             std::thread::sleep(INTERVAL);
@@ -153,7 +154,7 @@ fn work(disk: &Disk) {
 }
 
 impl Growing {
-    /// Writes what is due; false where that is not to go on.
+    /// Starts write-back of the pages that are due. Returns `false` if write-back of this segment must stop.
     fn send_due_pages(&mut self, started: &mut InFlight, limit: u64) -> bool {
         let size = self.segment.size();
         let turn = &self.segment.write_back;
@@ -179,19 +180,20 @@ impl Growing {
         true
     }
 
-    /// Whether the segment has not grown since the last look, and leaves the list.
+    /// Dequeues the segment if it has not grown since the last check. Returns whether to drop it from the
+    /// list.
     fn is_left(&mut self) -> bool {
         let size = self.segment.size();
         if size != std::mem::replace(&mut self.seen, size) {
             return false;
         }
         self.segment.write_back.leave();
-        // It may have grown just before, by an append that still found it in the list.
+        // A concurrent append may have grown the segment while it still appeared to be queued.
         self.segment.size() == size || self.segment.write_back.queued()
     }
 }
 
-/// What is on its way to the disk, oldest first.
+/// The write-back requests in flight, oldest first.
 #[derive(Default)]
 struct InFlight {
     started: VecDeque<Started>,
@@ -215,7 +217,7 @@ impl InFlight {
         Ok(())
     }
 
-    /// Waits for the oldest ones until less than `limit` bytes are on their way.
+    /// Waits for the oldest requests until at most `limit` bytes are in flight.
     fn wait_until_below(&mut self, limit: u64) {
         while self.bytes > limit {
             let Some(range) = self.started.pop_front() else { return };
@@ -227,8 +229,8 @@ impl InFlight {
     }
 }
 
-/// What the kernel could not write it may have forgotten, also where it found no room: that is a failed sync. That the call
-/// is not there, or no descriptor for the file, is no failure.
+/// Handles a write-back error. It counts as a failed sync, even on a full disk, because the kernel may have
+/// dropped the pages. An unsupported system call or a lack of file descriptors is not a failure.
 fn failed(log: &Shared, error: &StorageError) {
     match error {
         StorageError::Deleted { .. } | StorageError::DirOffline { .. } => {}
@@ -236,9 +238,11 @@ fn failed(log: &Shared, error: &StorageError) {
             if let Some(disk) = log.disk.get() {
                 disk.write_back().limit(0);
             }
-            tracing::info!(%error, "no write-back of parts of a file here; the kernel writes in its own time");
+            tracing::info!(%error, "the file system does not support write-back of file ranges; leaving write-back to the kernel");
         }
-        error if error.leaves_log_intact() => tracing::debug!(%error, "left to the kernel"),
+        error if error.leaves_log_intact() => {
+            tracing::debug!(%error, "cannot start write-back; leaving it to the kernel")
+        }
         error => log.sync_failed(error),
     }
 }

@@ -1,4 +1,5 @@
-//! A disk without room, as a file size limit shows it: the log stays as it was, and goes on when there is room.
+//! Simulates a full disk with a file size limit. The log must stay unchanged, and accept appends again once
+//! there is space.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -17,7 +18,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const LIMITED: &str = "MILENA_TEST_LIMITED";
 const NAME: &str = "appends_fail_until_there_is_room";
 
-/// Runs this test again in a process whose files cannot grow beyond 64 KiB, and which is not killed for trying.
+/// Reruns this test in a child process that has a 64 KiB file size limit and ignores `SIGXFSZ`.
 fn run_limited() {
     let script = r#"trap "" XFSZ; ulimit -S -f 128; exec "$0" --exact "$1" --nocapture"#;
     let output = Command::new("/bin/sh")
@@ -49,10 +50,10 @@ fn appends_fail_until_there_is_room() {
     };
     assert!(matches!(error, StorageError::DiskFull { .. }), "{error}");
     let size = std::fs::metadata(dir.path().join("00000000000000000000.log")).unwrap().len();
-    assert_eq!(size, expected.len() as u64, "a part of the refused batch stayed");
+    assert_eq!(size, expected.len() as u64, "part of the rejected batch remained");
     assert_eq!(read_all(&log, 0, 1 << 20), expected);
 
-    // A small batch fits still, a large one does not, and neither harms the other.
+    // A small batch still fits and a large one does not. Neither affects the other.
     let small = batch(NOW, &[b"small"]);
     for _ in 0..2 {
         let info = append(&mut log, &small).unwrap();

@@ -1,4 +1,4 @@
-//! Batches and a model of a log for the tests of this folder.
+//! Batch builders and log helpers shared by the integration tests.
 
 use std::{io::Write as _, path::Path, sync::Arc};
 
@@ -8,14 +8,14 @@ use milena_storage::{AppendInfo, Log, LogConfig, LogStart, OpenMode, Origin, Rec
 
 pub const NOW: i64 = 1_700_000_000_000;
 
-/// A test cannot run here, as it has to in CI. Says so past the capture of tests' output.
+/// Reports that a test is skipped, bypassing output capture. Fails in CI, where every test must run.
 pub fn left_out(why: &str) {
     assert!(std::env::var_os("CI").is_none(), "{why}");
     let test = std::thread::current();
     let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
 }
 
-/// A batch of records with these values, one millisecond apart.
+/// Builds a batch with one record per value, 1 ms apart.
 pub fn batch(timestamp: i64, values: &[&[u8]]) -> Bytes {
     built(BatchBuilder::new(0), timestamp, values)
 }
@@ -28,13 +28,12 @@ pub fn idempotent(id: i64, epoch: i16, sequence: i32, timestamp: i64, values: &[
     built(BatchBuilder::new(0).producer(id, epoch, sequence), timestamp, values)
 }
 
-/// A batch of a transaction of a producer in epoch 0.
+/// Builds a transactional batch in producer epoch 0.
 pub fn in_transaction(id: i64, sequence: i32, values: &[&[u8]]) -> Bytes {
     built(BatchBuilder::new(0).producer(id, 0, sequence).transactional(), NOW, values)
 }
 
-/// Messages as Kafka stored them before there were batches, from `offset` on: one of each value, or of all where they are
-/// compressed.
+/// Builds legacy messages starting at `offset`: one per value, or one wrapper for all if they are compressed.
 pub fn messages(
     format: MessageFormat,
     codec: Compression,
@@ -46,12 +45,12 @@ pub fn messages(
     milena_records::down_convert(&batch, format, 0, 1 << 20).unwrap()
 }
 
-/// The marker that commits a producer's transaction.
+/// Builds a commit marker.
 pub fn commit(id: i64) -> Bytes {
     marker(id, 1)
 }
 
-/// The marker that aborts a producer's transaction.
+/// Builds an abort marker.
 pub fn abort(id: i64) -> Bytes {
     marker(id, 0)
 }
@@ -77,7 +76,7 @@ pub fn append_in(log: &mut Log, bytes: &[u8], leader_epoch: i32) -> Result<Appen
     log.append(&Batch::parse(bytes).unwrap(), Origin::Client, leader_epoch, NOW)
 }
 
-/// The batch as the log stores it.
+/// Returns the batch as the log stores it.
 pub fn placed(bytes: &[u8], base_offset: i64, partition_leader_epoch: i32) -> Vec<u8> {
     let header = BatchHeader::parse(bytes).unwrap();
     let mut stored = BatchHeader { base_offset, partition_leader_epoch, ..header }.to_bytes().to_vec();
@@ -93,7 +92,7 @@ pub fn open(dir: &Path, config: &Arc<LogConfig>, start: LogStart) -> (Log, Recov
     Log::open(dir, config.clone(), start, NOW).unwrap()
 }
 
-/// All batches from `offset` on, read in pieces of at most `max_bytes`.
+/// Reads all batches from `offset` onward, at most `max_bytes` at a time.
 pub fn read_all(log: &Log, mut offset: i64, max_bytes: usize) -> Vec<u8> {
     let reader = log.reader();
     let mut all = Vec::new();
@@ -110,7 +109,8 @@ pub fn last_batch(bytes: &[u8]) -> Option<BatchHeader> {
     milena_records::Batches::new(bytes).map(|batch| batch.unwrap().header).last()
 }
 
-/// A directory in memory where there is one: these tests sync often, and nobody cuts the power.
+/// Creates a temporary directory, in memory if possible. These tests sync often and do not need real
+/// durability.
 pub fn scratch() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }

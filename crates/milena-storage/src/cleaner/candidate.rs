@@ -1,4 +1,4 @@
-//! What of a log can be cleaned, and whether it is worth it.
+//! Selects the cleanable segments of a log and decides whether compaction is due.
 
 use std::{
     cmp,
@@ -13,43 +13,43 @@ use crate::{
     segment::{Segment, file_name},
 };
 
-/// What a cleaning of a log would find.
+/// The current compaction backlog of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleanable {
-    /// Bytes that have been through a cleaning.
+    /// Bytes that are already compacted.
     pub clean_bytes: u64,
-    /// Bytes that have not, and may now.
+    /// Bytes that are not compacted yet and are eligible now.
     pub dirty_bytes: u64,
-    /// How long the oldest of them has waited beyond `max.compaction.lag.ms`; 0 where it has not.
+    /// Milliseconds by which the oldest dirty batch exceeds `max.compaction.lag.ms`, or 0.
     pub overdue_ms: i64,
     /// `min.cleanable.dirty.ratio` in millionths.
     min_dirty_millionths: u32,
 }
 
 impl Cleanable {
-    /// Whether enough of the log is new, or something has waited for too long.
+    /// Returns whether the dirty ratio exceeds its threshold or a batch exceeds the maximum compaction lag.
     pub fn is_due(&self) -> bool {
         self.dirty_bytes > 0
             && (self.overdue_ms > 0 || self.dirty_millionths() > u64::from(self.min_dirty_millionths))
     }
 
-    /// The part of the log that is new, in millionths.
+    /// Returns the dirty ratio in millionths.
     pub fn dirty_millionths(&self) -> u64 {
         let total = u128::from(self.clean_bytes).saturating_add(u128::from(self.dirty_bytes));
         let part = u128::from(self.dirty_bytes).saturating_mul(1_000_000).checked_div(total).unwrap_or(0);
         u64::try_from(part).unwrap_or(1_000_000)
     }
 
-    /// Which of two logs needs it more: the one of which the larger part is new.
+    /// Compares two logs by dirty ratio. The greater one needs compaction more.
     pub fn by_need(&self, other: &Cleanable) -> cmp::Ordering {
         self.dirty_millionths().cmp(&other.dirty_millionths())
     }
 }
 
-/// The segments that a cleaning takes: from the start of the log on.
+/// The input of a cleaner run: consecutive segments from the start of the log.
 struct Sources {
     segments: Vec<Arc<Segment>>,
-    /// Base offset of the segment behind them.
+    /// Base offset of the segment that follows `segments`.
     end: i64,
     clean_bytes: u64,
     dirty_bytes: u64,
@@ -57,10 +57,10 @@ struct Sources {
 }
 
 impl Log {
-    /// What a cleaning would find now; none where the log is not compacted.
+    /// Returns the current compaction backlog, or `None` if the log is not compacted or cleaning is paused.
     ///
     /// # Errors
-    /// An index or a segment cannot be read, or the log takes no writes.
+    /// An index or a segment cannot be read, or the log is not writable.
     pub fn cleanable(&self, now_ms: i64, high_watermark: i64) -> Result<Option<Cleanable>, StorageError> {
         self.shared.check_writable()?;
         if !self.may_be_cleaned() {
@@ -70,11 +70,13 @@ impl Log {
         self.judge(&sources, now_ms).map(Some)
     }
 
-    /// A cleaning of all that may be cleaned: sealed segments below `high_watermark` and below every open
-    /// transaction, old enough for `min.compaction.lag.ms`. None where it is not due.
+    /// Returns a task that compacts all eligible segments, or `None` if compaction is not due.
+    ///
+    /// A segment is eligible if it is sealed, ends below `high_watermark` and below every open transaction,
+    /// and is older than `min.compaction.lag.ms`.
     ///
     /// # Errors
-    /// As [`Log::cleanable`].
+    /// Same as [`Log::cleanable`].
     pub fn clean_task(&self, now_ms: i64, high_watermark: i64) -> Result<Option<CleanTask>, StorageError> {
         self.shared.check_writable()?;
         if !self.may_be_cleaned() {
@@ -99,8 +101,8 @@ impl Log {
         }))
     }
 
-    /// Begins or ends a time in which the log is not cleaned, for it is being copied: what deletes a record must not go
-    /// before the copy gets there. What a cleaning under way has made is thrown away.
+    /// Pauses or resumes compaction. It is paused while the log is being copied, because a tombstone must not
+    /// be removed before the copy has reached it. The output of a run in progress is discarded.
     pub fn pause_cleaning(&self, paused: bool) {
         self.shared.cleaning_paused.store(paused, Ordering::Release);
     }
@@ -109,24 +111,24 @@ impl Log {
         self.config.cleanup_compact && !self.shared.cleaning_paused.load(Ordering::Acquire)
     }
 
-    /// Where the next cleaning begins to look for new keys: what is in `cleaner-offset-checkpoint`.
+    /// Returns the first offset that is not compacted yet, as stored in `cleaner-offset-checkpoint`.
     pub fn first_dirty_offset(&self) -> i64 {
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
-        // Beyond the end: the end was lost, and with it what was cleaned.
+        // An offset past the end means that the log lost its tail, including the part that was compacted.
         if (start..=end).contains(&self.first_dirty) { self.first_dirty } else { start }
     }
 
-    /// Takes an offset from `cleaner-offset-checkpoint`: what is below it has been cleaned.
+    /// Sets the first dirty offset to a value read from `cleaner-offset-checkpoint`.
     pub fn resume_cleaning_at(&mut self, offset: i64) {
         self.first_dirty = offset;
         self.first_dirty = self.first_dirty_offset();
     }
 
-    /// Seals the active segment of a compacted log where its first record waits for longer than
-    /// `max.compaction.lag.ms`: only sealed segments are cleaned, and perhaps nothing is appended any more.
+    /// Rolls the active segment of a compacted log if its first record is older than `max.compaction.lag.ms`.
+    /// Only sealed segments are compacted, and there may be no further append to trigger a roll.
     ///
     /// # Errors
-    /// As [`Log::roll`].
+    /// Same as [`Log::roll`].
     pub fn roll_for_compaction(&mut self, now_ms: i64) -> Result<(), StorageError> {
         let lag_ms = self.config.max_compaction_lag_ms;
         if self.config.cleanup_compact && lag_ms < i64::MAX && self.active_waits_since(now_ms)? > lag_ms {
@@ -166,7 +168,7 @@ impl Log {
         })
     }
 
-    /// How long the oldest batch that may be cleaned has waited beyond `max.compaction.lag.ms`.
+    /// Returns the milliseconds by which the oldest cleanable batch exceeds `max.compaction.lag.ms`.
     fn overdue_ms(&self, sources: &Sources, now_ms: i64) -> Result<i64, StorageError> {
         let lag_ms = self.config.max_compaction_lag_ms;
         if lag_ms == i64::MAX {
@@ -181,7 +183,7 @@ impl Log {
     }
 }
 
-/// Bytes of a segment's larger index.
+/// Returns the size in bytes of the larger of a segment's two index files.
 pub(super) fn index_bytes(segment: &Segment) -> u64 {
     let size = |suffix| fs::size(&segment.dir().join(file_name(segment.base_offset, suffix)));
     size("index").max(size("timeindex"))

@@ -1,4 +1,5 @@
-//! Compacting batches that are in no log's files. The caller brings them, twice, and writes what stays. Pure.
+//! Compaction of batches stored outside a local log, such as in object storage. Does no I/O: the caller
+//! supplies the batches in two passes and writes the result.
 
 use std::collections::HashMap;
 
@@ -12,12 +13,13 @@ use super::{
 };
 use crate::transactions::AbortedTransaction;
 
-/// One cleaning. Every transaction among its batches is decided, and their checksums are right.
+/// One compaction run. The caller guarantees that all transactions in the batches have ended and that the
+/// checksums are valid.
 #[derive(Debug)]
 pub struct Compaction {
     map: OffsetMap,
     first_dirty: i64,
-    /// Keys of records from here on are not in the map.
+    /// First offset whose key is not in the map.
     end: i64,
     delete_retention_ms: i64,
     now_ms: i64,
@@ -25,7 +27,7 @@ pub struct Compaction {
 }
 
 impl Compaction {
-    /// A cleaning of a log whose `dirty` offsets have been through none yet.
+    /// Starts a run for a log whose `dirty` offsets have not been compacted yet.
     pub fn new(
         limits: &CleanerLimits,
         dirty: std::ops::Range<i64>,
@@ -38,10 +40,11 @@ impl Compaction {
         Compaction { map, first_dirty, end, delete_retention_ms, now_ms, met: Met::default() }
     }
 
-    /// The first pass: notes the keys of dirty batches, in the order of the log. False where there is no room for more.
+    /// First pass: adds the keys of dirty batches to the offset map. Batches must come in log order. Returns
+    /// `false` if the map is full.
     ///
     /// # Errors
-    /// The bytes are no whole batches.
+    /// `batches` does not consist of complete batches.
     pub fn learn(&mut self, batches: &[u8], aborted: &[AbortedTransaction]) -> Result<bool, RecordsError> {
         let aborted = Aborted::of(aborted);
         for batch in Batches::new(batches) {
@@ -54,28 +57,28 @@ impl Compaction {
         Ok(true)
     }
 
-    /// The first pass has seen every batch below `offset`.
+    /// Records that the first pass has seen every batch below `offset`.
     pub fn note_learned_to(&mut self, offset: i64) {
         self.end = self.end.max(offset);
     }
 
-    /// Up to where this cleaning gets.
+    /// Returns the offset up to which this run compacts.
     pub fn end(&self) -> i64 {
         self.end
     }
 
-    /// The second pass, from the start of the log on: what stays of batches of a segment that ends at `upper_bound`. None: all of
-    /// them, as they are.
+    /// Second pass, from the start of the log: filters the batches of a segment that ends at `upper_bound`.
+    /// Returns the retained batches, or `None` if nothing changes.
     ///
     /// # Errors
-    /// The bytes are no whole batches, or there is no memory for the records of one.
+    /// `batches` does not consist of complete batches, or there is not enough memory to decompress a batch.
     pub fn filter(
         &mut self,
         batches: &[u8],
         aborted: &[AbortedTransaction],
         upper_bound: i64,
     ) -> Result<Option<Vec<u8>>, RecordsError> {
-        // Producers are known by snapshots, not by their last batches.
+        // Producer state comes from snapshots here, so the last batch of a producer need not be retained.
         let (last_records, settled) = (HashMap::new(), HashMap::new());
         let mut filter = Filter {
             map: &self.map,

@@ -1,4 +1,5 @@
-//! What stays of a batch. Pure; the rules are those of Kafka's `Cleaner` and `MemoryRecords.filterTo`.
+//! Decides which records of a batch are retained. Does no I/O. The rules are those of Kafka's `Cleaner` and
+//! `MemoryRecords.filterTo`.
 
 use std::collections::HashMap;
 
@@ -10,21 +11,21 @@ use super::{
 };
 use crate::{log::marker_of, producer::LastRecord};
 
-/// A batch that decompresses to more stays as it is.
+/// Maximum decompressed batch size in bytes. A larger batch is retained unchanged.
 const MAX_DECOMPRESSED: usize = 256 << 20;
 
-/// What stays of a batch.
+/// The result of filtering a batch.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Kept {
-    /// All of it, as it is.
+    /// The batch is retained unchanged.
     All,
-    /// This in its place.
+    /// These bytes replace the batch.
     Some(Vec<u8>),
-    /// Nothing.
+    /// The batch is removed.
     None,
 }
 
-/// Notes the keys of a batch from offset `from` on.
+/// Adds the keys of a batch's records at or after offset `from` to `map`.
 pub(super) fn note_keys(
     bytes: &[u8],
     from: i64,
@@ -35,7 +36,7 @@ pub(super) fn note_keys(
     if batch.header.is_control() || aborted.is_some_and(|aborted| aborted.contains(&batch.header)) {
         return Ok(());
     }
-    // Records that cannot be read stay, and supersede nothing.
+    // Unreadable records are retained and do not supersede older records.
     let Ok(records) = batch.records(MAX_DECOMPRESSED) else { return Ok(()) };
     let readable = records.iter().map_while(Result::ok).filter(|record| record.offset >= from);
     for record in readable {
@@ -46,40 +47,43 @@ pub(super) fn note_keys(
     Ok(())
 }
 
-/// The rule by which records stay, and where the pass over the log has come to.
+/// The filter parameters and the state of the second pass over the log.
 pub(super) struct Filter<'a> {
     pub(super) map: &'a OffsetMap,
-    /// The keys of records from here on are not in the map: they stay.
+    /// First offset whose key is not in the map. Records at or after it are retained.
     pub(super) end: i64,
-    /// Where the new segment ends, and the next one begins.
+    /// End offset of the new segment, which is the base offset of the next one.
     pub(super) upper_bound: i64,
     pub(super) now_ms: i64,
-    /// What time it is at least, for the clock may be ahead.
+    /// Lower bound of the current time, because the system clock may be ahead.
     pub(super) believed_ms: i64,
-    /// None: tombstones and markers stay, for what they stand for may be in records that are kept elsewhere.
+    /// `delete.retention.ms`. `None` retains all tombstones and markers, because they may apply to records in
+    /// object storage.
     pub(super) delete_retention_ms: Option<i64>,
-    /// None until the log has shown a transaction.
+    /// Aborted transactions. `None` until the first transactional batch is seen.
     pub(super) aborted: Option<Aborted>,
-    /// What each producer wrote last: it stays known.
+    /// Last record of each producer. Its batch header is retained so that producer state can be rebuilt.
     pub(super) last_records: &'a HashMap<i64, LastRecord>,
-    /// The last offset of the newest batch in what is cleaned, by which a producer is known where later ones go.
+    /// Last offset of each producer's newest batch in the cleaned range. That batch restores the producer's
+    /// state if later batches are lost.
     pub(super) settled: &'a HashMap<i64, i64>,
     pub(super) met: Met,
-    /// Offsets of markers that ended transactions whose data the pass has met.
+    /// Offsets of the markers of transactions whose data this pass has seen.
     pub(super) ends: Vec<i64>,
-    /// Which records of the batch stay; kept for its memory.
+    /// For each record of the current batch, whether it is retained. A field so that the allocation is
+    /// reused.
     pub(super) stay: Vec<bool>,
 }
 
 impl Filter<'_> {
-    /// What stays of a batch whose checksum is right. Batches come in the order of the log.
+    /// Filters a batch whose checksum has been verified. Batches must come in log order.
     pub(super) fn batch(&mut self, bytes: &[u8]) -> Result<Kept, RecordsError> {
         let batch = Batch::parse(bytes)?;
         if batch.header.is_control() { self.control(&batch) } else { self.data(&batch) }
     }
 
-    /// A marker is needed until the data of its transaction is gone, and then, like a tombstone, until readers had
-    /// `delete.retention.ms` to see it.
+    /// Filters a control batch. A marker is needed until its transaction's data is removed. Like a tombstone,
+    /// it then remains for `delete.retention.ms` so that consumers can see it.
     fn control(&mut self, batch: &Batch<'_>) -> Result<Kept, RecordsError> {
         let header = &batch.header;
         let is_marker = marker_of(batch.bytes).is_some();
@@ -107,7 +111,7 @@ impl Filter<'_> {
         }
         let records = match batch.records(MAX_DECOMPRESSED) {
             Ok(records) => records,
-            // To pass it over would let its keys outlive their tombstones.
+            // Skipping the batch would let its records outlive their tombstones.
             Err(error @ RecordsError::BeyondMemory { .. }) => return Err(error),
             Err(_) => return Ok(Kept::All),
         };
@@ -144,7 +148,7 @@ impl Filter<'_> {
         if record.offset >= self.end {
             return true;
         }
-        // A compacted topic takes no record without a key; one from before it was compacted has no place in it.
+        // Compacted topics reject records without a key, so this record predates the policy and is dropped.
         let Some(key) = record.key else { return false };
         if self.map.get(key).is_some_and(|newest| newest > record.offset) {
             return false;
@@ -165,7 +169,7 @@ impl Filter<'_> {
         self.now_ms.saturating_add(self.delete_retention_ms.unwrap_or(i64::MAX))
     }
 
-    /// The same control record in a batch that may go some day.
+    /// Returns the same control record in a batch that has a delete horizon.
     fn with_horizon(&self, batch: &Batch<'_>) -> Result<Kept, RecordsError> {
         let mut builder = BatchBuilder::rest_of(&batch.header)?.delete_horizon(self.new_horizon());
         for record in &batch.records(MAX_DECOMPRESSED)? {
@@ -174,8 +178,9 @@ impl Filter<'_> {
         Ok(Kept::Some(builder.build()?.into()))
     }
 
-    /// A batch without records stays as a header where it tells the producer's last sequence or epoch, or where its
-    /// segment ends: readers then get past the gap, and recovery sees that nothing is missing.
+    /// Handles a batch with no retained records. Its header is kept if it holds a producer's last sequence or
+    /// epoch, or if it is the last batch of its segment. The latter lets consumers advance past the gap and
+    /// shows recovery that no data is missing.
     fn nothing_left(&self, header: &BatchHeader) -> Kept {
         let tells_producer = header.has_producer_id()
             && self.last_records.get(&header.producer_id).is_some_and(|last| match last.last_data_offset {

@@ -1,4 +1,5 @@
-//! Putting cleaned segments in the place of their sources, so that a crash at any moment leaves one or the other.
+//! Swaps cleaned segments in for their sources. A crash at any point leaves either the old or the new
+//! segments.
 
 use std::{
     collections::BTreeMap,
@@ -16,23 +17,23 @@ use crate::{
 };
 
 impl Log {
-    /// Puts cleaned segments in place. Where the sources have changed meanwhile, or cleaning is paused, the work was in
-    /// vain, and that is no error.
+    /// Installs cleaned segments. If the source segments have changed in the meantime or cleaning is paused,
+    /// the result is discarded without an error.
     ///
     /// # Errors
-    /// Files cannot be renamed; the log takes no more writes then.
+    /// Files cannot be renamed. The log then rejects further writes.
     pub fn install(&mut self, cleaned: Cleaned) -> Result<Garbage, StorageError> {
         self.shared.check_writable()?;
         let mut garbage = Garbage::default();
         let paused = self.shared.cleaning_paused.load(Ordering::Acquire);
-        // Another log may have taken the place of the one that was cleaned.
+        // The log that was cleaned may have been replaced by another one.
         let other = !Arc::ptr_eq(&self.shared, &cleaned.shared);
         if paused || other || self.shared.truncations() != cleaned.truncations {
             return self.discard(&cleaned.groups).map(|()| garbage);
         }
         if let Some(last) = cleaned.groups.last().and_then(|group| group.sources.last()) {
-            // One from within what is cleaned may know a transaction whose end is about to go: a start that went on from it
-            // would take the transaction for open.
+            // A producer snapshot inside the cleaned range may list a transaction whose marker is about to be
+            // removed. Recovery from that snapshot would consider the transaction open.
             self.forget_snapshots_within(last.base_offset, &mut garbage)?;
         }
         for mut group in cleaned.groups {
@@ -42,17 +43,17 @@ impl Log {
                 .first()
                 .and_then(|first| segments.iter().position(|have| Arc::ptr_eq(have, first)));
             let Some(at) = at else {
-                // Another cleaning was faster.
+                // Another cleaner run replaced these segments first.
                 self.discard(&[group])?;
                 continue;
             };
             if group.replacement.is_some()
                 && let Some(first) = group.sources.first()
             {
-                // The new segment keeps the index of the first one.
+                // The new segment reuses the transaction index file of the first source.
                 self.shared.guard(first.replace_aborted(std::mem::take(&mut group.aborted)))?;
-                // From here on the new segment counts: the next start finishes what is left undone. Nobody waits for the
-                // disk here: what happens in a directory gets there in its order.
+                // This rename is the commit point: after a crash, the next startup completes the swap. No
+                // sync is needed, because directory operations reach the disk in order.
                 let dir = &self.shared.dir;
                 let swap = dir.join(file_name(group.base(), "log.swap"));
                 fs::rename(&beside(dir, group.base(), "log"), &swap)?;
@@ -73,7 +74,7 @@ impl Log {
         let base = group.base();
         self.shared.cleaned.store(true, Ordering::Release);
         let path = |suffix| dir.join(file_name(base, suffix));
-        // Oldest first: a tombstone must not go before what it deletes.
+        // Oldest first, because a tombstone must not be removed before the record that it deletes.
         for source in &group.sources {
             garbage.spare_readers(source);
             let stays = group.replacement.is_some() && source.base_offset == base;
@@ -97,8 +98,8 @@ impl Log {
     }
 }
 
-/// Finishes what a crash interrupted: puts `.swap` segments in the place of those that they cover. `logs` are the
-/// segments of the directory, base offset to size.
+/// Completes swaps that a crash interrupted: each `.swap` segment replaces the segments that it covers.
+/// `logs` maps the base offsets of the directory's segments to their sizes.
 pub(crate) fn adopt_swaps(
     dir: &Arc<Path>,
     swaps: &[i64],
@@ -107,20 +108,21 @@ pub(crate) fn adopt_swaps(
     for &base in swaps {
         let swap = dir.join(file_name(base, "log.swap"));
         let size = std::fs::metadata(&swap).map_err(fs::failed("stat", &swap))?.len();
-        // It was synced before it got its name. Where it cannot be read now, what is left of its sources stays.
+        // The file was synced before it was renamed to `.swap`. If it is unreadable now, the remaining
+        // sources are kept.
         let mut scan = Segment::scan_file(&swap, base, size)?;
-        // An empty one takes the place of its first source at least.
+        // Even an empty swap file replaces its first source.
         let mut end = base.saturating_add(1);
         while let Some(batch) = scan.next_header()? {
             end = batch.header.next_offset();
         }
         scan.finish()?;
         let covered: Vec<i64> = logs.range(base..end).map(|(&covered, _)| covered).collect();
-        // The first source may be gone already, and its indexes not yet.
+        // The first source's `.log` file may already be gone while its indexes remain.
         for source in covered.into_iter().chain([base]) {
             logs.remove(&source);
             for suffix in ["log", "index", "timeindex", "txnindex"] {
-                // That of the first is the new segment's already.
+                // The first source's transaction index already belongs to the new segment.
                 if source != base || suffix != "txnindex" {
                     fs::remove(&dir.join(file_name(source, suffix)))?;
                 }

@@ -1,14 +1,14 @@
-//! The newest offset of each key, in bounded memory. Pure.
+//! A fixed-size hash map from each key to its newest offset.
 
 use std::hash::{BuildHasher, RandomState};
 
-/// Two halves of a key's hash, and its offset plus one; 0 there: the slot is free.
+/// The two halves of a key's hash, and its offset plus 1. A 0 in the last field marks a free slot.
 type Slot = [u64; 3];
-/// Bytes of a slot: as many as in Kafka's `SkimpyOffsetMap`.
+/// Slot size in bytes, the same as in Kafka's `SkimpyOffsetMap`.
 const SLOT_BYTES: usize = size_of::<Slot>();
 
-/// Offsets by key. Of a key only 128 bits of hash are kept, with seeds that no client knows, so that two keys cannot
-/// be made to look the same. Memory is taken as slots are used.
+/// Maps keys to offsets. Only a 128-bit hash of each key is stored. The seeds are random, so clients cannot
+/// craft collisions. Memory is committed only as slots are used.
 #[derive(Debug)]
 pub(super) struct OffsetMap {
     seeds: (RandomState, RandomState),
@@ -17,12 +17,13 @@ pub(super) struct OffsetMap {
     max_keys: usize,
 }
 
-/// There is no room for another key.
+/// The map has no capacity for another key.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Full;
 
 impl OffsetMap {
-    /// A map of at most `bytes` that is filled to `load_percent` of them, and no larger than `keys` need.
+    /// Creates a map of at most `bytes` that is full at `load_percent`. It is no larger than `keys` keys
+    /// require.
     pub(super) fn new(bytes: usize, load_percent: usize, keys: usize) -> OffsetMap {
         let slots = bytes.div_euclid(SLOT_BYTES).min(keys.saturating_add(keys / 2).saturating_add(2));
         let max_keys = (slots.saturating_mul(load_percent) / 100).min(slots.saturating_sub(1));
@@ -34,7 +35,8 @@ impl OffsetMap {
         (self.seeds.0.hash_one(key), self.seeds.1.hash_one(key))
     }
 
-    /// The slot of a hash, or the free one where it would be. There is always a free one, but in a map of none.
+    /// Returns the slot that holds a hash, or the free slot where it would go. A free slot always exists
+    /// unless the map has no slots.
     fn find(&self, (high, low): (u64, u64)) -> Option<usize> {
         let count = self.slots.len();
         let start = usize::try_from(high.checked_rem(u64::try_from(count).ok()?)?).ok()?;
@@ -43,7 +45,7 @@ impl OffsetMap {
         })
     }
 
-    /// Notes that the newest record with `key` is at `offset`, which is not negative.
+    /// Records `offset`, which must not be negative, as the newest offset of `key`.
     pub(super) fn put(&mut self, key: &[u8], offset: i64) -> Result<(), Full> {
         let hash = self.hash(key);
         let full = self.keys >= self.max_keys;
@@ -58,13 +60,13 @@ impl OffsetMap {
         Ok(())
     }
 
-    /// The newest offset of a key.
+    /// Returns the newest offset of `key`.
     pub(super) fn get(&self, key: &[u8]) -> Option<i64> {
         let slot = self.slots.get(self.find(self.hash(key))?)?;
         (slot[2] != 0).then(|| slot[2].wrapping_sub(1).cast_signed())
     }
 
-    /// Keys in it, and how many it takes.
+    /// Returns the number of keys and the capacity.
     pub(super) fn usage(&self) -> (usize, usize) {
         (self.keys, self.max_keys)
     }

@@ -1,4 +1,4 @@
-//! A cleaning under way.
+//! Runs the two passes of compaction and writes the new segments.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -23,18 +23,18 @@ use crate::{
     transactions::AbortedTransaction,
 };
 
-/// A cleaning that can run without the log's lock.
+/// A cleaner run that does not need the log's lock.
 #[derive(Debug)]
-#[must_use = "nothing is cleaned before it has run"]
+#[must_use = "the task does nothing until it is run"]
 pub struct CleanTask {
     pub(super) shared: Arc<Shared>,
     pub(super) config: Arc<LogConfig>,
-    /// Sealed segments from the start of the log on.
+    /// Consecutive sealed segments from the start of the log.
     pub(super) sources: Vec<Arc<Segment>>,
-    /// Base offset of the segment behind them.
+    /// Base offset of the segment that follows `sources`.
     pub(super) sources_end: i64,
     pub(super) high_watermark: i64,
-    /// Records below it have been cleaned before.
+    /// First offset that no earlier run has compacted.
     pub(super) first_dirty: i64,
     pub(super) last_records: HashMap<i64, LastRecord>,
     pub(super) delete_retention_ms: Option<i64>,
@@ -43,10 +43,10 @@ pub struct CleanTask {
     pub(super) under_way: Arc<()>,
 }
 
-/// What the first pass learned.
+/// The result of the first pass.
 struct Learned {
     map: OffsetMap,
-    /// Keys of records from here on are not in it.
+    /// First offset whose key is not in `map`.
     end: i64,
     aborted: Option<Aborted>,
     /// The last offset of each producer's newest batch up to `end`.
@@ -54,16 +54,21 @@ struct Learned {
 }
 
 impl CleanTask {
-    /// Where `keeps` says so, no tombstone and no marker goes: older records of the partition are kept elsewhere.
+    /// Retains all tombstones and transaction markers if `keeps` is true. Use this when older records of the
+    /// partition are in object storage.
     pub fn keeping_tombstones(self, keeps: bool) -> CleanTask {
         CleanTask { delete_retention_ms: self.delete_retention_ms.filter(|_| !keeps), ..self }
     }
 
-    /// Writes the new segments, durably, under names that the log does not read.
+    /// Writes and syncs the new segments under temporary names that the log ignores.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] where a source is; [`StorageError::CleaningStopped`] where `pace` ended it, or a
-    /// transaction's marker is not replicated yet; a file cannot be read or written. The log is as before.
+    /// - [`StorageError::Corrupt`] if a source segment is corrupt.
+    /// - [`StorageError::CleaningStopped`] if `pace` canceled the run or a transaction marker is not
+    ///   replicated yet.
+    /// - A file cannot be read or written.
+    ///
+    /// The log is unchanged in all cases.
     pub fn run(self, limits: &CleanerLimits, pace: &dyn Pace) -> Result<Cleaned, StorageError> {
         let mut groups = Vec::new();
         let done = self.clean(limits, pace, &mut groups);
@@ -71,7 +76,8 @@ impl CleanTask {
             for source in &self.sources {
                 discard(&self.shared.dir, source.base_offset)?;
             }
-            // The log may have been deleted or closed meanwhile, with its files; that is no failure of the disk.
+            // The log may have been closed, or deleted with its files, in the meantime. That is not a disk
+            // failure.
             self.shared.check_writable()?;
             if error.is_failed_disk() {
                 self.shared.poison(error);
@@ -95,7 +101,7 @@ impl CleanTask {
         if end == self.first_dirty {
             return Err(stopped(
                 &self.shared,
-                "log.cleaner.dedupe.buffer.size has no room for the keys of one batch",
+                "log.cleaner.dedupe.buffer.size is too small for the keys of one batch",
             ));
         }
         let (keys, room) = map.usage();
@@ -121,8 +127,9 @@ impl CleanTask {
         Ok((end, meter.stats))
     }
 
-    /// A record goes because there is a newer one, which must then be as durable as it was. So must what else only
-    /// it tells: which epoch wrote it.
+    /// Syncs the source segments. A record is removed because a newer one supersedes it, so the newer one
+    /// must be durable first. The leader epoch checkpoint is synced too, because a removed batch may be the
+    /// only other evidence of its epoch.
     fn sync_sources(&self) -> Result<(), StorageError> {
         let epochs = self.shared.epochs.write().take_unsynced();
         if let Some(content) = epochs {
@@ -138,8 +145,9 @@ impl CleanTask {
         Ok(())
     }
 
-    /// Adds to `settled` the newest batch of producers that have one behind the sources, and none that is dirty in them.
-    /// What is behind, a truncation or a power cut may take: then they are known by this one.
+    /// Extends `settled` with producers that have a batch after the source segments but none in their dirty
+    /// part. Truncation or a power loss can remove the later batch. The producer's state must then be
+    /// recoverable from its newest batch in the clean part.
     fn settle_others(&self, settled: &mut HashMap<i64, i64>) -> Result<(), StorageError> {
         let behind = |last: &LastRecord| last.last_data_offset.is_some_and(|at| at >= self.sources_end);
         let mut others: HashMap<i64, i64> = self
@@ -165,7 +173,7 @@ impl CleanTask {
         Ok(())
     }
 
-    /// The newest offset of each key from the first dirty offset on, as far as there is room for keys.
+    /// First pass: collects the newest offset of each key, from the first dirty offset until the map is full.
     fn learn(&self, limits: &CleanerLimits, meter: &mut Meter<'_>) -> Result<Learned, StorageError> {
         let records = usize::try_from(self.sources_end.saturating_sub(self.first_dirty)).unwrap_or(0);
         let map = OffsetMap::new(limits.map_bytes, limits.map_load_percent, records);
@@ -182,7 +190,7 @@ impl CleanTask {
                     learned.aborted = Some(self.aborted(meter)?);
                 }
                 if note_keys(bytes, self.first_dirty, learned.aborted.as_ref(), &mut learned.map).is_err() {
-                    // What is in the map serves for the records below.
+                    // The map is full. The run compacts only the records before this batch.
                     return Ok(learned);
                 }
                 learned.end = scanned.header.next_offset();
@@ -201,8 +209,8 @@ impl CleanTask {
         Ok(segment.scan(from, segment.size())?.chunk(chunk))
     }
 
-    /// The aborted transactions of the whole log. Markers may lie behind what is cleaned; those that are not
-    /// replicated yet may be taken back, and end nothing.
+    /// Collects the aborted transactions of the whole log, because a marker can lie after the cleaned range.
+    /// Markers that are not replicated yet are ignored, because they may still be truncated.
     fn aborted(&self, meter: &mut Meter<'_>) -> Result<Aborted, StorageError> {
         let mut aborted = Aborted::default();
         for segment in self.shared.segments().iter() {
@@ -222,13 +230,13 @@ impl CleanTask {
         }
         match aborted.first_open() {
             Some(first) if first < self.sources_end => {
-                Err(stopped(&self.shared, "the end of a transaction is not replicated yet"))
+                Err(stopped(&self.shared, "a transaction marker is not replicated yet"))
             }
             _ => Ok(aborted),
         }
     }
 
-    /// Neighbours that are small enough become one segment.
+    /// Groups adjacent segments that are small enough to be merged into one.
     fn grouped(&self, end: i64) -> Vec<Vec<Arc<Segment>>> {
         let mut groups: Vec<Vec<Arc<Segment>>> = Vec::new();
         let (mut bytes, mut indexed) = (0u64, 0u64);
@@ -240,7 +248,7 @@ impl CleanTask {
             let index = index_bytes(segment);
             bytes = bytes.saturating_add(segment.size());
             indexed = indexed.saturating_add(index);
-            // Offsets are indexed relative to the first.
+            // Index entries store 32-bit offsets relative to the base offset.
             let near =
                 |first: &Arc<Segment>| segment_end.saturating_sub(first.base_offset) <= i64::from(i32::MAX);
             let small = bytes <= u64::from(self.config.segment_bytes)
@@ -256,7 +264,8 @@ impl CleanTask {
         groups
     }
 
-    /// None where nothing would change. A file is begun with the first change.
+    /// Compacts one group of segments. Returns `None` if nothing changes. The output file is created only at
+    /// the first change.
     fn clean_group(
         &self,
         sources: Vec<Arc<Segment>>,
@@ -301,7 +310,8 @@ impl CleanTask {
         }
         let Some(writer) = writer else { return Ok(None) };
         let finished = writer.finish(last.modified_ms()?, meter)?;
-        // The log's first segment stays, be it empty: compaction does not move the log start offset.
+        // The log's first segment is kept even if empty, because compaction must not move the log start
+        // offset.
         let is_first = self.sources.first().is_some_and(|first| first.base_offset == base_offset);
         let replacement = Some(finished).filter(|(size, _)| *size > 0 || is_first);
         if replacement.is_none() {
@@ -310,7 +320,7 @@ impl CleanTask {
         Ok(Some(Group { aborted: aborted_by(&sources, &filter.ends)?, sources, replacement }))
     }
 
-    /// What stays as it is before the first change of a segment.
+    /// Copies the unchanged batches before position `to`, where the segment's first change is.
     fn copy(
         &self,
         segment: &Segment,
@@ -331,8 +341,8 @@ impl CleanTask {
     }
 }
 
-/// The aborted transactions that end with these markers: readers that are still in the old segments need them. The
-/// others have no data any more.
+/// Returns the aborted transactions that end at `markers`. Readers that are still in the old segments need
+/// them. All other aborted transactions have no data left.
 fn aborted_by(sources: &[Arc<Segment>], markers: &[i64]) -> Result<Vec<AbortedTransaction>, StorageError> {
     let mut needed = Vec::new();
     for source in sources {

@@ -1,34 +1,35 @@
-//! How fast the cleaner may read and write (`log.cleaner.io.max.bytes.per.second`). Pure.
+//! Rate limit for the cleaner's I/O (`log.cleaner.io.max.bytes.per.second`). The caller supplies the time.
 
 use std::time::Duration;
 
-/// A rate that many may share: each charge says how long its owner has to wait.
+/// A rate limiter that several threads can share. Each charge returns how long the caller must wait.
 #[derive(Clone, Copy, Debug)]
 pub struct Throttle {
-    /// None: as fast as it goes.
+    /// The rate limit, or `None` for no limit.
     bytes_per_second: Option<u64>,
-    /// When all that was charged is paid for.
+    /// Time at which all bytes charged so far fit within the rate.
     paid_at: Duration,
 }
 
 impl Throttle {
-    /// A throttle of that rate, at least one byte a second; none for no limit.
+    /// Creates a throttle. A rate of 0 counts as 1 byte per second, and `None` means no limit.
     #[must_use]
     pub const fn new(bytes_per_second: Option<u64>) -> Throttle {
         Throttle { bytes_per_second, paid_at: Duration::ZERO }
     }
 
-    /// Puts another rate in force, for what is charged from now on.
+    /// Changes the rate for future charges.
     pub const fn set_rate(&mut self, bytes_per_second: Option<u64>) {
         self.bytes_per_second = bytes_per_second;
     }
 
-    /// Charges bytes that were read or written, `now` after some fixed moment; how long to wait before the next.
+    /// Charges `bytes` read or written and returns how long to wait before more I/O. `now` is the time since
+    /// any fixed instant.
     pub fn charge(&mut self, now: Duration, bytes: u64) -> Duration {
         let Some(rate) = self.bytes_per_second else { return Duration::ZERO };
         let nanos = u128::from(bytes).saturating_mul(1_000_000_000) / u128::from(rate.max(1));
         let price = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-        // What was not used is not saved up.
+        // Unused capacity does not accumulate.
         self.paid_at = self.paid_at.max(now).saturating_add(price);
         self.paid_at.saturating_sub(now)
     }

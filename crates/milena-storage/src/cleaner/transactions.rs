@@ -1,4 +1,5 @@
-//! Which transactional batches count, and how long markers are needed. Pure; Kafka's `CleanedTransactionMetadata`.
+//! Tracks which transactional batches were aborted and which markers are still needed. Corresponds to Kafka's
+//! `CleanedTransactionMetadata`.
 
 use std::collections::{HashMap, HashSet};
 
@@ -6,16 +7,16 @@ use milena_records::BatchHeader;
 
 use crate::transactions::AbortedTransaction;
 
-/// Transactions that were aborted: by producer, the offsets from the first data batch to the marker, in order.
+/// Aborted transactions by producer ID, as ordered offset ranges from the first data batch to the marker.
 #[derive(Debug, Default)]
 pub(super) struct Aborted {
     spans: HashMap<i64, Vec<(i64, i64)>>,
-    /// Transactions that have begun and not ended yet: producer to first offset.
+    /// First offset of each open transaction, by producer ID.
     open: HashMap<i64, i64>,
 }
 
 impl Aborted {
-    /// As a transaction index lists them, by their markers.
+    /// Builds the ranges from transaction index entries, which are ordered by marker offset.
     pub(super) fn of(entries: &[AbortedTransaction]) -> Aborted {
         let mut aborted = Aborted::default();
         for entry in entries {
@@ -24,8 +25,8 @@ impl Aborted {
         aborted
     }
 
-    /// Takes note of the batches of a log in their order. `commit` says what a marker says; none: the batch is no
-    /// marker.
+    /// Processes the next batch in log order. `commit` is the marker's outcome, or `None` if the batch is not
+    /// a marker.
     pub(super) fn note(&mut self, header: &BatchHeader, commit: Option<bool>) {
         let producer = header.producer_id;
         match commit {
@@ -42,12 +43,12 @@ impl Aborted {
         }
     }
 
-    /// First offset of the oldest transaction that has not ended.
+    /// Returns the first offset of the oldest open transaction.
     pub(super) fn first_open(&self) -> Option<i64> {
         self.open.values().copied().min()
     }
 
-    /// Whether a data batch is part of an aborted transaction.
+    /// Returns whether a data batch belongs to an aborted transaction.
     pub(super) fn contains(&self, header: &BatchHeader) -> bool {
         let offset = header.base_offset;
         header.is_transactional()
@@ -58,19 +59,20 @@ impl Aborted {
     }
 }
 
-/// Whose data a pass over a log has met since the producer's last marker.
+/// IDs of the producers whose transactional data the current pass has seen since their last marker.
 #[derive(Debug, Default)]
 pub(super) struct Met(HashSet<i64>);
 
 impl Met {
-    /// A data batch, be it kept or dropped.
+    /// Records a data batch, whether it is retained or removed.
     pub(super) fn data(&mut self, header: &BatchHeader) {
         if header.is_transactional() {
             self.0.insert(header.producer_id);
         }
     }
 
-    /// A marker; whether it ended anything that is still in the log. One that did is needed.
+    /// Records a marker. Returns whether its transaction still has data in the log, in which case the marker
+    /// is needed.
     pub(super) fn marker(&mut self, header: &BatchHeader) -> bool {
         self.0.remove(&header.producer_id)
     }
@@ -94,7 +96,7 @@ mod tests {
     #[test]
     fn a_batch_is_aborted_from_its_first_record_to_its_marker() {
         let mut aborted = Aborted::default();
-        // Producer 1: aborted 0..=2, committed 3..=4, aborted 6..=8. Producer 2 lies between.
+        // Producer 1: aborted 0..=2, committed 3..=4, aborted 6..=8. Producer 2 is interleaved.
         for (producer, offset, commit) in [
             (1, 0, None),
             (2, 1, None),

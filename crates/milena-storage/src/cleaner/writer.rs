@@ -1,4 +1,4 @@
-//! The file of a new segment, under a name that the log does not read.
+//! Writes a cleaned segment under a temporary name that the log ignores.
 
 use std::{fs::File, path::PathBuf};
 
@@ -41,7 +41,7 @@ impl Writer {
         let position = self.written.saturating_add(to_u64(self.buffer.len()));
         let header = Batch::parse(batch)?.timed_header();
         if !self.index.add(&Scanned { position, header }) {
-            let reason = format!("offset {} is too far from the first", header.last_offset());
+            let reason = format!("offset {} is too far from the base offset", header.last_offset());
             return Err(StorageError::Corrupt { path: self.path.clone(), position, reason });
         }
         self.buffer.extend_from_slice(batch);
@@ -56,15 +56,16 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes the files durable, the log's last modified when its sources were: retention goes by that where records have no
-    /// time. The answer is its size, and the indexes.
+    /// Syncs the files and returns the segment's size and indexes. The `.log` file gets the modification time
+    /// of its sources, because retention uses that time for records without timestamps.
     pub(super) fn finish(
         mut self,
         modified_ms: i64,
         meter: &mut Meter<'_>,
     ) -> Result<(u64, SegmentIndex), StorageError> {
         self.write(meter)?;
-        fs::set_modified(&self.file, modified_ms).map_err(failed("set the time of", &self.path))?;
+        fs::set_modified(&self.file, modified_ms)
+            .map_err(failed("set the modification time of", &self.path))?;
         fs::sync_all(&self.file).map_err(failed("sync", &self.path))?;
         let mut index = self.index.into_index();
         if let Some(dir) = self.path.parent() {

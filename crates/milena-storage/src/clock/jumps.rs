@@ -1,46 +1,49 @@
-//! The jumps of a clock. Time that the broker has not seen pass is doubted: nothing here tells a week in which it was switched
-//! off from a clock that is a week ahead. To doubt it costs no room, for nothing was written in that time.
+//! Tracks forward jumps of the clock. Time that the broker did not observe passing is untrusted, because a
+//! week of downtime looks the same as a clock that is a week ahead. Ignoring that time costs no disk space,
+//! because nothing was written during it.
 
 use std::fmt::Write as _;
 
-/// What lies between two looks counts as time that has passed, up to this.
+/// Largest difference between two readings that is not a jump, in milliseconds.
 const TOLERANCE_MS: i64 = 15 * 60_000;
-/// A jump is believed once the broker has run for so long without the clock being put back, or contradicted.
+/// Uptime in milliseconds after which a jump is trusted, unless the clock was set back or another machine
+/// contradicts it.
 const DOUBTED_FOR_MS: i64 = 24 * 3_600_000;
-/// Of more jumps the oldest is believed: a laptop makes one each time that it is opened.
+/// Maximum number of untrusted jumps. Beyond it, the oldest is trusted. A laptop adds a jump each time it
+/// wakes up.
 const MOST: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Jump {
-    /// What the clock said after it.
+    /// Clock reading after the jump.
     to_ms: i64,
     size_ms: i64,
-    /// How long the broker has run since.
+    /// Broker uptime since the jump, in milliseconds.
     run_ms: i64,
 }
 
-/// What was seen of a clock.
+/// The observed history of the clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Jumps {
-    /// What it said last.
+    /// Last clock reading.
     seen_ms: Option<i64>,
-    /// Those that are doubted, the oldest first.
+    /// Jumps that are not trusted yet, oldest first.
     doubted: Vec<Jump>,
-    /// By how much it is ahead of another machine's; 0 within the tolerance.
+    /// Milliseconds by which the clock is ahead of another machine's, or 0 if that is within the tolerance.
     lead_ms: i64,
 }
 
 impl Jumps {
     pub(super) const NONE: Jumps = Jumps { seen_ms: None, doubted: Vec::new(), lead_ms: 0 };
 
-    /// Goes on from an earlier life, unless the clock was looked at in this one.
+    /// Adopts the state of a previous broker run, unless this run has already read the clock.
     pub(super) fn resume(&mut self, noted: Jumps) {
         if self.seen_ms.is_none() {
             *self = Jumps { lead_ms: self.lead_ms, ..noted };
         }
     }
 
-    /// The clock says `now_ms`; answers by how much it has jumped, if it has.
+    /// Records a clock reading. Returns the size of the jump in milliseconds, if there was one.
     pub(super) fn look(&mut self, now_ms: i64) -> Option<i64> {
         let passed_ms = now_ms.saturating_sub(self.seen_ms.replace(now_ms)?);
         if passed_ms > TOLERANCE_MS {
@@ -58,7 +61,7 @@ impl Jumps {
         Some(passed_ms)
     }
 
-    /// The clock was put back: that undoes the newest jumps.
+    /// Undoes the newest jumps after the clock was set back by `back_ms`.
     fn take_back(&mut self, mut back_ms: i64) {
         while back_ms > 0
             && let Some(jump) = self.doubted.pop()
@@ -75,7 +78,8 @@ impl Jumps {
         }
     }
 
-    /// Another machine says `other_ms`; answers the lead. That it agrees proves nothing: both may have one time server.
+    /// Compares the clock with another machine's and returns how far it is ahead. Agreement proves nothing,
+    /// because both may use the same time server.
     pub(super) fn compare(&mut self, own_ms: i64, other_ms: i64) -> i64 {
         let lead_ms = own_ms.saturating_sub(other_ms);
         self.lead_ms = if lead_ms > TOLERANCE_MS { lead_ms } else { 0 };
@@ -86,25 +90,26 @@ impl Jumps {
         self.lead_ms
     }
 
-    /// A time that was read after a jump and before the next look, or before the clock was put back, is not taken.
+    /// Returns `now_ms`, or the last recorded reading if `now_ms` is far ahead of it. That happens if
+    /// `now_ms` was read after a jump that is not recorded yet, or just before the clock was set back.
     fn seen(&self, now_ms: i64) -> i64 {
         self.seen_ms.filter(|seen_ms| now_ms.saturating_sub(*seen_ms) > TOLERANCE_MS).unwrap_or(now_ms)
     }
 
-    /// What time it is at least.
+    /// Returns a lower bound of the real time.
     pub(super) fn believed(&self, now_ms: i64) -> i64 {
         let jumped_ms = self.doubted.iter().fold(0, |sum: i64, jump| sum.saturating_add(jump.size_ms));
         self.seen(now_ms).saturating_sub(jumped_ms.max(self.lead_ms))
     }
 
-    /// What the clock said `age_ms` ago, where jumps take no time.
+    /// Returns the clock reading from `age_ms` ago, not counting untrusted jumps toward the age.
     pub(super) fn before(&self, now_ms: i64, age_ms: i64) -> i64 {
         self.doubted.iter().rev().fold(self.seen(now_ms).saturating_sub(age_ms), |then_ms, jump| {
             if then_ms < jump.to_ms { then_ms.saturating_sub(jump.size_ms) } else { then_ms }
         })
     }
 
-    /// What the clock said last, and a line for each jump.
+    /// Serializes the state: the last reading, then one line per jump.
     pub(super) fn text(&self) -> String {
         let mut text = self.seen_ms.map(|seen_ms| format!("{seen_ms}\n")).unwrap_or_default();
         for Jump { to_ms, size_ms, run_ms } in &self.doubted {
@@ -140,7 +145,7 @@ mod tests {
         jumps
     }
 
-    /// The broker runs for so long; the answer is what the clock says then.
+    /// Simulates `ms` of uptime and returns the final clock reading.
     fn run(jumps: &mut Jumps, ms: i64) -> i64 {
         let from = jumps.seen_ms.unwrap();
         (1..=ms / MINUTE).for_each(|minutes| assert_eq!(jumps.look(from + minutes * MINUTE), None));
@@ -154,7 +159,7 @@ mod tests {
         assert_eq!(jumps.believed(now), START + 12 * HOUR);
         let mut next_life = Jumps::NONE;
         next_life.resume(Jumps::parse(&jumps.text()).unwrap());
-        assert_eq!(next_life, jumps, "a restart proves nothing");
+        assert_eq!(next_life, jumps, "a restart does not make the jump trusted");
         let now = run(&mut next_life, 12 * HOUR);
         assert_eq!(next_life.believed(now), now);
     }
@@ -178,7 +183,7 @@ mod tests {
         let wrong = run(&mut jumps, HOUR);
         jumps.look(START + HOUR + MINUTE);
         assert_eq!(jumps.believed(START + 61 * MINUTE), START + 61 * MINUTE);
-        assert_eq!(jumps.believed(wrong), START + 61 * MINUTE, "read just before");
+        assert_eq!(jumps.believed(wrong), START + 61 * MINUTE, "read just before the correction");
 
         let mut off_and_wrong = jumped_a_week();
         off_and_wrong.look(START + 2 * DAY);

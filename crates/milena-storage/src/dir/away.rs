@@ -1,6 +1,7 @@
-//! Logs that lie in a directory and are not open, because their topic was deleted and may come back. Checkpoints are written
-//! whole, and of open logs alone: what they would say of such a log lies beside it, and goes with it wherever its directory is
-//! moved.
+//! Soft-deleted logs: their topic was deleted but can be restored, so they stay on disk without being open.
+//!
+//! Checkpoint files are always rewritten in full and cover only open logs. The offsets of a soft-deleted log
+//! are therefore saved in a file in its own directory, which follows it through renames.
 
 use std::path::{Path, PathBuf};
 
@@ -11,24 +12,25 @@ use crate::{
     metadata,
 };
 
-/// In a partition's directory, while its log is put away.
+/// File in the directory of a soft-deleted log that holds its checkpointed offsets.
 const NOTE: &str = "put-away";
 
-/// What checkpoints say of a log.
+/// The checkpointed offsets of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bounds {
-    /// Up to where the disk has it.
+    /// Offset below which the log is synced to disk.
     pub recovery_point: i64,
-    /// Where it begins.
+    /// First readable offset.
     pub log_start_offset: i64,
-    /// Up to where it is committed.
+    /// Offset below which records are committed.
     pub high_watermark: i64,
-    /// Up to where it is compacted.
+    /// Offset below which the log is compacted.
     pub cleaned_to: i64,
 }
 
 impl Bounds {
-    /// The note of a partition. Its number is in the directory's name, too, but for a long one that was set aside.
+    /// Returns the content of the `put-away` file. It includes the partition number, because renaming a stray
+    /// directory with a long name can cut that number off.
     fn note(&self, partition: i32) -> String {
         let Bounds { recovery_point, log_start_offset, high_watermark, cleaned_to } = self;
         format!("1\n{partition} {recovery_point} {log_start_offset} {high_watermark} {cleaned_to}\n")
@@ -39,7 +41,7 @@ impl Bounds {
         let text = String::from_utf8_lossy(&bytes);
         let numbers = text.strip_prefix("1\n").into_iter().flat_map(str::split_whitespace);
         let numbers: Vec<i64> = numbers.map_while(|number| number.parse().ok()).collect();
-        // A torn one says nothing: each number is a bound that may be lower.
+        // A torn file is ignored. That is safe, because each number is only a lower bound.
         let &[partition, recovery_point, log_start_offset, high_watermark, cleaned_to] = numbers.as_slice()
         else {
             return Ok(None);
@@ -50,19 +52,20 @@ impl Bounds {
 }
 
 impl LogDir {
-    /// Notes beside a log that was closed what is known of it, for the day when its topic comes back.
+    /// Saves the offsets of a closed log in its directory, for use if its topic is restored.
     ///
     /// # Errors
-    /// The note cannot be written.
+    /// The file cannot be written.
     pub fn put_away(&self, tp: &TopicPartition, bounds: Bounds) -> Result<(), StorageError> {
         let note = self.partition_path(tp).join(NOTE);
         write_atomic(&note, bounds.note(tp.partition()).as_bytes(), Durability::Process)
     }
 
-    /// The same of a log that was not open since this process began: the checkpoints say it until they are written anew.
+    /// Like [`LogDir::put_away`], for a log that this process has never opened. The offsets come from the
+    /// checkpoint files, which have them until they are next rewritten.
     ///
     /// # Errors
-    /// The note cannot be read or written.
+    /// The file cannot be read or written.
     pub fn put_away_unopened(&self, tp: &TopicPartition) -> Result<(), StorageError> {
         if Bounds::read(&self.partition_path(tp))?.is_some() {
             return Ok(());
@@ -77,7 +80,8 @@ impl LogDir {
         self.put_away(tp, bounds)
     }
 
-    /// What lies beside a log that was put away, and is about to be opened. From now on the checkpoints say it.
+    /// Moves the saved offsets of a log that is about to be opened back into the checkpoints. Returns whether
+    /// the log was soft-deleted.
     pub(super) fn return_from_away(&self, tp: &TopicPartition) -> Result<bool, StorageError> {
         let path = self.partition_path(tp);
         let Some((_, bounds)) = Bounds::read(&path)? else { return Ok(false) };
@@ -86,20 +90,21 @@ impl LogDir {
         Ok(true)
     }
 
-    /// Whether a log that is open was put away before.
+    /// Returns whether an open log was soft-deleted before it was opened.
     pub fn has_returned(&self, tp: &TopicPartition) -> bool {
         let note = self.partition_path(tp).join(NOTE);
         self.returned.lock().contains(&note)
     }
 
-    /// The checkpoints are written: notes of logs that are open again say nothing more.
+    /// Removes the `put-away` files of reopened logs. They are obsolete once the checkpoints have been
+    /// written.
     pub(super) fn forget_returned(&self) -> Result<(), StorageError> {
         let notes: Vec<PathBuf> = std::mem::take(&mut *self.returned.lock());
         notes.iter().try_for_each(|note| fs::remove(note))
     }
 
-    /// The partitions on disk that are not open, with those that were set aside. `is_open` tells of directories under their own
-    /// names.
+    /// Lists the partitions on disk that are not open, including stray directories. `is_open` is only called
+    /// for directories with regular partition names.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -109,7 +114,7 @@ impl LogDir {
     ) -> Result<Vec<PartitionDir>, StorageError> {
         let mut found = self.partitions_but(is_open)?;
         for path in self.strays()? {
-            // `topic-0.<32 hex digits>-stray`, where a long name may have lost its end.
+            // The name is `topic-0.<32 hex digits>-stray`. A long `topic-0` part may have been shortened.
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let name = name.rsplit_once('.').map_or("", |(name, _)| name);
             let noted = || Some(TopicPartition::new(name, Bounds::read(&path).ok()??.0));
@@ -122,7 +127,8 @@ impl LogDir {
         Ok(found)
     }
 
-    /// Gives a log that is not open the place of a partition; what lies there of another topic is set aside.
+    /// Renames the directory of a closed log so that it becomes the log of `tp`. An existing directory of
+    /// that name, which belongs to another topic, becomes a stray.
     ///
     /// # Errors
     /// A directory cannot be renamed.
@@ -141,7 +147,7 @@ impl LogDir {
         fs::rename_dir(&log.path, &place)
     }
 
-    /// The bytes that a log takes which is not open.
+    /// Returns the size in bytes of a log that is not open.
     ///
     /// # Errors
     /// A directory cannot be read.

@@ -1,5 +1,5 @@
-//! `broker-epoch`: in which broker epoch a directory was served last. One that is older than the broker's last life was put
-//! back from a copy, and lacks what that life acknowledged.
+//! The `broker-epoch` file: the broker epoch in which a directory was last used. A directory with an older
+//! epoch than the broker's last one was restored from a copy, and lacks the records acknowledged since.
 
 use std::path::Path;
 
@@ -9,16 +9,16 @@ use crate::{
 };
 
 const FILE_NAME: &str = "broker-epoch";
-/// Digits of the largest one: the file never grows, so that a full disk takes it, too.
+/// Digits of the largest epoch. The file has a fixed size, so that it can be overwritten on a full disk.
 const WIDTH: usize = 10;
 
-/// 0 where it is not known.
+/// Returns the stored epoch, or 0 if it is unknown.
 pub(super) fn read(dir: &Path) -> Result<i32, StorageError> {
     let bytes = read_small(&dir.join(FILE_NAME))?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(0))
 }
 
-/// Writes it down, durably.
+/// Writes the epoch durably.
 pub(super) fn write(dir: &Path, epoch: i32) -> Result<(), StorageError> {
     if read(dir)? == epoch {
         return Ok(());

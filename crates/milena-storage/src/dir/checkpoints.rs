@@ -1,4 +1,4 @@
-//! The checkpoints of all logs of a data directory: one line `topic partition offset` a log.
+//! The checkpoint files of a data directory. Each has one `topic partition offset` line per log.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ pub(super) struct Checkpoints {
     recovery_points: Checkpoint,
     log_start_offsets: Checkpoint,
     high_watermarks: Checkpoint,
-    /// First offsets that have not been through a cleaning.
+    /// First dirty offset of each compacted log.
     cleaner_offsets: Checkpoint,
 }
 
@@ -35,7 +35,8 @@ impl Checkpoints {
         })
     }
 
-    /// How far each log reached that had anything when that was last written down.
+    /// Returns, for each non-empty log, the offset that it is known to have reached according to the
+    /// checkpoints.
     pub(super) fn noted_ends(&self) -> Vec<(TopicPartition, i64)> {
         let mut ends = self.recovery_points.content.lock().entries.clone();
         for (tp, offset) in &self.high_watermarks.content.lock().entries {
@@ -45,8 +46,8 @@ impl Checkpoints {
         ends.into_iter().filter(|(_, offset)| *offset > 0).collect()
     }
 
-    /// Notes a log that comes from another directory, before all are written the next time. Of an older log of that name
-    /// the high watermark says nothing.
+    /// Adds a log that moved here from another directory, without waiting for the next full write. Drops the
+    /// high watermark of any older log with the same name.
     pub(super) fn note(
         &self,
         tp: &TopicPartition,
@@ -58,7 +59,7 @@ impl Checkpoints {
         self.log_start_offsets.note(tp, log_start_offset)
     }
 
-    /// A log is open again of which the files may say nothing: they do when all are written the next time.
+    /// Adds the offsets of a reopened log in memory. They reach the files with the next write.
     pub(super) fn take_in(&self, tp: &TopicPartition, bounds: &Bounds) {
         let Bounds { recovery_point, log_start_offset, high_watermark, cleaned_to } = *bounds;
         self.recovery_points.take_in(tp, recovery_point);
@@ -67,20 +68,20 @@ impl Checkpoints {
         self.cleaner_offsets.take_in(tp, cleaned_to);
     }
 
-    /// A log is about to be cut to `offset`, or ends there, and to get other records behind it, which are neither on
-    /// disk nor committed.
+    /// Lowers a log's recovery point and high watermark to `offset`, where it ends or is about to be
+    /// truncated. Records appended after that offset are neither synced nor committed.
     pub(super) fn lower(&self, tp: &TopicPartition, offset: i64) -> Result<(), StorageError> {
         self.high_watermarks.lower(tp, offset)?;
         self.recovery_points.lower(tp, offset)
     }
 
-    /// Forgets what was known to be committed.
+    /// Clears all high watermarks.
     pub(super) fn forget_high_watermarks(&self) -> Result<(), StorageError> {
         self.high_watermarks.replace(BTreeMap::new())
     }
 
-    /// Forgets a log that is about to be made: what the files say is about an older one of the same name. Its log
-    /// start offset, for one, would hide the records of the new one.
+    /// Removes the entries for a log that is about to be created, because they belong to an older log with
+    /// the same name. For example, the old log start offset would hide the new records.
     pub(super) fn forget(&self, tp: &TopicPartition) -> Result<(), StorageError> {
         [&self.recovery_points, &self.log_start_offsets, &self.high_watermarks, &self.cleaner_offsets]
             .into_iter()
@@ -88,7 +89,7 @@ impl Checkpoints {
     }
 }
 
-/// One file, and what is in it.
+/// One checkpoint file and its entries.
 #[derive(Debug)]
 struct Checkpoint {
     path: PathBuf,
@@ -98,16 +99,18 @@ struct Checkpoint {
 #[derive(Debug, Default)]
 struct Content {
     entries: BTreeMap<TopicPartition, i64>,
-    /// The file says what cannot be understood. It is kept under another name when it is written.
+    /// Whether the file could not be parsed. It is renamed and kept before the first write.
     is_malformed: bool,
-    /// A write has failed since the last one that did not: the file says something older, or this.
+    /// Whether the file may be out of date, for example because the last write failed.
     is_doubtful: bool,
-    /// Entries that were lowered since all were last written. What is written next may have been collected before.
+    /// Entries lowered since the last full write. They cap the next full write, whose offsets may have been
+    /// collected before the truncation.
     lowered: BTreeMap<TopicPartition, i64>,
 }
 
 impl Checkpoint {
-    /// A file that is missing or malformed has no entries: each of them is a bound that may be lower.
+    /// Loads the file. A missing or malformed file has no entries, which is safe because each entry is only a
+    /// lower bound.
     fn load(path: PathBuf) -> Result<Checkpoint, StorageError> {
         let parsed = match read_small(&path)? {
             Some(bytes) => checkpoint::parse(&bytes, entry),
@@ -115,7 +118,7 @@ impl Checkpoint {
         };
         let is_malformed = parsed.is_err();
         let entries = parsed.unwrap_or_else(|reason| {
-            tracing::warn!(path = %path.display(), reason, "checkpoint is malformed; going on without it");
+            tracing::warn!(path = %path.display(), reason, "ignoring malformed checkpoint file");
             Vec::new()
         });
         let content = Content { entries: entries.into_iter().collect(), is_malformed, ..Content::default() };
@@ -162,7 +165,7 @@ impl Checkpoint {
         self.change(|content| content.entries.remove(tp).is_some())
     }
 
-    /// Writes the file if `change` says that something has changed, or if the last write failed.
+    /// Applies `change`, and writes the file if it returns `true` or the file may be out of date.
     fn change(&self, change: impl FnOnce(&mut Content) -> bool) -> Result<(), StorageError> {
         let mut content = self.content.lock();
         if change(&mut content) || content.is_doubtful {
@@ -198,7 +201,7 @@ fn collected<'a>(entries: impl Iterator<Item = (&'a TopicPartition, i64)>) -> BT
 }
 
 impl LogDir {
-    /// What the checkpoints say of a log.
+    /// Returns the parameters for opening a log, based on the checkpoints.
     pub fn log_start(&self, tp: &TopicPartition) -> LogStart {
         LogStart {
             mode: self.open_mode(),
@@ -208,22 +211,24 @@ impl LogDir {
         }
     }
 
-    /// The high watermark that was last written down for a log; 0 for none, and where a start cannot tell that the log
-    /// still has everything below it. A log that is cut lowers it first.
+    /// Returns a log's checkpointed high watermark. Returns 0 if there is none, or if startup could not
+    /// confirm that the log still has all records below it. Truncation lowers it before removing records.
     pub fn high_watermark(&self, tp: &TopicPartition) -> i64 {
         self.checkpoints.high_watermarks.get(tp)
     }
 
-    /// The first offset of a log that was not cleaned when that was last written down; 0 for none.
+    /// Returns a log's checkpointed first dirty offset, or 0 if there is none.
     pub(super) fn cleaner_offset(&self, tp: &TopicPartition) -> i64 {
         self.checkpoints.cleaner_offsets.get(tp)
     }
 
-    /// Writes how far compacted logs have been cleaned, likewise. One that was truncated meanwhile may be written down
-    /// too high until then: what it got since is then cleaned with its next new keys only.
+    /// Durably replaces the first dirty offsets of all compacted logs, if they have changed.
+    ///
+    /// The offset of a log that was truncated concurrently may be too high until the next write. Records
+    /// appended below it are then only compacted when their keys appear again.
     ///
     /// # Errors
-    /// The file cannot be written; the old one stays.
+    /// The file cannot be written. The old file is kept.
     pub fn write_cleaner_offsets<'a>(
         &self,
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
@@ -231,10 +236,10 @@ impl LogDir {
         self.checkpoints.cleaner_offsets.replace(collected(entries))
     }
 
-    /// Writes the recovery points of all logs, durably and whole, if they have changed.
+    /// Durably replaces the recovery points of all logs, if they have changed.
     ///
     /// # Errors
-    /// The file cannot be written; the old one stays.
+    /// The file cannot be written. The old file is kept.
     pub fn write_recovery_points<'a>(
         &self,
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
@@ -242,10 +247,10 @@ impl LogDir {
         self.checkpoints.recovery_points.replace(collected(entries))
     }
 
-    /// Writes the log start offsets of all logs, likewise.
+    /// Durably replaces the log start offsets of all logs, if they have changed.
     ///
     /// # Errors
-    /// The file cannot be written; the old one stays.
+    /// The file cannot be written. The old file is kept.
     pub fn write_log_start_offsets<'a>(
         &self,
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
@@ -253,10 +258,10 @@ impl LogDir {
         self.checkpoints.log_start_offsets.replace(collected(entries))
     }
 
-    /// Writes the high watermarks of all logs, likewise.
+    /// Durably replaces the high watermarks of all logs, if they have changed.
     ///
     /// # Errors
-    /// The file cannot be written; the old one stays.
+    /// The file cannot be written. The old file is kept.
     pub fn write_high_watermarks<'a>(
         &self,
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
@@ -282,7 +287,7 @@ mod tests {
         let of_later = "7\nsomething new\n";
         fs::write(&path, of_later).unwrap();
         let checkpoint = Checkpoint::load(path.clone()).unwrap();
-        assert_eq!(fs::read_to_string(&path).unwrap(), of_later, "nothing is changed before it is written");
+        assert_eq!(fs::read_to_string(&path).unwrap(), of_later, "loading does not modify the file");
         checkpoint.note(&TopicPartition::new("sample", 0), 7).unwrap();
         checkpoint.note(&TopicPartition::new("sample", 0), 8).unwrap();
         assert_eq!(
@@ -292,7 +297,7 @@ mod tests {
         assert_eq!(fs::read_to_string(&path).unwrap(), "0\n1\nsample 0 8\n");
     }
 
-    /// A caller that asks again after a refusal must not be told that all is well while the file says something else.
+    /// A retry after a failed write must not succeed while the file still has the old content.
     #[test]
     fn what_a_full_disk_refused_is_written_the_next_time() {
         let tp = TopicPartition::new("sample", 0);

@@ -1,4 +1,4 @@
-//! `.kafka_cleanshutdown`: there while all logs are closed in order, and no longer (KIP-966).
+//! The `.kafka_cleanshutdown` marker (KIP-966). It exists only while all logs are cleanly closed.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ pub(super) fn exists(dir: &Path) -> bool {
     dir.join(FILE_NAME).exists()
 }
 
-/// The broker epoch in the marker; none where there is no marker, or one that says nothing.
+/// Returns the broker epoch in the marker, or `None` if the marker is missing or has no epoch.
 pub(super) fn broker_epoch(dir: &Path) -> Result<Option<i64>, StorageError> {
     let Some(bytes) = read_small(&dir.join(FILE_NAME))? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);
@@ -21,10 +21,10 @@ pub(super) fn broker_epoch(dir: &Path) -> Result<Option<i64>, StorageError> {
     Ok(value.and_then(|value| value.split(|c: char| c != '-' && !c.is_ascii_digit()).next()?.parse().ok()))
 }
 
-/// Removes the marker, durably.
+/// Removes the marker durably.
 pub(super) fn remove_marker(dir: &Path) -> Result<(), StorageError> {
     remove(&dir.join(FILE_NAME))?;
-    // Also where it is gone: the start that removed it may have died before this.
+    // Sync even if the marker was already gone: the process that removed it may have crashed before syncing.
     sync_dir(dir)
 }
 

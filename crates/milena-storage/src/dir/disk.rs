@@ -1,4 +1,5 @@
-//! What all logs of a data directory share: whether it is in service, and the threads that make them durable.
+//! State shared by all logs of a data directory: its failure status, its free space, and the flush and
+//! write-back threads.
 
 use std::{
     fmt,
@@ -17,15 +18,16 @@ use super::{
 };
 use crate::{error::StorageError, flusher::Flusher, fs, log::Shared, segment::Segment, writeback::WriteBack};
 
-/// Called once, from whatever thread found the failure.
+/// Callback that runs once, on the thread that detected the failure.
 type Listener = Box<dyn Fn() + Send + Sync>;
 
-/// A data directory as its logs see it.
+/// The parts of a data directory that its logs use.
 pub(crate) struct Disk {
     path: PathBuf,
-    /// Opened before anything was written: a write-back that failed is told once to each file that was open then.
+    /// The directory, opened before the first write. The kernel reports a failed write-back once to each
+    /// descriptor that was open at the time.
     root: File,
-    /// Its clock begins here.
+    /// Origin of the clock used for flush deadlines.
     opened: Instant,
     failure: OnceLock<String>,
     listener: OnceLock<Listener>,
@@ -33,7 +35,7 @@ pub(crate) struct Disk {
     write_back: WriteBack,
     room: Room,
     syncs_as_a_whole: bool,
-    /// Records were written since that was last asked.
+    /// Whether records were written since the last [`Disk::forget_written`].
     written: AtomicBool,
 }
 
@@ -55,7 +57,7 @@ impl Disk {
         }))
     }
 
-    /// Takes the directory out of service, for as long as this process lives. The first reason stays.
+    /// Takes the directory offline until the process exits. Only the first reason is kept.
     pub(crate) fn fail(&self, reason: &str) {
         if self.failure.set(reason.to_owned()).is_err() {
             return;
@@ -63,20 +65,20 @@ impl Disk {
         sync_failed::note(&self.path);
         tracing::error!(
             directory = %self.path.display(), reason,
-            "LOG DIRECTORY OUT OF SERVICE: its partitions are offline, and it is not tried again before a restart; \
-             look at the disk and at the kernel's log, then restart the broker"
+            "LOG DIRECTORY OFFLINE: an I/O operation failed, and its partitions are offline until the broker restarts; \
+             check the disk and the kernel log, then restart the broker"
         );
         if let Some(listener) = self.listener.get() {
             listener();
         }
     }
 
-    /// Why the directory is out of service.
+    /// Returns the reason if the directory is offline.
     pub(crate) fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
     }
 
-    /// An error once the directory is out of service.
+    /// Returns an error if the directory is offline.
     pub(crate) fn check(&self) -> Result<(), StorageError> {
         match self.failure.get() {
             None => Ok(()),
@@ -84,7 +86,8 @@ impl Disk {
         }
     }
 
-    /// Calls `listener` when the directory fails, at once where it has failed already. The first listener stays.
+    /// Registers a failure listener, and calls it immediately if the directory has already failed. Only the
+    /// first registration takes effect.
     pub(crate) fn on_failure(&self, listener: Listener) {
         let listener = self.listener.get_or_init(|| listener);
         if self.failure.get().is_some() {
@@ -92,17 +95,17 @@ impl Disk {
         }
     }
 
-    /// Has a log synced, together with all others for which that is asked.
+    /// Queues a log for the next group commit round.
     pub(crate) fn flush(self: &Arc<Disk>, log: &Arc<Shared>) {
         self.flusher.flush(self, log);
     }
 
-    /// Has the sealed segments of a log synced, when nothing else is to be.
+    /// Queues a low-priority sync of a log's sealed segments.
     pub(crate) fn flush_sealed(self: &Arc<Disk>, log: &Arc<Shared>) {
         self.flusher.flush_sealed(self, log);
     }
 
-    /// Has a log synced in a while, unless that is to happen sooner anyway.
+    /// Schedules a sync of a log after `delay`, unless an earlier one is already scheduled.
     pub(crate) fn flush_in(self: &Arc<Disk>, log: &Arc<Shared>, delay: Duration) {
         let due = self.opened.elapsed().saturating_add(delay);
         let due_ms = u64::try_from(due.as_millis()).unwrap_or(u64::MAX);
@@ -114,12 +117,12 @@ impl Disk {
         }
     }
 
-    /// Notes that a segment has grown, whose pages are to go to the disk soon.
+    /// Reports that a segment has grown, so that its new pages are written back soon.
     pub(crate) fn grown(self: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>) {
         self.write_back.grown(self, log, segment);
     }
 
-    /// Nothing is flushed or written back any more.
+    /// Stops the flush and write-back threads.
     pub(crate) fn stop(&self) {
         self.flusher.stop();
         self.write_back.stop();
@@ -133,23 +136,23 @@ impl Disk {
         &self.flusher
     }
 
-    /// By what this mounting of the file system is told from the next; empty where that cannot be told.
+    /// Returns an ID that changes when the file system is remounted, or an empty string if none is available.
     pub(crate) fn mount_id(&self) -> String {
         fs::mount_id(&self.root)
     }
 
-    /// Asks the file system for its size.
+    /// Returns the total and free space of the file system.
     pub(crate) fn space(&self) -> Result<Space, StorageError> {
-        fs::space(&self.root).map_err(fs::failed("ask for the size of", &self.path))
+        fs::space(&self.root).map_err(fs::failed("get the free space of", &self.path))
     }
 
-    /// Asks the file system how much room there is, and says so where clients' records are refused from now on, or
-    /// taken again. `reserved` is `log.dir.reserved.bytes`.
+    /// Refreshes the free space, and logs when produce requests start or stop being rejected. `reserved` is
+    /// `log.dir.reserved.bytes`.
     pub(crate) fn measure_free_space(&self, reserved: i64) {
         let space = match self.space() {
             Ok(space) => space,
             Err(error) => {
-                tracing::warn!(%error, "how much room there is stays unknown");
+                tracing::warn!(%error, "cannot measure free disk space");
                 return;
             }
         };
@@ -161,20 +164,21 @@ impl Disk {
         if self.room.is_full() {
             tracing::error!(
                 %directory, free, reserved, for_kubelet,
-                "DISK FULL: records of clients are refused until more than log.dir.reserved.bytes are free; delete \
-                 topics or records, shorten retention, or add space"
+                "DISK FULL: produce requests are rejected until more than log.dir.reserved.bytes are free; delete \
+                 topics or records, shorten retention, or add disk space"
             );
         } else {
-            tracing::info!(%directory, free, reserved, "there is room: records of clients are taken again");
+            tracing::info!(%directory, free, reserved, "disk space is available; accepting produce requests again");
         }
     }
 
-    /// An error where a client's batch would need what is reserved.
+    /// Returns an error if a client's batch of `bytes` would use reserved space.
     pub(crate) fn check_room(&self, bytes: usize) -> Result<(), StorageError> {
         if self.room.has(bytes) { Ok(()) } else { Err(self.reserved()) }
     }
 
-    /// An error where what a follower copies would bring the kubelet to evict pods.
+    /// Returns an error if replicating `bytes` would bring free space too close to the kubelet's eviction
+    /// threshold.
     pub(crate) fn check_room_for_copy(&self, bytes: usize) -> Result<(), StorageError> {
         if self.room.has_for_copy(bytes) { Ok(()) } else { Err(self.reserved()) }
     }
@@ -184,7 +188,7 @@ impl Disk {
         StorageError::Reserved { path: self.path.clone(), free, reserved }
     }
 
-    /// Notes bytes that were written.
+    /// Subtracts written bytes from the free space estimate.
     pub(crate) fn subtract_free_space(&self, bytes: u64) {
         self.room.subtract(bytes);
         if !self.has_written() {
@@ -192,7 +196,7 @@ impl Disk {
         }
     }
 
-    /// Whether records were written since [`Disk::forget_written`].
+    /// Returns whether records were written since the last [`Disk::forget_written`].
     pub(super) fn has_written(&self) -> bool {
         self.written.load(Ordering::Relaxed)
     }
@@ -201,38 +205,39 @@ impl Disk {
         self.written.store(false, Ordering::Relaxed);
     }
 
-    /// Whether one call syncs the file system, and tells of writes that were lost.
+    /// Returns whether a single call can sync the file system and report lost writes.
     pub(crate) fn syncs_as_a_whole(&self) -> bool {
         self.syncs_as_a_whole
     }
 
-    /// By what the subvolume is told from its snapshots; 0 where the file system has none.
+    /// Returns an ID that distinguishes the subvolume from its snapshots, or 0 if the file system has no
+    /// subvolumes.
     pub(super) fn subvolume_id(&self) -> u64 {
         milena_system::subvolume_id(&self.root)
     }
 
-    /// The kubelet evicts pods where less than so many percent of this file system are free.
+    /// Sets the percentage of free space below which the kubelet evicts pods.
     pub(super) fn evicts_below(&self, percent: u64) {
         self.room.evicts_below(percent);
     }
 
-    /// How many bytes a log may take ahead of what is written.
+    /// Returns the maximum number of bytes that a log may preallocate.
     pub(crate) fn room_ahead(&self) -> u64 {
         self.room.ahead()
     }
 
-    /// Whether nothing but the reserve is left.
+    /// Returns whether only the reserved space is left.
     pub(crate) fn is_full(&self) -> bool {
         self.room.is_full()
     }
 
-    /// Whether less is left above the reserve than the reserve itself.
+    /// Returns whether the free space above the reserve is smaller than the reserve itself.
     pub(crate) fn is_short_of_room(&self) -> bool {
         self.room.is_short()
     }
 
-    /// Makes everything in the directory durable, with one system call where the file system can do that. An error may be
-    /// that of any file of the file system since the last call.
+    /// Makes everything in the directory durable, with a single system call if the file system supports it.
+    /// An error can stem from a write to any file on the file system since the last call.
     pub(crate) fn sync_all(&self) -> Result<(), StorageError> {
         fs::sync_fs(&self.root, &self.path)
     }

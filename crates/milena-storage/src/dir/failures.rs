@@ -1,4 +1,4 @@
-//! What takes a data directory out of service, on a disk that fails.
+//! Tests of which I/O errors take a data directory offline.
 
 use std::{path::Path, sync::Arc};
 
@@ -20,7 +20,7 @@ struct Scene {
     _folder: tempfile::TempDir,
 }
 
-/// A directory with a log of one batch, whose next call of that kind fails.
+/// Creates a directory with a one-batch log. The next `op` call fails with `errno`.
 fn failing(op: Op, errno: Errno) -> Scene {
     let folder = tempfile::tempdir().unwrap();
     let mounted = mount(folder.path(), 1);
@@ -73,7 +73,7 @@ fn a_sync_that_finds_no_room_is_a_failure_of_the_disk_and_a_write_is_none() {
     for errno in [Errno::NOSPC, Errno::DQUOT, Errno::IO] {
         let mut scene = failing(Op::Sync, errno);
         scene.log.flush().unwrap_err();
-        assert!(scene.dir.failure().is_some(), "{errno:?}: what was acknowledged may be gone");
+        assert!(scene.dir.failure().is_some(), "{errno:?}: acknowledged records may be lost");
     }
     for errno in [Errno::NOSPC, Errno::DQUOT] {
         let mut scene = failing(Op::Extend, errno);
@@ -90,7 +90,7 @@ fn who_sends_files_tells_of_those_that_cannot_be_read() {
     let file = std::fs::canonicalize(scene.log.dir()).unwrap().join("00000000000000000000.log");
     scene.dir.read_failed(&file, &Errno::PIPE.into());
     scene.dir.read_failed(Path::new("/elsewhere/00000000000000000000.log"), &Errno::IO.into());
-    assert_eq!(scene.dir.failure(), None, "a client that went away, another directory");
+    assert_eq!(scene.dir.failure(), None, "a disconnected client and a file elsewhere are ignored");
     scene.dir.read_failed(&file, &Errno::IO.into());
     assert!(scene.dir.failure().is_some_and(|why| why.contains("00000000000000000000.log")));
 }

@@ -1,4 +1,4 @@
-//! The log generation (design rule 3): whether a data directory still holds everything that it acknowledged.
+//! The log generation (rule 3), which changes whenever a data directory may have lost acknowledged records.
 
 use std::{collections::BTreeSet, fmt, os::unix::fs::MetadataExt as _, path::Path};
 
@@ -13,12 +13,12 @@ use crate::{
 
 const FILE_NAME: &str = "log-generation";
 
-/// A disk, and how many starts found that it may have lost something.
+/// Identifies a disk and counts the startups at which it may have lost data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Generation {
-    /// Drawn at random when the directory was made.
+    /// Random ID generated when the directory was created.
     pub disk_id: Uuid,
-    /// Starts at which the page cache of the former life was gone.
+    /// Number of startups at which unsynced data of the previous run may have been lost.
     pub unclean_starts: u32,
 }
 
@@ -32,35 +32,36 @@ impl fmt::Display for Generation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Boot {
     generation: Generation,
-    /// Boot of the machine in which the directory was last opened; empty where that is not known.
+    /// Kernel boot ID at the time the directory was last opened. Empty if unknown.
     boot_id: String,
-    /// Boot in which all logs were last known to be whole.
+    /// Kernel boot ID at the time all logs were last recovered.
     recovered_boot_id: String,
-    /// The mounting of the file system in which the directory was last opened; empty where that is not known.
+    /// Mount ID of the file system at the time the directory was last opened. Empty if unknown.
     mount_id: String,
     /// Whether Apache Kafka has written any of this broker's directories.
     by_kafka: bool,
-    /// Broker epoch that Kafka left in its marker of a clean stop.
+    /// Broker epoch that Kafka left in its clean shutdown marker.
     kafka_epoch: Option<i64>,
-    /// Ids of all directories that this broker ever had data in; empty where it is this one alone.
+    /// IDs of all directories that this broker has ever used. Empty if this is the only one.
     directories: BTreeSet<Uuid>,
-    /// Ids of directories in which a write or a sync failed since they were last opened.
+    /// IDs of directories in which a write or sync has failed since they were last opened.
     failed: BTreeSet<Uuid>,
-    /// The data was put back from a snapshot: the next start counts more unclean starts than this, for lives that the data
-    /// knows nothing of may have counted so many.
+    /// Set if the data was restored from a snapshot. The next startup uses a higher `unclean_starts` than
+    /// this, because incarnations after the snapshot may have reached this count.
     put_back_above: Option<u32>,
-    /// The file's own inode, by which a copy of the directory is told from it.
+    /// Inode number of the file itself, used to detect that the directory is a copy.
     inode: Inode,
 }
 
-/// Which inode a file says that it has, and which it has; where it says nothing, or is not written yet, both are 0.
+/// The inode number stored in the file, and its actual one. Both are 0 if the file has no stored number or is
+/// not written yet.
 #[derive(Clone, Copy, Debug, Default)]
 struct Inode {
     said: u64,
     found: u64,
 }
 
-/// Where a state lies makes it no other state.
+/// The inode is not part of the state, so comparisons ignore it.
 impl PartialEq for Inode {
     fn eq(&self, _: &Inode) -> bool {
         true
@@ -69,24 +70,24 @@ impl PartialEq for Inode {
 
 impl Eq for Inode {}
 
-/// A directory as a start finds it.
+/// The state of a directory as found at startup.
 pub(super) struct Seen {
     pub(super) directory_id: Uuid,
     pub(super) stored: Option<Boot>,
-    /// The mounting of the file system that it is on; empty where that is not known.
+    /// Current mount ID of its file system. Empty if unknown.
     pub(super) mount_id: String,
-    /// Closed in order.
+    /// Whether it was shut down cleanly.
     pub(super) clean: bool,
-    /// In which it was served last; 0 where that is not known.
+    /// Broker epoch in which it was last used, or 0 if unknown.
     pub(super) broker_epoch: i32,
     /// Whether the directory shows that Apache Kafka has written it.
     pub(super) by_kafka: bool,
-    /// Broker epoch in the marker of a clean stop.
+    /// Broker epoch in the clean shutdown marker.
     pub(super) marker_epoch: Option<i64>,
 }
 
 impl Seen {
-    /// Whether Kafka has written it, and in which broker epoch.
+    /// Returns `Some` if Kafka has written the directory, with Kafka's broker epoch if that is known.
     fn kafka(&self) -> Option<Option<i64>> {
         let stored = self.stored.as_ref().filter(|boot| boot.by_kafka);
         let epoch = || self.marker_epoch.or_else(|| stored?.kafka_epoch);
@@ -94,19 +95,21 @@ impl Seen {
     }
 }
 
-/// What a start of a broker makes of its directories.
+/// The result of evaluating all of a broker's directories at startup.
 pub(super) struct Started {
-    /// The new state of each, in their order.
+    /// New `log-generation` content for each directory, in input order.
     pub(super) boots: Vec<Boot>,
-    /// Directories in which this broker had data, and that are not there.
+    /// IDs of directories that this broker has used and that are now missing.
     pub(super) lost: BTreeSet<Uuid>,
-    /// The start before this one found that the data was put back from a snapshot.
+    /// Whether the previous startup found that the data was restored from a snapshot.
     pub(super) put_back: bool,
 }
 
-/// The state for this start. All directories of a broker have one generation, for that is what ISR entries name. It
-/// rises where any of them may have lost what it acknowledged; a directory that is missing as a whole changes nothing
-/// for the others: its partitions are known by having no log ([`Started::lost`]).
+/// Computes the generation for this startup.
+///
+/// All directories of a broker share one generation, because an ISR entry names only one. It increases if any
+/// directory may have lost acknowledged records. A directory that is missing entirely does not affect the
+/// others: its partitions are recognized by having no log ([`Started::lost`]).
 pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
     let stored = || seen.iter().filter_map(|one| one.stored.as_ref());
     let disk_id = stored().next().map_or_else(ids::random, |boot| boot.generation.disk_id);
@@ -117,7 +120,8 @@ pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
     let is_doubtful = |one: &Seen| {
         one.stored.as_ref().is_some_and(|boot| {
             let cache_is_gone = !one.clean && (boot_id.is_empty() || boot.boot_id != boot_id);
-            // Another generation or broker epoch: it was away while the others went on, or it was another broker's.
+            // A different generation or broker epoch means that the directory was absent while the others
+            // were in use, or that it belonged to another broker.
             let differs = boot.generation != before || one.broker_epoch != broker_epoch;
             cache_is_gone || failed.contains(&one.directory_id) || differs
         })
@@ -132,7 +136,7 @@ pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
     let lost: BTreeSet<Uuid> = known.difference(&present).copied().collect();
     let directories = if known.len() > 1 { known } else { BTreeSet::new() };
     let still_failed: BTreeSet<Uuid> = failed.difference(&present).copied().collect();
-    // Kafka believes in a clean stop only where all directories name one epoch.
+    // Kafka accepts a shutdown as clean only if all directories have the same broker epoch.
     let by_kafka = seen.iter().any(|one| one.kafka().is_some());
     let kafka_epoch = seen.iter().filter_map(Seen::kafka).flatten().max();
     let boots = seen
@@ -157,24 +161,24 @@ pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
 }
 
 impl Boot {
-    /// Whether it was written in another file: this one is a copy of that, made at some time, and what was written since is
-    /// not in it.
+    /// Returns whether the file is a copy of the one that was written. Data written after the copy was made
+    /// is then missing.
     pub(super) fn is_copied(&self) -> bool {
         self.inode.said != self.inode.found
     }
 
-    /// Whether the file system was mounted anew since. What was written and not synced may have gone with the disk, for a
-    /// volume that fails is detached, and comes back on the same boot.
+    /// Returns whether the file system has been remounted. Unsynced data may then be lost without a reboot,
+    /// because a failing volume can be detached and reattached.
     pub(super) fn is_of_other_mount(&self, mount_id: &str) -> bool {
         !self.mount_id.is_empty() && !mount_id.is_empty() && self.mount_id != mount_id
     }
 
-    /// As of another boot: what memory has of the files is not believed.
+    /// Clears the boot IDs, so that the page cache is not trusted, as after a reboot.
     pub(super) fn forgotten(self) -> Boot {
         Boot { boot_id: String::new(), recovered_boot_id: String::new(), ..self }
     }
 
-    /// What is stored in a directory.
+    /// Reads the file in `dir`, if there is one.
     pub(super) fn read(dir: &Path) -> Result<Option<Boot>, StorageError> {
         let path = dir.join(FILE_NAME);
         let Some(bytes) = read_small(&path)? else { return Ok(None) };
@@ -209,7 +213,8 @@ impl Boot {
         }))
     }
 
-    /// Writes it down, if it differs from what is on disk: a start on a full disk writes nothing.
+    /// Writes the file if its content has changed. An unchanged file is skipped so that startup works on a
+    /// full disk.
     pub(super) fn store(&self, dir: &Path) -> Result<(), StorageError> {
         let stored = Boot::read(dir)?;
         if stored.as_ref() == Some(self) && !stored.is_some_and(|stored| stored.is_copied()) {
@@ -251,12 +256,13 @@ impl Boot {
         self.generation
     }
 
-    /// Whether all logs were whole at some time in its boot, so that all written since is in the page cache.
+    /// Returns whether all logs were recovered during the recorded boot, so that everything written since is
+    /// intact in the page cache.
     pub(super) fn is_recovered(&self) -> bool {
         !self.boot_id.is_empty() && self.boot_id == self.recovered_boot_id
     }
 
-    /// Whether the machine was not down since.
+    /// Returns whether the machine has not rebooted since the file was written.
     pub(super) fn is_of_boot(&self, boot_id: &str) -> bool {
         self.boot_id == boot_id
     }
@@ -265,12 +271,14 @@ impl Boot {
         self.recovered_boot_id = self.boot_id.clone();
     }
 
-    /// A write or a sync in that directory failed: what it acknowledged may be lost, and the next start is to know.
+    /// Records for the next startup that a write or sync failed in `directory`, so acknowledged records may
+    /// be lost.
     pub(super) fn note_failure(&mut self, directory: Uuid) {
         self.failed.insert(directory);
     }
 
-    /// The data was put back from a snapshot, and lives since may have counted so many unclean starts.
+    /// Records that the data was restored from a snapshot, and that later incarnations may have counted up to
+    /// `unclean_starts`.
     pub(super) fn note_put_back(&mut self, unclean_starts: u32) {
         self.put_back_above = Some(unclean_starts);
     }
@@ -279,7 +287,7 @@ impl Boot {
         &self.boot_id
     }
 
-    /// Whether logs may have been compacted by Kafka.
+    /// Returns whether Kafka may have compacted the logs.
     pub(super) fn by_kafka(&self) -> bool {
         self.by_kafka
     }
@@ -289,7 +297,7 @@ impl Boot {
     }
 }
 
-/// A set of ids, which may be missing; none where one is malformed.
+/// Parses an optional, comma-separated set of IDs. Returns `None` if an ID is malformed.
 fn id_set(text: &str, key: &str) -> Option<BTreeSet<Uuid>> {
     properties::get(text, key).map_or(Some(BTreeSet::new()), |ids| ids.split(',').map(ids::decode).collect())
 }

@@ -1,4 +1,4 @@
-//! What a log needs of the directory that it is in.
+//! A log's link to the checkpoints and the `sync-failed` marker of its data directory.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -10,25 +10,25 @@ use crate::error::StorageError;
 pub(crate) struct Home {
     pub(super) dir: PathBuf,
     pub(super) checkpoints: Arc<Checkpoints>,
-    /// The log's name there.
+    /// The log's key in the checkpoint files.
     pub(super) tp: TopicPartition,
 }
 
 impl Home {
-    /// The log is about to be cut to `offset`, and to get other records behind it, which are neither on disk nor
-    /// committed.
+    /// Lowers the checkpoints before the log is truncated to `offset`. Records appended after that offset are
+    /// neither synced nor committed.
     pub(crate) fn lower_checkpoints(&self, offset: i64) -> Result<(), StorageError> {
         self.checkpoints.lower(&self.tp, offset)
     }
 
-    /// As [`Home::note_failed_sync`], where the error may be that.
+    /// Calls [`Home::note_failed_sync`] if `error` may be a failed sync.
     pub(super) fn note_if_sync_failed(&self, error: &StorageError) {
         if matches!(error, StorageError::Io { .. }) && !error.leaves_log_intact() {
             self.note_failed_sync();
         }
     }
 
-    /// A sync failed: the next start must not believe what memory has of the files.
+    /// Records a failed sync, so that the next startup does not trust the page cache.
     pub(crate) fn note_failed_sync(&self) {
         sync_failed::note(&self.dir);
     }

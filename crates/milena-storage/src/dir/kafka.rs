@@ -1,4 +1,4 @@
-//! A data directory that Apache Kafka (KRaft) has written, and may be started on again.
+//! Support for data directories that Apache Kafka (KRaft) has written and may use again.
 
 use std::path::{Path, PathBuf};
 
@@ -7,45 +7,49 @@ use uuid::Uuid;
 use super::{LogDir, TopicPartition, meta, partitions};
 use crate::{epochs::LeaderEpochs, error::StorageError, fs, metadata};
 
-/// Topic of the quorum's log. Kafka passes over every folder of this topic but that of partition 0, which is read by
-/// its controller, and written by it alone.
+/// Topic of the KRaft metadata log. Kafka ignores all directories of this topic except partition 0, which
+/// only its controller reads and writes.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Folder of the quorum's log.
+/// Directory of the KRaft metadata log.
 const METADATA_DIR: &str = "__cluster_metadata-0";
 
-/// Whether a directory shows that Apache Kafka has written it: it has the quorum's log, which lies in one of a broker's
-/// directories alone, or partitions where Milena never was.
+/// Returns whether Apache Kafka has written a data directory. That is the case if it has the KRaft metadata
+/// log, which only one of a broker's directories has, or if it has partitions although Milena has never
+/// opened it.
 pub(super) fn has_written(dir: &Path, was_here: bool) -> Result<bool, StorageError> {
     Ok(dir.join(METADATA_DIR).is_dir() || (!was_here && partitions::are_in(dir)?))
 }
 
-/// Whether a folder is part of the cluster's metadata, not of a topic of clients.
+/// Returns whether `topic` is the cluster metadata topic.
 pub(super) fn is_metadata(topic: &str) -> bool {
     topic == METADATA_TOPIC
 }
 
-/// The broker's id in `meta.properties`; none where there is no such file.
+/// Returns the broker ID in the `meta.properties` of `dir`, or `None` if the file does not exist.
 ///
 /// # Errors
-/// The file does not say what it must.
+/// The file is unreadable or malformed.
 pub fn node_id(dir: &Path) -> Result<Option<i32>, StorageError> {
     Ok(meta::Meta::load(dir)?.map(|meta| meta.node_id))
 }
 
 impl LogDir {
-    /// The log of Kafka's metadata quorum, where the directory has one. It is Kafka's alone: to be read, not opened.
+    /// Returns the path of Kafka's KRaft metadata log, if it is in this directory. It belongs to Kafka: read
+    /// its files, but do not open it as a log.
     pub fn kafka_metadata(&self) -> Option<PathBuf> {
         Some(self.path.join(METADATA_DIR)).filter(|log| log.is_dir())
     }
 
-    /// Whether Kafka may have compacted logs in this or in another of the broker's directories, from which they move here.
+    /// Returns whether Kafka may have compacted logs in any of the broker's directories. Logs can move here
+    /// from the others.
     pub(super) fn may_have_gaps(&self) -> bool {
         self.boot.lock().by_kafka()
     }
 
-    /// Puts back what was set aside, by Kafka for one, which does so with every topic that its own metadata do not
-    /// know: directories of a topic of that id, under their old names. The answer is the partitions that are back.
+    /// Renames stray directories back to their partition names if `is_wanted` accepts the partition and topic
+    /// ID. Returns the restored partitions. Kafka, for example, turns every topic missing from its own
+    /// metadata into strays.
     ///
     /// # Errors
     /// A directory cannot be read or renamed.
@@ -68,7 +72,7 @@ impl LogDir {
         Ok(back)
     }
 
-    /// The newest leader epoch that a partition's checkpoint tells of, without opening its log.
+    /// Returns the latest epoch in a partition's leader epoch checkpoint, without opening the log.
     ///
     /// # Errors
     /// The file cannot be read.

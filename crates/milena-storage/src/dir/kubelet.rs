@@ -1,22 +1,24 @@
-//! A volume that lies on its node's own file system (local-path, hostPath): the kubelet evicts pods long before that is full.
+//! Keeps extra space free on volumes that share the node's file system (local-path, hostPath). The kubelet
+//! evicts pods long before that file system is full.
 
 use std::path::Path;
 
 use super::{LogDir, Space};
 use crate::fs;
 
-/// The kubelet's defaults, in percent: `nodefs.available` and `imagefs.available`.
+/// The kubelet's default eviction thresholds in percent: `nodefs.available` and `imagefs.available`.
 const NODE_PERCENT: u64 = 10;
 const IMAGES_PERCENT: u64 = 15;
-/// A kubelet that has not evicted this pod after so many looks below its threshold, one a second, has another one.
+/// Number of consecutive measurements (one per second) below the threshold after which the kubelet evidently
+/// uses a different one, because it has not evicted this pod.
 const PATIENCE: u32 = 300;
 
-/// Whether the kubelet's threshold is in force. Nothing tells a pod, and kind and others switch it off: a pod that runs with
-/// less room shows that it is not.
+/// Infers whether the kubelet enforces its default threshold. A pod cannot query this, and kind and others
+/// disable it. If the pod keeps running with less free space, the threshold is not enforced.
 #[derive(Debug, Default)]
 pub(super) struct Eviction {
     percent: u64,
-    /// None before the first look.
+    /// Whether the threshold seems to be enforced. `None` before the first measurement.
     in_force: Option<bool>,
     looks_below: u32,
 }
@@ -26,7 +28,7 @@ impl Eviction {
         Eviction { percent, ..Eviction::default() }
     }
 
-    /// Takes a look at the file system in; answers how many bytes are to stay free beyond the broker's own `reserve`.
+    /// Records a measurement and returns the bytes to keep free in addition to the broker's own `reserve`.
     pub(super) fn keeps_free(&mut self, space: Space, reserve: u64) -> u64 {
         let threshold = (space.total / 100).saturating_mul(self.percent);
         let is_below = space.free < threshold;
@@ -34,7 +36,8 @@ impl Eviction {
         let in_force = match self.in_force {
             None => !is_below,
             Some(true) => self.looks_below <= PATIENCE,
-            // A little more room must not have records refused that were taken with less.
+            // Hysteresis: slightly more free space must not cause rejection of writes that were accepted with
+            // less.
             Some(false) => space.free >= threshold.saturating_add(reserve.saturating_mul(2)),
         };
         self.in_force = Some(in_force);
@@ -43,8 +46,9 @@ impl Eviction {
 }
 
 impl LogDir {
-    /// Keeps free what the kubelet wants free, where this directory lies on the file system of `of_kubelet`, a file in the
-    /// kubelet's own directory, or on that of `of_images`. The answer is how many percent that is.
+    /// Reserves the kubelet's eviction threshold if this directory shares a file system with `of_kubelet` (a
+    /// file in the kubelet's directory) or `of_images` (a path on the image file system). Returns the
+    /// threshold in percent.
     pub fn leave_room_for_kubelet(&self, of_kubelet: &Path, of_images: &Path) -> Option<u64> {
         let shares = |other: &Path| {
             let other = fs::open_dir(other).and_then(|other| fs::space(&other));
@@ -57,7 +61,8 @@ impl LogDir {
     }
 }
 
-/// By their sizes: an overlay and a subvolume have device numbers of their own. Others write between the two looks.
+/// Returns whether two measurements are of the same file system. Compares sizes, because overlays and
+/// subvolumes have their own device numbers. Allows for concurrent writes between the measurements.
 fn are_one(one: Space, other: Space) -> bool {
     one.total == other.total && one.free.abs_diff(other.free) <= one.total / 200
 }
@@ -74,7 +79,7 @@ mod tests {
     fn a_pod_that_starts_with_less_room_has_a_kubelet_that_does_not_mind() {
         let mut eviction = Eviction::below(15);
         assert_eq!([70, 60, 155, 170].map(|free| look(&mut eviction, free)), [0, 0, 0, 150]);
-        assert_eq!(look(&mut Eviction::default(), 500), 0, "a volume of its own");
+        assert_eq!(look(&mut Eviction::default(), 500), 0, "a dedicated volume");
     }
 
     #[test]

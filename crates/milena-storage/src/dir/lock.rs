@@ -1,4 +1,4 @@
-//! One broker per data directory, be it Milena or Apache Kafka.
+//! Locks a data directory against other brokers, whether Milena or Apache Kafka.
 
 use std::{fs::File, path::Path};
 
@@ -21,8 +21,8 @@ impl DirLock {
             Err(Errno::WOULDBLOCK | Errno::ACCESS) => Err(StorageError::DirInUse { path: dir.to_path_buf() }),
             Err(Errno::NOLCK | Errno::OPNOTSUPP | Errno::NOSYS) => Err(StorageError::BadFile {
                 path: dir.join(".lock"),
-                reason: "the file system has no locks, which keep two brokers apart; with NFS 3 start rpc.statd, or mount \
-                         with nfsvers=4"
+                reason: "the file system does not support locks, which prevent two brokers from sharing a directory; \
+                         with NFSv3, start rpc.statd, or mount with nfsvers=4"
                     .to_owned(),
             }),
             Err(errno) => Err(StorageError::io("lock", dir.join(".lock"), errno.into())),
@@ -32,12 +32,14 @@ impl DirLock {
 
 impl Drop for DirLock {
     fn drop(&mut self) {
-        // Closing is not enough: a child that another thread is just starting has the file, too.
+        // Closing is not enough: a child process that another thread is spawning holds a copy of the
+        // descriptor.
         milena_system::unlock_file(&self.file);
     }
 }
 
-/// Whether the file system takes `Orders` and `orders` for one name in a directory that is locked.
+/// Returns whether the file system is case-insensitive. `dir` must be locked, because this looks for `.lock`
+/// in upper case.
 pub(super) fn ignores_case(dir: &Path) -> bool {
     dir.join(".LOCK").exists()
 }

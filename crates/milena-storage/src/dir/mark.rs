@@ -1,5 +1,6 @@
-//! `log-mark`: a number that rises while records are written, and where the file lay when it was written. The broker's Lease
-//! names the number once the disk has it, so a directory with a lower one was put back from a snapshot (rule 3).
+//! The `log-mark` file: a counter that increases while records are written, plus the identity of the file and
+//! its mount. The broker publishes the counter in its Lease once it is on disk. A directory with a lower
+//! value was therefore restored from a snapshot (rule 3).
 
 use std::{
     os::unix::fs::MetadataExt as _,
@@ -13,43 +14,44 @@ use super::{Disk, LogDir, LogDirs};
 use crate::{error::StorageError, fs};
 
 const FILE_NAME: &str = "log-mark";
-/// Bytes of the file: it never grows, so that a full disk takes it, too.
+/// File size in bytes, without the newline. It is fixed so that the file can be overwritten on a full disk.
 const WIDTH: usize = 160;
 
-/// What has become of a directory since its broker was last registered, as far as the directory tells.
+/// Whether a directory still has the same files as when its broker last registered, judging by the directory
+/// alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Whereabouts {
-    /// The same files, on a file system that was mounted all the time: nothing was put back.
+    /// The same files on a file system that stayed mounted. Nothing was restored.
     Stayed,
-    /// It may be the same volume, or a snapshot of its blocks.
+    /// Either the same volume or a block-level snapshot of it.
     Unknown,
-    /// Other files, or another subvolume: a copy, of whatever time.
+    /// Different files or a different subvolume: a copy of unknown age.
     Copied,
 }
 
-/// What a start finds of the broker's last life, in all its directories.
+/// The state that the broker's previous incarnation left in its directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastLife {
-    /// Its broker epoch; 0 where there was none.
+    /// Its broker epoch, or 0 if there was no previous incarnation.
     pub epoch: i32,
-    /// The lowest mark.
+    /// Lowest log mark among the directories.
     pub mark: u64,
-    /// Whether it stopped in order.
+    /// Whether it shut down cleanly.
     pub clean: bool,
-    /// Of the directory that promises least.
+    /// Weakest guarantee among the directories.
     pub whereabouts: Whereabouts,
 }
 
-/// The file of one directory.
+/// The `log-mark` file of one directory.
 #[derive(Debug)]
 pub(super) struct Mark {
-    /// As the start found it.
+    /// The state found at startup.
     found: (u64, Whereabouts),
-    /// What the disk has.
+    /// The value on disk.
     number: AtomicU64,
-    /// The broker has registered: before that the file is evidence, and stays as it is.
+    /// Whether the broker has registered. Until then, the file is evidence of a restore and must not change.
     is_kept: AtomicBool,
-    /// Boot and mounting; empty where one is not known.
+    /// Boot ID and mount ID. Empty if either is unknown.
     mounting: String,
     writing: Mutex<()>,
 }
@@ -65,7 +67,8 @@ impl Mark {
         let number = words.next().and_then(|number| number.parse().ok()).unwrap_or(0);
         let whereabouts = match (words.next(), std::fs::metadata(&path)) {
             (Some(said), Ok(file)) => {
-                // An inode is used again soon; a copy that keeps the time of modification has a later one of change.
+                // Inode numbers are reused quickly, so also compare times: a copy that preserves the mtime
+                // has a later ctime.
                 let is_touched = (file.mtime(), file.mtime_nsec()) != (file.ctime(), file.ctime_nsec());
                 if is_touched || said != identity(file.ino(), disk) {
                     Whereabouts::Copied
@@ -92,17 +95,17 @@ fn identity(inode: u64, disk: &Disk) -> String {
 }
 
 impl LogDir {
-    /// The mark that the disk has.
+    /// Returns the log mark that is on disk.
     pub fn mark(&self) -> u64 {
         self.mark.number.load(Ordering::Acquire)
     }
 
-    /// The broker registers: the mark follows what is written from now on.
+    /// Starts maintaining the log mark. Called when the broker registers.
     pub(super) fn keep_mark(&self) -> Result<(), StorageError> {
         if self.mark.is_kept.swap(true, Ordering::AcqRel) { Ok(()) } else { self.write_mark(0) }
     }
 
-    /// Writes the mark durably, raised to `at_least`.
+    /// Raises the log mark to `at_least` if it is lower, and writes it durably.
     pub(super) fn write_mark(&self, at_least: u64) -> Result<(), StorageError> {
         let _writing = self.mark.writing.lock();
         let (path, number) = (self.path.join(FILE_NAME), self.mark().max(at_least));
@@ -122,7 +125,7 @@ impl LogDir {
 }
 
 impl LogDirs {
-    /// What this start found of the last life. Directories that are new say nothing.
+    /// Returns the state left by the previous incarnation, as found at startup. New directories are ignored.
     pub fn last_life(&self) -> LastLife {
         let used = || self.opened().iter().filter(|dir| dir.last_epoch > 0);
         LastLife {
@@ -133,18 +136,19 @@ impl LogDirs {
         }
     }
 
-    /// Whether records were written since the mark was raised.
+    /// Returns whether records were written since the log mark was last raised.
     pub fn is_beyond_mark(&self) -> bool {
         self.marked().any(|dir| dir.disk.has_written())
     }
 
-    /// Raises the mark of all directories, where the broker has registered. Waits for the disks.
+    /// Raises the log mark of all directories, if the broker has registered. Blocks until the files are
+    /// synced.
     pub fn raise_mark(&self) {
         let next = self.marked().map(|dir| dir.mark()).max().unwrap_or(0).saturating_add(1);
         for dir in self.marked() {
             dir.disk.forget_written();
             if let Err(error) = dir.write_mark(next) {
-                tracing::debug!(%error, "the mark stays as it is");
+                tracing::debug!(%error, "cannot update the log-mark file");
                 dir.fail(&error);
             }
         }

@@ -1,4 +1,4 @@
-//! The directories of partitions: `topic-0`, and those that are on their way out.
+//! Partition directories: regular ones such as `topic-0`, and those being deleted, moved or kept as strays.
 
 use std::{
     fmt,
@@ -19,19 +19,19 @@ use crate::{
     metadata,
 };
 
-/// Directories with it are deleted at the next start at the latest.
+/// Suffix of directories that are deleted, at the next startup at the latest.
 const DELETE_SUFFIX: &str = "-delete";
-/// Directories with it belong to no topic and are kept for a person to look at.
+/// Suffix of directories that belong to no topic and are kept for an administrator to inspect.
 const STRAY_SUFFIX: &str = "-stray";
-/// Directories with it are copies that were not finished ([`LogDir::create_future`]).
+/// Suffix of incomplete copies from another log directory ([`LogDir::create_future`]).
 const FUTURE_SUFFIX: &str = "-future";
-/// In a partition's directory, while it may be in another log directory, too: the id of that one, whose copy counts no
-/// more.
+/// File in a moved partition's directory while the source copy may still exist. It holds the ID of the source
+/// log directory, whose copy is obsolete.
 const MOVED_FROM: &str = "moved-from";
-/// The longest name of a directory.
+/// Maximum length of a directory name, in bytes.
 const MAX_NAME: usize = 255;
 
-/// A topic's name and a partition's number.
+/// A topic name and a partition number.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicPartition {
     topic: Arc<str>,
@@ -39,26 +39,27 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// A partition of a topic.
+    /// Creates a topic partition.
     pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> TopicPartition {
         TopicPartition { topic: topic.into(), partition }
     }
 
-    /// The topic's name.
+    /// Returns the topic name.
     pub fn topic(&self) -> &str {
         &self.topic
     }
 
-    /// The partition's number.
+    /// Returns the partition number.
     pub fn partition(&self) -> i32 {
         self.partition
     }
 
-    /// The partition of a directory's name.
+    /// Parses a directory name such as `topic-0`.
     pub(super) fn parse(name: &str) -> Option<TopicPartition> {
         let (topic, partition) = name.rsplit_once('-')?;
         let number: i32 = partition.parse().ok()?;
-        // `-01` or `-+1` would not be found again under the name that this partition has.
+        // Reject `-01` and `-+1`, because the partition's canonical name would not lead back to this
+        // directory.
         (number >= 0 && !topic.is_empty() && number.to_string() == partition)
             .then(|| TopicPartition::new(topic, number))
     }
@@ -70,29 +71,29 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// A partition that is on disk.
+/// A partition directory on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDir {
-    /// The partition, by its directory's name.
+    /// The partition, parsed from the directory name.
     pub topic_partition: TopicPartition,
-    /// The topic's id, where `partition.metadata` has it.
+    /// The topic ID from `partition.metadata`, if present.
     pub topic_id: Option<Uuid>,
-    /// The directory.
+    /// Path of the directory.
     pub path: PathBuf,
 }
 
-/// Whether a directory has any partition.
+/// Returns whether `dir` contains any partition directory.
 pub(super) fn are_in(dir: &Path) -> Result<bool, StorageError> {
     Ok(!subdirectories(dir, TopicPartition::parse)?.is_empty())
 }
 
 impl LogDir {
-    /// The directory of a partition, whether it is there or not.
+    /// Returns the path of a partition's directory, whether or not it exists.
     pub fn partition_path(&self, tp: &TopicPartition) -> PathBuf {
         self.path.join(tp.to_string())
     }
 
-    /// The partitions on disk.
+    /// Lists the partitions on disk.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -100,7 +101,7 @@ impl LogDir {
         self.partitions_but(|_| false)
     }
 
-    /// The partitions on disk but those that the caller knows, of which nothing is read.
+    /// Lists the partitions on disk, skipping those for which `is_known` is true without reading their files.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -112,7 +113,7 @@ impl LogDir {
         with_ids(subdirectories(&self.path, |name| TopicPartition::parse(name).filter(is_wanted))?)
     }
 
-    /// The partitions on disk, as their directories are spelled; nothing in them is read.
+    /// Lists the partitions as their directories are spelled on disk, without reading their files.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -120,7 +121,7 @@ impl LogDir {
         Ok(subdirectories(&self.path, TopicPartition::parse)?.into_iter().map(|(tp, _)| tp).collect())
     }
 
-    /// Directories that were set aside and wait for a person.
+    /// Lists the stray directories, which are kept until an administrator deals with them.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -129,10 +130,10 @@ impl LogDir {
         Ok(all.into_iter().map(|(_, path)| path).collect())
     }
 
-    /// Makes a partition's log.
+    /// Creates a partition's log.
     ///
     /// # Errors
-    /// As [`Log::create`].
+    /// Same as [`Log::create`].
     pub fn create_log(
         &self,
         tp: &TopicPartition,
@@ -145,18 +146,18 @@ impl LogDir {
         Ok(self.with_disk(tp, log))
     }
 
-    /// A log of this directory shares its fate, and is flushed together with the others.
+    /// Attaches a log to this directory, so that it goes offline with it and takes part in its group commits.
     fn with_disk(&self, tp: &TopicPartition, log: Log) -> Log {
-        // A log that has just been opened is in no other directory.
+        // This cannot fail, because a newly opened log is not attached to any directory.
         let _ = log.shared.disk.set(self.disk.clone());
         log.shared.keep_in(self.home(tp));
         log
     }
 
-    /// Opens a partition's log as the checkpoints and the last shutdown call for.
+    /// Opens a partition's log, with the recovery that the checkpoints and the last shutdown require.
     ///
     /// # Errors
-    /// As [`Log::open`].
+    /// Same as [`Log::open`].
     pub fn open_log(
         &self,
         tp: &TopicPartition,
@@ -165,12 +166,12 @@ impl LogDir {
     ) -> Result<(Log, RecoveryReport), StorageError> {
         let mut start = self.log_start(tp);
         if self.return_from_away(tp)? {
-            // Starts may lie in between that verified the others.
+            // This log may have missed the recovery that earlier startups ran on the other logs.
             start = LogStart { mode: OpenMode::Recover, ..self.log_start(tp) };
         }
         let (mut log, report) = Log::open(&self.partition_path(tp), config, start, now_ms)
             .inspect_err(|error| self.home(tp).note_if_sync_failed(error))?;
-        // Above the log's end they would hide from the next recovery what is appended now, or take it for committed.
+        // Checkpoints past the log end would make new appends look synced to the next recovery, or committed.
         let noted = start.recovery_point.max(self.high_watermark(tp));
         if noted > log.log_end_offset() {
             self.checkpoints.lower(tp, log.log_end_offset())?;
@@ -179,8 +180,8 @@ impl LogDir {
         Ok((self.with_disk(tp, log), report))
     }
 
-    /// Takes a partition's directory out of the way, to be deleted. Call [`Log::delete`] first where it is open. After
-    /// a power cut the directory may be back.
+    /// Renames a partition's directory for deletion. If the log is open, call [`Log::delete`] first. A power
+    /// loss can undo the rename.
     ///
     /// # Errors
     /// The directory cannot be renamed.
@@ -188,22 +189,22 @@ impl LogDir {
         self.rename_away(tp, DELETE_SUFFIX).map(Garbage::directory)
     }
 
-    /// Takes a partition's directory out of the way, and keeps it.
+    /// Renames a partition's directory to a stray, which is kept. Returns the new path.
     ///
     /// # Errors
     /// The directory cannot be renamed.
     pub fn set_aside(&self, tp: &TopicPartition) -> Result<PathBuf, StorageError> {
         self.put_away_unopened(tp)?;
         let path = self.rename_away(tp, STRAY_SUFFIX)?;
-        tracing::warn!(partition = %tp, path = %path.display(), "no topic has this partition; set aside");
+        tracing::warn!(partition = %tp, path = %path.display(), "the partition directory belongs to no current topic; keeping it as a stray directory");
         Ok(path)
     }
 
-    /// Makes the log of a partition that is to move here. Until [`LogDir::adopt_future`] it is a copy, of which the next
-    /// start learns by [`LogDir::futures`].
+    /// Creates the future log of a partition that is moving to this directory. It is only a copy until
+    /// [`LogDir::adopt_future`]. After a restart, [`LogDir::futures`] finds it.
     ///
     /// # Errors
-    /// As [`Log::create`].
+    /// Same as [`Log::create`].
     pub fn create_future(
         &self,
         tp: &TopicPartition,
@@ -215,7 +216,8 @@ impl LogDir {
         Ok(self.with_disk(tp, log))
     }
 
-    /// Copies that a former life began and did not finish: each is to be opened with [`LogDir::open_future`], or removed.
+    /// Lists the future logs that an earlier run left unfinished. Open each with [`LogDir::open_future`], or
+    /// remove it.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -223,10 +225,10 @@ impl LogDir {
         with_ids(subdirectories(&self.path, partition_of_future)?)
     }
 
-    /// Opens a copy that a former life began. It was not closed, so all of it is verified.
+    /// Opens a future log left by an earlier run. It was not closed cleanly, so all of it is verified.
     ///
     /// # Errors
-    /// As [`Log::open`].
+    /// Same as [`Log::open`].
     pub fn open_future(
         &self,
         future: &PartitionDir,
@@ -243,11 +245,11 @@ impl LogDir {
         Ok(self.with_disk(&future.topic_partition, log))
     }
 
-    /// Makes a copy the partition's log, durably, in the place of that in `from`. Call [`LogDir::finish_move`] when
-    /// the other one is not used any more.
+    /// Durably promotes a future log to be the partition's log, replacing the one in `from`. Call
+    /// [`LogDir::finish_move`] once the old log is no longer in use.
     ///
     /// # Errors
-    /// Something cannot be written; the copy is of no use then, and the log in `from` is as before.
+    /// A file cannot be written. The future log is then unusable, and the log in `from` is unchanged.
     pub fn adopt_future(
         &self,
         future: &mut Log,
@@ -275,7 +277,7 @@ impl LogDir {
         match opened {
             Ok((log, _)) => Ok(self.with_disk(tp, log)),
             Err(error) => {
-                // From now on it must not be taken for the partition's log.
+                // The copy must not be mistaken for the partition's log later.
                 fs::remove(&path.join(MOVED_FROM))?;
                 self.delete_partition(tp)?.remove()?;
                 Err(error)
@@ -283,10 +285,10 @@ impl LogDir {
         }
     }
 
-    /// The partition's log is here, and that in `from` goes. The answer is what is left of it.
+    /// Completes a move to this directory by deleting the old log in `from`. Returns its files for removal.
     ///
     /// # Errors
-    /// Something cannot be renamed or removed: the next start does it.
+    /// A file cannot be renamed or removed. The next startup then completes the move.
     pub fn finish_move(&self, tp: &TopicPartition, from: &LogDir) -> Result<Garbage, StorageError> {
         let rest = from.delete_partition(tp)?;
         fs::sync_dir(&from.path)?;
@@ -294,7 +296,8 @@ impl LogDir {
         Ok(rest)
     }
 
-    /// The id of the directory from which the partition was moved here, where that was not finished.
+    /// Returns the ID of the source log directory if the partition's move to this directory was not
+    /// completed.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -307,11 +310,11 @@ impl LogDir {
         Home { dir: self.path.clone(), checkpoints: self.checkpoints.clone(), tp: tp.clone() }
     }
 
-    /// Another name for a partition's directory.
+    /// Returns a unique path with `suffix` for a partition's directory.
     fn path_away(&self, tp: &TopicPartition, suffix: &str) -> PathBuf {
         let tail = format!(".{}{suffix}", Uuid::new_v4().simple());
         let room = MAX_NAME.saturating_sub(tail.len());
-        // Kafka's topic names are ASCII, so any cut is between characters.
+        // Kafka topic names are ASCII, so the character count equals the byte count.
         let name: String = tp.to_string().chars().take(room).collect();
         self.path.join(format!("{name}{tail}"))
     }
@@ -323,19 +326,19 @@ impl LogDir {
     }
 }
 
-/// The name that a directory had before it got this suffix: `topic-0.<32 hex digits><suffix>`.
+/// Returns the original name of a directory called `topic-0.<32 hex digits><suffix>`.
 fn name_before<'a>(name: &'a str, suffix: &str) -> Option<&'a str> {
     let (before, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
     (id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(before)
 }
 
-/// The partition of a copy.
+/// Parses the partition from the directory name of a future log.
 fn partition_of_future(name: &str) -> Option<TopicPartition> {
     name_before(name, FUTURE_SUFFIX).and_then(TopicPartition::parse)
 }
 
-/// Removes what was to be deleted in a former life, and copies of which the name does not tell whose they are. What a person
-/// has called like that stays, if there is anything in it.
+/// Removes directories that an earlier run marked for deletion, and future logs whose names identify no
+/// partition. A directory that a user gave such a suffix is kept unless it is empty.
 pub(super) fn purge_deleted(dir: &Path) -> Result<(), StorageError> {
     let look = |name: &str| {
         let unknown = name.ends_with(FUTURE_SUFFIX) && partition_of_future(name).is_none();
@@ -351,7 +354,7 @@ pub(super) fn purge_deleted(dir: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// The directories in `dir` whose names say something to `look`.
+/// Lists the subdirectories of `dir` for whose names `look` returns a value.
 fn subdirectories<T>(
     dir: &Path,
     look: impl Fn(&str) -> Option<T>,

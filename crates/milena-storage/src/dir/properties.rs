@@ -1,6 +1,6 @@
 //! Java properties as Kafka writes them: `key=value`, comments with `#`.
 
-/// The value of a key.
+/// Returns the value of `key`.
 pub(super) fn get<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     text.lines()
         .map(str::trim)
@@ -9,7 +9,7 @@ pub(super) fn get<'a>(text: &'a str, key: &str) -> Option<&'a str> {
         .map(|(_, value)| value.trim())
 }
 
-/// The file's content.
+/// Serializes key-value pairs.
 pub(super) fn format(pairs: &[(&str, &str)]) -> Vec<u8> {
     pairs.iter().flat_map(|(key, value)| format!("{key}={value}\n").into_bytes()).collect()
 }

@@ -1,4 +1,4 @@
-//! What a start makes of what became of a directory since its process was killed.
+//! Tests of how startup detects data loss in a directory after the process was killed.
 
 use std::fs;
 
@@ -8,7 +8,8 @@ use super::{
 };
 use crate::fs::faulty::mount;
 
-/// A directory with a log of ten batches, of which offset 8 is noted; its process was killed.
+/// Creates a directory as a killed process leaves it: a log of 10 batches with a checkpointed high watermark
+/// of 8.
 fn killed(path: &Path) -> Generation {
     let dir = open(path);
     let mut log = dir.create_log(&partition(), crate::ids::random(), Arc::default(), 0).unwrap();
@@ -18,7 +19,7 @@ fn killed(path: &Path) -> Generation {
     dir.generation()
 }
 
-/// The generation of the next start, and how much of the logs it believes.
+/// Restarts, and returns the count of unclean starts and the open mode.
 fn restarted(path: &Path) -> (u32, OpenMode) {
     let dir = open(path);
     let found = (dir.generation().unclean_starts, dir.open_mode());
@@ -34,10 +35,10 @@ fn a_volume_that_was_mounted_again_counts_as_one_that_lost_power() {
     assert_eq!(restarted(folder.path()), (0, OpenMode::SameBoot));
     disk.disk(|disk| disk.mount_again());
     assert_eq!(restarted(folder.path()), (1, OpenMode::Recover));
-    assert_eq!(restarted(folder.path()), (1, OpenMode::SameBoot), "once");
+    assert_eq!(restarted(folder.path()), (1, OpenMode::SameBoot), "counted only once");
     open(folder.path()).mark_clean_shutdown(1).unwrap();
     disk.disk(|disk| disk.mount_again());
-    assert_eq!(restarted(folder.path()), (1, OpenMode::Clean), "all of it was on the disk");
+    assert_eq!(restarted(folder.path()), (1, OpenMode::Clean), "everything was synced");
     disk.disk(|disk| disk.power_cut());
     assert_eq!(restarted(folder.path()), (2, OpenMode::Recover));
 }
@@ -63,7 +64,7 @@ fn a_log_that_ends_before_what_is_noted_of_it_has_lost_something() {
     let batch = |log: &Path| fs::metadata(log.join(segment)).unwrap().len() / 10;
     type Harm<'a> = &'a dyn Fn(&Path);
     let cases: [(&str, Harm<'_>, u32); 5] = [
-        ("not all that was written was committed", &|log| cut(log, batch(log) * 8), 0),
+        ("only uncommitted batches are gone", &|log| cut(log, batch(log) * 8), 0),
         ("a committed batch is gone", &|log| cut(log, batch(log) * 8 - 1), 1),
         ("the file is empty", &|log| cut(log, 0), 1),
         ("the file is gone", &|log| fs::remove_file(log.join(segment)).unwrap(), 1),

@@ -1,5 +1,5 @@
-//! How much room a directory has for clients' records. The file system is asked now and then; in between, what is
-//! written is counted, so that no append asks.
+//! Tracks the disk space available for produce requests. The file system is queried periodically. In between,
+//! written bytes are subtracted from the last value, so appends never query it.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -8,42 +8,43 @@ use parking_lot::Mutex;
 use super::kubelet::Eviction;
 use crate::num::to_u64;
 
-/// `log.dir.reserved.bytes=-1`: so large a part of the file system, and so much at most.
+/// With `log.dir.reserved.bytes=-1`, the reserve is the file system size divided by this, up to the limit
+/// below.
 const DEFAULT_PART: u64 = 20;
 const DEFAULT_MOST: u64 = 1 << 30;
-/// With less room than this, no space is taken ahead of what is written.
+/// Available bytes at or below which logs do not preallocate.
 const AMPLE: u64 = 64 << 20;
-/// So large a part of the room a log may take ahead: many logs do that.
+/// A log may preallocate the available space divided by this, because many logs preallocate at once.
 const AHEAD: u64 = 8;
 
-/// A file system's size.
+/// Total and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// Bytes of the file system.
+    /// Total size in bytes.
     pub total: u64,
-    /// Bytes that may still be written.
+    /// Bytes available for writing.
     pub free: u64,
 }
 
-/// Room above what is reserved.
+/// The free space of a data directory, relative to its reserve.
 #[derive(Debug)]
 pub(super) struct Room {
-    /// Bytes until the reserve begins, as far as is known.
+    /// Estimated free bytes above the reserve.
     left: AtomicI64,
-    /// As the file system said last.
+    /// Free bytes at the last measurement.
     free: AtomicU64,
-    /// For the broker's own needs.
+    /// Bytes reserved for the broker's own writes.
     reserved: AtomicU64,
-    /// What stays free beyond that, or the kubelet would evict pods.
+    /// Additional bytes kept free so that the kubelet does not evict pods.
     for_kubelet: AtomicU64,
     eviction: Mutex<Eviction>,
     full: AtomicBool,
-    /// Size of the batch that was refused last; 0 once it would have room.
+    /// Size in bytes of the last rejected batch. Reset to 0 once it would fit.
     refused: AtomicI64,
 }
 
 impl Default for Room {
-    /// Without bounds, until the file system was asked.
+    /// Assumes unlimited space until the first measurement.
     fn default() -> Room {
         Room {
             left: AtomicI64::new(i64::MAX),
@@ -58,13 +59,13 @@ impl Default for Room {
 }
 
 impl Room {
-    /// The kubelet evicts pods where less than so many percent are free.
+    /// Sets the percentage of free space below which the kubelet evicts pods.
     pub(super) fn evicts_below(&self, percent: u64) {
         *self.eviction.lock() = Eviction::below(percent);
     }
 
-    /// Takes over what the file system says; `setting` is `log.dir.reserved.bytes`. The answer is whether that changed
-    /// whether there is room.
+    /// Records a measurement. `setting` is `log.dir.reserved.bytes`. Returns whether the directory became
+    /// full or stopped being full.
     pub(super) fn update(&self, space: Space, setting: i64) -> bool {
         let reserved =
             u64::try_from(setting).unwrap_or_else(|_| (space.total / DEFAULT_PART).min(DEFAULT_MOST));
@@ -76,7 +77,7 @@ impl Room {
         self.free.store(space.free, Ordering::Relaxed);
         self.reserved.store(reserved, Ordering::Relaxed);
         self.left.store(left, Ordering::Relaxed);
-        // Where records are refused there is no room, though a smaller one would fit.
+        // The directory counts as full while batches are rejected, even if a smaller one would fit.
         let full = left <= 0 || left < self.refused.load(Ordering::Relaxed);
         if !full {
             self.refused.store(0, Ordering::Relaxed);
@@ -84,13 +85,13 @@ impl Room {
         self.full.swap(full, Ordering::Relaxed) != full
     }
 
-    /// Notes bytes that were written.
+    /// Subtracts written bytes from the estimate.
     pub(super) fn subtract(&self, bytes: u64) {
         self.left.fetch_sub(i64::try_from(bytes).unwrap_or(i64::MAX), Ordering::Relaxed);
     }
 
-    /// Whether so many bytes can be written without the reserve. Where not, the directory is full from the next look on,
-    /// until they can.
+    /// Returns whether `bytes` can be written without using the reserve. If not, the directory counts as full
+    /// from the next measurement until they fit.
     pub(super) fn has(&self, bytes: usize) -> bool {
         let fits = u64::try_from(self.left.load(Ordering::Relaxed)).is_ok_and(|left| to_u64(bytes) <= left);
         if !fits {
@@ -99,37 +100,37 @@ impl Room {
         fits
     }
 
-    /// Whether a follower may write so many bytes. It may use all of a volume of its own; on a node's file system half of the
-    /// reserve.
+    /// Returns whether a follower may write `bytes`. It may fill a dedicated volume completely. On the node's
+    /// file system, it may use half of the reserve.
     pub(super) fn has_for_copy(&self, bytes: usize) -> bool {
         let half = self.reserved.load(Ordering::Relaxed) / 2;
         let left = || u64::try_from(self.left.load(Ordering::Relaxed).saturating_add_unsigned(half));
         self.for_kubelet() == 0 || left().is_ok_and(|left| to_u64(bytes) <= left)
     }
 
-    /// Bytes that stay free, or the kubelet would evict pods.
+    /// Returns the bytes kept free so that the kubelet does not evict pods.
     pub(super) fn for_kubelet(&self) -> u64 {
         self.for_kubelet.load(Ordering::Relaxed)
     }
 
-    /// How many bytes a log may take ahead.
+    /// Returns the maximum number of bytes that a log may preallocate.
     pub(super) fn ahead(&self) -> u64 {
         let left = u64::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
         if left > AMPLE { left / AHEAD } else { 0 }
     }
 
-    /// Whether records of clients are refused, as far as the last look goes.
+    /// Returns whether produce requests are rejected, as of the last measurement.
     pub(super) fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// Whether less is left above the reserve than the reserve itself.
+    /// Returns whether the free space above the reserve is smaller than the reserve itself.
     pub(super) fn is_short(&self) -> bool {
         let left = u64::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
         left < self.reserved.load(Ordering::Relaxed)
     }
 
-    /// Free bytes when the file system was asked last, and reserved ones.
+    /// Returns the free bytes at the last measurement and the total reserved bytes.
     pub(super) fn numbers(&self) -> (u64, u64) {
         let reserved = self.reserved.load(Ordering::Relaxed).saturating_add(self.for_kubelet());
         (self.free.load(Ordering::Relaxed), reserved)
@@ -162,19 +163,22 @@ mod tests {
         let look = |free, setting| room.update(Space { total: 100 * GIB, free }, setting);
         look(20 * GIB, -1);
         assert_eq!(room.numbers(), (20 * GIB, 16 * GIB));
-        assert!(!room.is_short(), "deleted topics stay");
+        assert!(!room.is_short(), "soft-deleted topics are not purged yet");
         look(16 * GIB, -1);
         assert!(room.is_full() && !room.has(1));
         assert!(room.has_for_copy(1 << 29) && !room.has_for_copy((1 << 29) + 1));
         look(16 * GIB, 7);
-        assert!(!room.is_full() && room.has_for_copy(usize::MAX), "the setting goes before the guess");
+        assert!(
+            !room.is_full() && room.has_for_copy(usize::MAX),
+            "an explicit config overrides the heuristic"
+        );
     }
 
     #[test]
     fn what_is_written_between_two_looks_counts() {
         let room = Room::default();
-        assert!(room.has(usize::MAX >> 1), "no bounds before the first look");
-        assert!(!room.update(Space { total: 1000, free: 300 }, 100), "room as before");
+        assert!(room.has(usize::MAX >> 1), "no limit before the first measurement");
+        assert!(!room.update(Space { total: 1000, free: 300 }, 100), "still not full");
         assert!(room.has(200) && !room.has(201));
         room.subtract(150);
         assert!(room.has(50) && !room.has(51));
@@ -192,9 +196,9 @@ mod tests {
         let room = Room::default();
         let look = |free| room.update(Space { total: 1000, free }, 100);
         assert!(!look(300) && !room.has(201));
-        assert!(look(300) && room.is_full(), "some room, and not enough");
+        assert!(look(300) && room.is_full(), "some space, but not enough");
         assert!(!look(300), "still full");
-        assert!(look(301) && !room.is_full(), "what was refused has room now");
-        assert!(!look(101), "room for smaller ones");
+        assert!(look(301) && !room.is_full(), "the rejected batch fits now");
+        assert!(!look(101), "smaller batches still fit");
     }
 }

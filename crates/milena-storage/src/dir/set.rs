@@ -1,4 +1,4 @@
-//! All data directories of one broker (`log.dirs`): those that are in service, and those that are not.
+//! The set of a broker's data directories (`log.dirs`), both online and offline.
 
 use std::{
     path::{Path, PathBuf},
@@ -8,25 +8,25 @@ use std::{
 use super::{Claimed, Generation, LogDir, Owner, TopicPartition, broker_epoch, generation, meta::Meta};
 use crate::{error::StorageError, fs};
 
-/// The data directories of a broker. They have one generation.
+/// The data directories of a broker. They share one log generation.
 #[derive(Debug)]
 pub struct LogDirs {
     dirs: Vec<Arc<LogDir>>,
-    /// Directories that could not be opened, and why.
+    /// Directories that could not be opened, with the errors.
     unopened: Vec<(PathBuf, StorageError)>,
-    /// Whether a directory that this broker had data in is not there.
+    /// Whether a directory that this broker has used is missing.
     lost: bool,
     put_back: bool,
 }
 
-/// What is known of the lives that a broker had since the snapshot that its data comes from.
+/// The broker's state from after the snapshot that its data was restored from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PutBack {
-    /// The broker epoch of the last one.
+    /// Broker epoch of the latest incarnation.
     pub epoch: i32,
-    /// Its mark.
+    /// Log mark of the latest incarnation.
     pub mark: u64,
-    /// The generation of none counted more.
+    /// Upper bound of the unclean start count that any incarnation has used.
     pub unclean_starts: u32,
 }
 
@@ -37,10 +37,10 @@ impl From<LogDir> for LogDirs {
 }
 
 impl LogDirs {
-    /// Opens all of them. One whose disk refuses is left out, as long as there is another.
+    /// Opens all directories. A directory with a disk error is skipped, provided that another one opens.
     ///
     /// # Errors
-    /// As [`LogDir::open`]: what is wrong with the only one, or is no trouble of a disk.
+    /// Same as [`LogDir::open`], if no directory opens or the error is not a disk error.
     pub fn open(paths: &[PathBuf], owner: Owner<'_>) -> Result<LogDirs, StorageError> {
         let cluster_id = owner.cluster_id.map(str::to_owned).or_else(|| known_cluster(paths));
         let (mut claimed, mut unopened) = (Vec::new(), Vec::new());
@@ -69,74 +69,76 @@ impl LogDirs {
         if dirs.is_empty() {
             let nothing = || StorageError::BadFile {
                 path: PathBuf::new(),
-                reason: "no log directory is given".to_owned(),
+                reason: "no log directory is configured".to_owned(),
             };
             return Err(unopened.into_iter().next().map_or_else(nothing, |(_, error)| error));
         }
         for (path, error) in &unopened {
             tracing::error!(
                 directory = %path.display(), %error,
-                "LOG DIRECTORY OUT OF SERVICE: it cannot be opened, and its partitions are offline; look at the disk, \
+                "LOG DIRECTORY OFFLINE: it cannot be opened, so its partitions are offline; check the disk, \
                  then restart the broker"
             );
         }
         Ok(LogDirs { dirs, lost: !started.lost.is_empty(), put_back: started.put_back, unopened })
     }
 
-    /// All that were opened, in service or not any more.
+    /// Returns all directories that were opened, including those that have failed since.
     pub fn opened(&self) -> &[Arc<LogDir>] {
         &self.dirs
     }
 
-    /// Those that are in service.
+    /// Returns the online directories.
     pub fn in_service(&self) -> impl Iterator<Item = &Arc<LogDir>> {
         self.dirs.iter().filter(|dir| dir.failure().is_none())
     }
 
-    /// Those that are not, and why.
+    /// Returns the offline directories with the reasons.
     pub fn out_of_service(&self) -> impl Iterator<Item = (&Path, String)> {
         let unopened = self.unopened.iter().map(|(path, error)| (path.as_path(), error.to_string()));
         let failed = self.dirs.iter().filter_map(|dir| Some((dir.path(), dir.failure()?.to_owned())));
         unopened.chain(failed)
     }
 
-    /// Whether a directory that this broker had data in is not there.
+    /// Returns whether a directory that this broker has used is missing.
     pub fn lost_some(&self) -> bool {
         self.lost
     }
 
-    /// Whether a partition without a log may have one in a directory that is missing.
+    /// Returns whether a directory is missing or could not be opened. A partition without a log may then have
+    /// one there.
     pub fn misses_some(&self) -> bool {
         self.lost || !self.unopened.is_empty()
     }
 
-    /// The one at this path.
+    /// Returns the directory at `path`.
     pub fn at(&self, path: &Path) -> Option<&Arc<LogDir>> {
         self.dirs.iter().find(|dir| dir.path() == path)
     }
 
-    /// Those in service that have a log of this partition; more than one is a person's mistake.
+    /// Returns the online directories that have a log of `tp`. More than one indicates an administrator's
+    /// mistake.
     pub fn holding(&self, tp: &TopicPartition) -> Vec<&Arc<LogDir>> {
         self.in_service().filter(|dir| dir.partition_path(tp).exists()).collect()
     }
 
-    /// The log of Kafka's metadata quorum, which lies in one of them ([`LogDir::kafka_metadata`]).
+    /// Returns the path of Kafka's KRaft metadata log, if any directory has it ([`LogDir::kafka_metadata`]).
     pub fn kafka_metadata(&self) -> Option<PathBuf> {
         self.in_service().find_map(|dir| dir.kafka_metadata())
     }
 
-    /// The generation of all of them.
+    /// Returns the shared log generation.
     pub fn generation(&self) -> Option<Generation> {
         self.dirs.first().map(|dir| dir.generation())
     }
 
-    /// Whether this start follows [`LogDirs::distrust`].
+    /// Returns whether this is the first startup after [`LogDirs::distrust`].
     pub fn were_put_back(&self) -> bool {
         self.put_back
     }
 
-    /// What is in them may be older than what this broker acknowledged: they were put back from a snapshot. The next start has
-    /// a generation that no life had, and verifies the logs.
+    /// Records that the directories were restored from a snapshot and may lack acknowledged records. The next
+    /// startup uses a generation that no earlier incarnation had, and verifies the logs.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -146,27 +148,27 @@ impl LogDirs {
             self.dirs.iter().for_each(|other| boot.note_failure(other.directory_id()));
             boot.note_put_back(since.unclean_starts);
             boot.store(dir.path())?;
-            // Last: until here a start finds out anew.
+            // Written last, so that a startup after a crash before this point detects the restore again.
             broker_epoch::write(dir.path(), since.epoch)?;
             dir.write_mark(since.mark)?;
         }
         Ok(())
     }
 
-    /// Writes down, wherever that is possible, that a directory went out of service: what it acknowledged may be lost,
-    /// and the next start has another generation.
+    /// Records in every writable directory that `failed` went offline. It may have lost acknowledged records,
+    /// so the next startup uses a new generation.
     pub fn note_failure(&self, failed: &LogDir) {
         for dir in &self.dirs {
             let mut boot = dir.boot.lock();
             boot.note_failure(failed.directory_id());
             if let Err(error) = boot.store(dir.path()) {
-                tracing::debug!(directory = %dir.path().display(), %error, "the failure is not noted here");
+                tracing::debug!(directory = %dir.path().display(), %error, "cannot record the log directory failure in this directory");
             }
         }
     }
 }
 
-/// Leaves a directory out where its disk is the trouble.
+/// Adds a directory to `unopened` if `error` is a disk error. Returns any other error.
 fn refuse(
     path: &Path,
     error: StorageError,
@@ -179,7 +181,7 @@ fn refuse(
     Ok(())
 }
 
-/// The cluster that one of them belongs to already.
+/// Returns the cluster ID that one of the directories already has.
 fn known_cluster(paths: &[PathBuf]) -> Option<String> {
     paths.iter().find_map(|path| Some(Meta::load(path).ok()??.cluster_id))
 }

@@ -1,21 +1,22 @@
-//! Logs that end before what is noted of them. No stop of a process does that, however sudden.
+//! Detects logs that end before their checkpointed offsets. A process crash alone cannot cause that.
 
 use std::{path::Path, thread};
 
 use super::TopicPartition;
 use crate::log::reaches;
 
-/// Logs are looked at by so many threads at a time.
+/// Maximum number of threads that check logs.
 const THREADS: usize = 8;
-/// Fewer logs than this are not worth a thread.
+/// Minimum number of logs per thread.
 const FEW: usize = 100;
 
-/// A log that ends before the offset that is noted of it, if there is one. One that is not there was deleted or moved.
+/// Returns a log that ends before its checkpointed offset, if there is one. A missing log is assumed to be
+/// deleted or moved.
 pub(super) fn find<'a>(dir: &Path, noted: &'a [(TopicPartition, i64)]) -> Option<&'a (TopicPartition, i64)> {
     let is_short = |(tp, offset): &&(TopicPartition, i64)| match reaches(&dir.join(tp.to_string()), *offset) {
         Ok(reaches) => !reaches,
         Err(error) => {
-            tracing::warn!(partition = %tp, %error, "where the log ends cannot be told");
+            tracing::warn!(partition = %tp, %error, "cannot determine the log end offset; assuming that records were lost");
             true
         }
     };

@@ -1,7 +1,8 @@
-//! `sync-failed`: a sync failed in this directory, and its logs were not verified since.
+//! The `sync-failed` marker: a sync failed in this directory, and its logs have not been verified since.
 //!
-//! After a failed sync the kernel takes pages for clean that never got to the disk: what the next process reads on the
-//! same boot need not be there after a power cut. The file is empty and not synced, for on another boot it says nothing.
+//! After a failed sync, the kernel marks pages as clean that never reached the disk. Until a reboot, the next
+//! process can therefore read data that would not survive a power loss. The marker is empty and not synced,
+//! because it is irrelevant after a reboot.
 
 use std::path::Path;
 
@@ -9,10 +10,10 @@ use crate::{error::StorageError, fs};
 
 const FILE_NAME: &str = "sync-failed";
 
-/// The next start does not rely on what memory has of the files.
+/// Creates the marker, so that the next startup does not trust the page cache.
 pub(super) fn note(dir: &Path) {
     if let Err(error) = fs::open_or_create(&dir.join(FILE_NAME)) {
-        tracing::error!(dir = %dir.display(), %error, "a failed sync cannot be noted: restart the machine before the broker");
+        tracing::error!(dir = %dir.display(), %error, "cannot create the sync-failed marker; reboot the machine before restarting the broker");
     }
 }
 
@@ -20,7 +21,7 @@ pub(super) fn is_noted(dir: &Path) -> bool {
     dir.join(FILE_NAME).exists()
 }
 
-/// All logs are looked over.
+/// Removes the marker once all logs have been verified.
 pub(super) fn forget(dir: &Path) -> Result<(), StorageError> {
     if is_noted(dir) { fs::remove(&dir.join(FILE_NAME)) } else { Ok(()) }
 }

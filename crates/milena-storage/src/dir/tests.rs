@@ -45,10 +45,10 @@ fn a_directory_belongs_to_one_broker_of_one_cluster() {
         format!("version=1\ncluster.id=demo-cluster\nnode.id=4\ndirectory.id={}\n", crate::ids::encode(id));
     assert_eq!(text, expected);
     let wrong = |owner| LogDir::open(dir.path(), owner).unwrap_err().to_string();
-    assert!(wrong(Owner { node_id: 5, ..OWNER }).ends_with("belongs to broker 4, not to 5"));
+    assert!(wrong(Owner { node_id: 5, ..OWNER }).ends_with("belongs to broker 4, not to broker 5"));
     assert!(
         wrong(Owner { cluster_id: Some("other"), ..OWNER })
-            .ends_with("belongs to cluster demo-cluster, not to other")
+            .ends_with("belongs to cluster demo-cluster, not to cluster other")
     );
     let again = LogDir::open(dir.path(), Owner { cluster_id: None, ..OWNER }).unwrap();
     assert_eq!((again.cluster_id(), again.directory_id()), ("demo-cluster", id));
@@ -104,7 +104,7 @@ fn partitions_are_found_again_with_their_topic_ids_and_checkpoints() {
     let path = dir.path().join("sample.v1-2-0");
     assert_eq!(found, [PartitionDir { topic_partition: tp.clone(), topic_id: Some(id), path }]);
     let start = second.log_start(&tp);
-    // What is committed counts only where the logs are known to have it.
+    // The high watermark is only trusted if the logs are known to be intact.
     assert_eq!((start.recovery_point, start.log_start_offset, second.high_watermark(&tp)), (17, 5, 0));
     let (log, report) = second.open_log(&tp, config, 0).unwrap();
     assert_eq!((log.log_start_offset(), log.topic_id()), (5, Some(id)));
@@ -131,7 +131,7 @@ fn what_is_deleted_goes_and_what_is_set_aside_stays() {
     assert!(deleted());
     first.set_aside(&stray).unwrap();
     assert!(first.partitions().unwrap().is_empty());
-    // A topic of the same name can be made at once.
+    // A topic with the same name can be created immediately.
     first.create_log(&gone, crate::ids::random(), config, 0).unwrap();
     drop(first);
     let second = open(dir.path());
@@ -153,15 +153,15 @@ fn a_high_watermark_counts_as_long_as_its_log_has_lost_nothing() {
     first.write_high_watermarks([(&tp, 8)].into_iter()).unwrap();
     drop((log, first));
 
-    // Killed on the same boot; then the log is cut, and written again behind the cut.
+    // Killed without a reboot. The log is then truncated and appended to again.
     let second = open(dir.path());
     assert_eq!((second.open_mode(), second.high_watermark(&tp)), (OpenMode::SameBoot, 8));
     let mut log = second.open_log(&tp, config.clone(), 0).unwrap().0;
     log.truncate_to(9, 0).unwrap();
-    assert_eq!(second.high_watermark(&tp), 8, "all of that is still there");
+    assert_eq!(second.high_watermark(&tp), 8, "the committed records are still there");
     log.truncate_to(5, 0).unwrap();
     fill(&mut log, 10, 1);
-    // Written with what was collected before the cut.
+    // This checkpoint uses an offset collected before the truncation.
     second.write_high_watermarks([(&tp, 8)].into_iter()).unwrap();
     second.mark_recovered().unwrap();
     drop((log, second));
@@ -169,7 +169,7 @@ fn a_high_watermark_counts_as_long_as_its_log_has_lost_nothing() {
     assert_eq!((third.open_mode(), third.high_watermark(&tp)), (OpenMode::SameBoot, 5));
     drop(third);
 
-    // A start that cannot rely on the logs forgets it, for later starts, too.
+    // A startup that cannot trust the logs drops the high watermark, for later startups too.
     sync_failed::note(dir.path());
     let fourth = open(dir.path());
     assert_eq!((fourth.open_mode(), fourth.high_watermark(&tp)), (OpenMode::Recover, 0));
@@ -188,13 +188,13 @@ fn checkpoints_of_an_older_topic_say_nothing_about_a_new_one() {
     first.write_log_start_offsets([(&tp, 1000)].into_iter()).unwrap();
     first.delete_partition(&tp).unwrap().remove().unwrap();
     first.create_log(&tp, crate::ids::random(), config.clone(), 0).unwrap();
-    // Killed before checkpoints were written anew.
+    // Killed before the checkpoints were rewritten.
     drop(first);
     let second = open(dir.path());
     assert_eq!(second.open_log(&tp, config, 0).unwrap().0.log_start_offset(), 0);
 }
 
-/// A copy of all files in it, as a backup makes one.
+/// Copies all files of a directory, as a backup would.
 fn copy(from: &Path) -> tempfile::TempDir {
     let to = tempfile::tempdir().unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
@@ -210,10 +210,14 @@ fn a_copy_of_a_directory_in_use_is_told_from_it() {
     assert_eq!(open(dir.path()).generation(), generation, "killed on the same boot");
     let copy_in_use = copy(dir.path());
     let next = Generation { unclean_starts: 1, ..generation };
-    assert_eq!(open(copy_in_use.path()).generation(), next, "what was written since is not in it");
-    assert_eq!(open(copy_in_use.path()).generation(), next, "once");
+    assert_eq!(open(copy_in_use.path()).generation(), next, "the copy lacks later writes");
+    assert_eq!(open(copy_in_use.path()).generation(), next, "counted only once");
     open(dir.path()).mark_clean_shutdown(1).unwrap();
-    assert_eq!(open(copy(dir.path()).path()).generation(), generation, "it was whole");
+    assert_eq!(
+        open(copy(dir.path()).path()).generation(),
+        generation,
+        "a copy after a clean shutdown is complete"
+    );
 }
 
 #[test]
@@ -233,7 +237,7 @@ fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
     drop(dirs);
     let dirs = start();
     let next = |starts| Some(Generation { unclean_starts: generation.unclean_starts + starts, ..generation });
-    assert_eq!((last_epoch(&dirs), dirs.generation()), (10, next(1)), "one of them was away");
+    assert_eq!((last_epoch(&dirs), dirs.generation()), (10, next(1)), "one directory missed a broker epoch");
     dirs.distrust(PutBack { epoch: 12, mark: 0, unclean_starts: 0 }).unwrap();
     drop(dirs);
     let dirs = start();
@@ -243,7 +247,7 @@ fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
         "nothing in them is trusted"
     );
     drop(dirs);
-    assert_eq!(start().generation(), next(2), "once");
+    assert_eq!(start().generation(), next(2), "counted only once");
 }
 
 #[test]
@@ -257,7 +261,7 @@ fn a_log_that_was_put_away_comes_back_whole_under_any_name() {
     let recovery_point = log.close_clean().unwrap();
     let bounds = Bounds { recovery_point, log_start_offset: 4, high_watermark: 8, cleaned_to: 5 };
     first.put_away(&tp, bounds).unwrap();
-    // Checkpoints are written of open logs alone, and another topic takes the name.
+    // Checkpoints cover only open logs, and another topic takes over the name.
     first.write_high_watermarks([].into_iter()).unwrap();
     first.write_log_start_offsets([].into_iter()).unwrap();
     first.set_aside(&tp).unwrap();
@@ -276,7 +280,7 @@ fn a_log_that_was_put_away_comes_back_whole_under_any_name() {
     assert_eq!((log.topic_id(), log.log_start_offset(), log.log_end_offset()), (Some(id), 4, 10));
     assert_eq!((second.high_watermark(&other), second.has_returned(&other)), (8, true));
     assert!(!second.has_returned(&tp));
-    // From now on the checkpoints say it again.
+    // From now on, the offsets come from the checkpoints again.
     second.write_log_start_offsets([(&other, 6)].into_iter()).unwrap();
     second.write_high_watermarks([(&other, 8)].into_iter()).unwrap();
     drop((log, second));
@@ -296,7 +300,7 @@ fn what_checkpoints_say_of_a_log_goes_with_it() {
     first.write_log_start_offsets([(&tp, 7)].into_iter()).unwrap();
     first.mark_recovered().unwrap();
     drop((log, first));
-    // Its topic was deleted while the broker was away: it is not opened.
+    // The topic was deleted while the broker was down, so the log is never opened.
     let second = open(dir.path());
     second.put_away_unopened(&tp).unwrap();
     second.write_log_start_offsets([].into_iter()).unwrap();

@@ -62,7 +62,7 @@ fn the_checkpoint_is_kafkas_text() {
     assert!(LeaderEpochs::load(dir.path(), true).unwrap().is_none());
 }
 
-/// The file's number: another one has taken its place where that differs.
+/// Stores the changes and returns the file's inode number, which changes if the file is replaced.
 fn stored(dir: &Path, epochs: &mut LeaderEpochs) -> u64 {
     store_changes(dir, &epochs.take_changes().unwrap(), Durability::Process).unwrap();
     std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(dir.join(FILE_NAME)).unwrap())
@@ -75,12 +75,12 @@ fn what_only_adds_is_written_over() {
     let first = stored(dir.path(), &mut epochs);
     epochs.assign(2, 10);
     assert_eq!(stored(dir.path(), &mut epochs), first);
-    // As after a restart.
+    // Simulate a restart.
     let mut epochs = LeaderEpochs::load(dir.path(), false).unwrap().unwrap();
     epochs.assign(3, 20);
     assert_eq!(stored(dir.path(), &mut epochs), first);
     assert_eq!(pairs(&LeaderEpochs::load(dir.path(), true).unwrap().unwrap()), [(1, 0), (2, 10), (3, 20)]);
-    // A line in the place of another, and fewer lines than there are.
+    // Replacing or removing an entry replaces the file.
     epochs.assign(4, 20);
     let second = stored(dir.path(), &mut epochs);
     assert_ne!(second, first);

@@ -1,5 +1,6 @@
-//! Whether a round syncs each file or the file system: few files are synced sooner one by one, many together. But what
-//! a file system has to write may be much more than what is waited for, so both are measured.
+//! Chooses whether a round syncs each file or the whole file system. Syncing each file is faster for few
+//! files, and `syncfs` for many. However, `syncfs` can have much unrelated data to write, so both costs are
+//! measured.
 
 use std::time::Duration;
 
@@ -12,16 +13,16 @@ pub(super) enum Way {
     WholeFileSystem,
 }
 
-/// What syncs cost lately.
+/// Moving averages of recent sync durations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Costs {
-    /// Of one file.
+    /// Duration of syncing one file.
     file: Duration,
-    /// Of the file system.
+    /// Duration of syncing the file system.
     whole: Duration,
 }
 
-/// Measured on an SSD; what is found out here replaces them.
+/// Initial estimates, measured on an SSD. Measurements at run time replace them.
 const FILE: Duration = Duration::from_micros(230);
 const WHOLE: Duration = Duration::from_micros(1700);
 
@@ -32,7 +33,8 @@ impl Default for Costs {
 }
 
 impl Costs {
-    /// The cheaper way for so many files. `whole_is_safe`: a `syncfs` reaches the disk there, and tells of lost writes.
+    /// Returns the cheaper method for syncing `files` files. `whole_is_safe` says whether `syncfs` is durable
+    /// and reports lost writes on this file system.
     pub(super) fn way(&self, files: usize, whole_is_safe: bool) -> Way {
         let files = u32::try_from(files).unwrap_or(u32::MAX);
         if whole_is_safe && files > 1 && self.file.saturating_mul(files) > self.whole {
@@ -42,14 +44,14 @@ impl Costs {
         }
     }
 
-    /// A round took so long.
+    /// Records the duration of a round.
     pub(super) fn note(&mut self, way: Way, files: usize, took: Duration) {
         let files = u32::try_from(files).unwrap_or(u32::MAX);
         match way {
             Way::EachFile if files == 0 => {}
             Way::EachFile => {
                 self.file = nearer(self.file, took / files);
-                // A file system that had much to write once is tried again after a while.
+                // Decay the estimate, so that `syncfs` is eventually retried after one slow call.
                 self.whole = nearer(self.whole, WHOLE);
             }
             Way::WholeFileSystem => self.whole = nearer(self.whole, took),
@@ -57,7 +59,7 @@ impl Costs {
     }
 }
 
-/// An eighth of the way.
+/// Moves `from` one eighth of the way toward `to`.
 fn nearer(from: Duration, to: Duration) -> Duration {
     from.saturating_sub(from / 8).saturating_add(to / 8)
 }

@@ -1,7 +1,8 @@
-//! The calls of [`super::sys`] on a disk that fails when it is told to, and that knows what a power cut leaves.
+//! Wraps the calls of [`super::sys`] with fault injection and power loss simulation.
 //!
-//! A [`Disk`] is mounted on a directory for the thread of a test. Files really lie there, as the running processes see
-//! them: what they read is the page cache's view. Beside it the disk keeps what is durable and what is only on its way.
+//! A test mounts a [`Disk`] on a directory for its own thread. The real files there represent the page cache:
+//! they are what running processes see. The disk separately tracks which changes are durable and which are
+//! pending.
 
 mod content;
 mod disk;
@@ -25,22 +26,22 @@ thread_local! {
     static DISK: RefCell<Option<Disk>> = const { RefCell::new(None) };
 }
 
-/// Asks the thread's disk, if there is one.
+/// Runs `ask` on this thread's disk, if one is mounted.
 fn with<T>(ask: impl FnOnce(&mut Disk) -> T) -> Option<T> {
     DISK.with_borrow_mut(|disk| disk.as_mut().map(ask))
 }
 
-/// The disk of this thread, while it is mounted.
+/// Guard that keeps this thread's disk mounted.
 pub(crate) struct Mounted(());
 
-/// Mounts a disk on `root`, whose content is taken as durable.
+/// Mounts a simulated disk on `root`. The existing content counts as durable.
 pub(crate) fn mount(root: &Path, seed: u64) -> Mounted {
     DISK.set(Some(Disk::new(root, seed)));
     Mounted(())
 }
 
 impl Mounted {
-    /// Works with the disk.
+    /// Runs `work` on the disk.
     pub(crate) fn disk<T>(&self, work: impl FnOnce(&mut Disk) -> T) -> T {
         with(work).unwrap()
     }
@@ -52,7 +53,7 @@ impl Drop for Mounted {
     }
 }
 
-/// Goes on unless the disk refuses.
+/// Returns an error if the disk injects a failure for `op`.
 fn ask(op: Op) -> io::Result<()> {
     match with(|disk| disk.judge(op)) {
         Some(Verdict::Fail(errno)) => Err(errno.into()),
@@ -106,7 +107,7 @@ pub(super) fn pwritev(file: &File, slices: &[IoSlice<'_>], position: u64) -> Res
     match with(|disk| disk.judge(op)) {
         Some(Verdict::Fail(Errno::INTR)) => Err(Errno::INTR),
         Some(Verdict::Fail(errno)) => {
-            // A part may have gone out before the failure.
+            // Part of the data may have been written before the failure.
             let part = with(|disk| disk.below(bytes.len() + 1)).unwrap_or(0);
             if part > 0 {
                 put(&bytes[..part])?;
@@ -125,7 +126,8 @@ pub(super) fn set_len(file: &File, len: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Never: what a seed does must not depend on what other tests do, or on how fast the machine is.
+/// Always returns `false`, so that the outcome for a seed does not depend on other tests or on the machine's
+/// speed.
 pub(super) fn is_slow_with_space() -> bool {
     false
 }

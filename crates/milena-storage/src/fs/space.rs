@@ -1,5 +1,5 @@
-//! Whether the disk is to be asked for space. One that has to read where there is some does so behind all that it is to
-//! write, and appends would wait.
+//! Suspends preallocation after a slow allocation. If the file system must read from disk to find free space,
+//! that read queues behind all pending writes and stalls appends.
 
 use std::{
     sync::{
@@ -9,20 +9,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A disk that takes longer to find space has to read.
+/// Duration above which an allocation is assumed to have read from disk.
 const SLOW: Duration = Duration::from_millis(5);
-/// So long it is not asked again.
+/// How long preallocation is suspended after a slow allocation.
 const REST: Duration = Duration::from_secs(10);
 
-/// One for all disks: to wait for another one's costs little.
+/// Shared by all disks, because suspending preallocation unnecessarily costs little.
 static SPACE: Rest = Rest(AtomicU64::new(0));
 static BEGUN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Until when the disk is not asked for space, in milliseconds since [`BEGUN`].
+/// Time until which preallocation is suspended, in milliseconds since [`BEGUN`].
 struct Rest(AtomicU64);
 
 impl Rest {
-    /// The disk was asked, and has answered.
+    /// Records the start and end time of an allocation.
     fn note(&self, asked: Duration, answered: Duration) {
         if answered.saturating_sub(asked) > SLOW {
             self.0.store(ms(answered.saturating_add(REST)), Ordering::Relaxed);
@@ -38,7 +38,7 @@ fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Looks for space on the disk, and remembers if that took long.
+/// Runs an allocation and records whether it was slow.
 pub(super) fn timed<T>(work: impl FnOnce() -> T) -> T {
     let asked = BEGUN.elapsed();
     let done = work();
@@ -46,7 +46,7 @@ pub(super) fn timed<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Whether looking for space took long a short time ago.
+/// Returns whether a recent allocation was slow.
 pub(super) fn is_slow() -> bool {
     SPACE.lasts(BEGUN.elapsed())
 }
@@ -59,7 +59,7 @@ mod tests {
     fn a_disk_rests_after_a_slow_answer_alone() {
         let (rest, asked) = (Rest(AtomicU64::new(0)), Duration::from_secs(1));
         rest.note(asked, asked + SLOW);
-        assert!(!rest.lasts(asked + SLOW), "that was quick");
+        assert!(!rest.lasts(asked + SLOW), "the allocation was fast enough");
         let answered = asked + 2 * SLOW;
         rest.note(asked, answered);
         assert!(rest.lasts(answered + REST - SLOW));

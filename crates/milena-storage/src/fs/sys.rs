@@ -1,5 +1,5 @@
-//! The calls of the operating system that storage makes, each as it is. Tests of this crate go through
-//! [`super::faulty`], which has the same functions.
+//! Thin wrappers around the system calls that this crate makes. Unit tests use [`super::faulty`] instead,
+//! which has the same functions.
 
 use std::{
     fs::{self, File, OpenOptions, ReadDir},
@@ -31,7 +31,7 @@ pub(super) fn open(path: &Path, access: Access) -> io::Result<File> {
     .open(path)
 }
 
-/// Appends to the buffer what fits into its spare capacity.
+/// Reads into the spare capacity of `buffer`.
 pub(super) fn pread(file: &File, buffer: &mut Vec<u8>, position: u64) -> Result<usize, Errno> {
     rustix::io::pread(file, spare_capacity(buffer), position)
 }
@@ -65,7 +65,7 @@ pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Size of the file system on which an open directory lies.
+/// Returns the total and free space of the file system of an open directory.
 pub(super) fn space(dir: &File) -> io::Result<Space> {
     let stat = rustix::fs::fstatvfs(dir)?;
     let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);

@@ -1,12 +1,12 @@
-//! The entries of both indexes as they lie in their files, big-endian.
+//! The on-disk format of offset and time index entries. All fields are big-endian.
 
 use super::IndexedTimestamp;
 
-/// An entry of fixed size. Entries of a file rise in all their fields.
+/// A fixed-size index entry. Every field increases from one entry of a file to the next.
 pub(crate) trait IndexEntry: Copy {
-    /// Bytes in the file.
+    /// Encoded size in bytes.
     const LEN: usize;
-    /// Suffix of the file's name.
+    /// Suffix of the file name.
     const SUFFIX: &'static str;
     /// Appends the entry's bytes.
     fn encode(self, out: &mut Vec<u8>);
@@ -14,10 +14,10 @@ pub(crate) trait IndexEntry: Copy {
     fn decode(bytes: &[u8]) -> Option<Self>;
 }
 
-/// Of `.index`: the batch whose last offset is this begins there.
+/// An entry of the `.index` file, which maps a batch's last offset to its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetEntry {
-    /// Last offset of the batch less the segment's base offset.
+    /// Last offset of the batch, relative to the segment's base offset.
     pub(crate) relative: i32,
     /// Position of the batch in the segment.
     pub(crate) position: u32,
@@ -46,12 +46,12 @@ impl IndexEntry for OffsetEntry {
     }
 }
 
-/// Of `.timeindex`: no batch up to this offset has a larger timestamp.
+/// An entry of the `.timeindex` file. No batch up to this offset has a larger timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
-    /// Milliseconds since the epoch.
+    /// Milliseconds since the Unix epoch.
     pub(crate) timestamp: i64,
-    /// Last offset of the batch that has the timestamp, less the segment's base offset.
+    /// Last offset of the batch with this timestamp, relative to the segment's base offset.
     pub(crate) relative: i32,
 }
 
@@ -59,7 +59,7 @@ impl TimeEntry {
     /// [`IndexEntry::LEN`] as a file size.
     pub(crate) const LEN_U64: u64 = 12;
 
-    /// The same without the role of an entry.
+    /// Converts the entry to an [`IndexedTimestamp`].
     pub(crate) fn indexed_timestamp(self) -> IndexedTimestamp {
         IndexedTimestamp { timestamp: self.timestamp, relative: self.relative }
     }

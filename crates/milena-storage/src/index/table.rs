@@ -1,4 +1,4 @@
-//! One index: entries in a file, and the newest ones in memory until there are enough of them for a write.
+//! A single index file. New entries are buffered in memory until there are enough to write.
 
 use std::{
     fs::File,
@@ -13,35 +13,35 @@ use crate::{
     segment::file_name,
 };
 
-/// Below so many entries the search reads them all with one call.
+/// Number of remaining entries at which a binary search reads them all with one call.
 const BLOCK_ENTRIES: u32 = 512;
-/// So many of the newest entries of the file stay in memory: a read at a log's end does not wait for a file that may
-/// have left the page cache.
+/// Number of written entries that stay in memory, so that reads at the log end do not wait for an index file
+/// that has left the page cache.
 const RECENT: usize = 16;
 
 /// The entries of one index file.
 #[derive(Debug)]
 pub(crate) struct IndexTable<E> {
     in_file: u32,
-    /// Whether the file has more behind these, which is to be cut.
+    /// Whether the file has stale entries after the first `in_file`, which must be truncated.
     has_excess: bool,
-    /// The newest of these, as far as they were written by this process.
+    /// The newest entries in the file, if this process wrote them.
     recent: Vec<E>,
     pending: Vec<E>,
     last: Option<E>,
 }
 
-/// What memory knows of a lookup.
+/// The result of the in-memory part of a lookup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Lookup<E> {
-    /// The entry.
+    /// The entry was found in memory.
     Found(E),
-    /// It is among so many entries of the file, if there is one.
+    /// The entry, if any, is among this many leading entries of the file.
     InFile(u32),
 }
 
 impl<E: IndexEntry> IndexTable<E> {
-    /// No entries, no file.
+    /// Creates an empty table without a file.
     pub(crate) fn new() -> IndexTable<E> {
         IndexTable { in_file: 0, has_excess: false, recent: Vec::new(), pending: Vec::new(), last: None }
     }
@@ -50,7 +50,7 @@ impl<E: IndexEntry> IndexTable<E> {
         dir.join(file_name(base_offset, E::SUFFIX))
     }
 
-    /// The table of a file. None: it is missing or its size is that of no table.
+    /// Loads a table. Returns `None` if the file is missing or its size is invalid.
     pub(crate) fn load(dir: &Path, base_offset: i64) -> Result<Option<IndexTable<E>>, StorageError> {
         let path = Self::path(dir, base_offset);
         let Some(file) = fs::open_existing(&path)? else { return Ok(None) };
@@ -76,22 +76,22 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(bytes.chunks_exact(E::LEN).filter_map(E::decode).collect())
     }
 
-    /// The newest entry.
+    /// Returns the newest entry.
     pub(crate) fn last(&self) -> Option<E> {
         self.last
     }
 
-    /// Number of entries.
+    /// Returns the number of entries.
     pub(crate) fn len(&self) -> usize {
         to_usize(self.in_file).saturating_add(self.pending.len())
     }
 
-    /// Bytes of all entries.
+    /// Returns the size of all entries in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         u64::from(self.in_file).saturating_add(to_u64(self.pending.len())).saturating_mul(to_u64(E::LEN))
     }
 
-    /// Entries that are not in the file yet.
+    /// Returns the number of entries that are not written yet.
     pub(crate) fn pending(&self) -> usize {
         self.pending.len()
     }
@@ -102,7 +102,7 @@ impl<E: IndexEntry> IndexTable<E> {
         self.last = Some(entry);
     }
 
-    /// Writes what is pending. After an error it is still pending.
+    /// Writes the pending entries. After an error, they remain pending.
     pub(crate) fn flush(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         if self.pending.is_empty() {
             return Ok(());
@@ -112,12 +112,12 @@ impl<E: IndexEntry> IndexTable<E> {
         let file = fs::open_or_create(&path).map_err(failed("open", &path))?;
         let position = u64::from(self.in_file).saturating_mul(to_u64(E::LEN));
         if self.in_file == 0 {
-            // What is in the file already is older, or left over from another segment of the same name. It is not emptied
-            // first: a file system may write one at once that is emptied and written again.
+            // Existing content is stale, or left over from another segment with the same name. Do not
+            // truncate to 0 first: some file systems immediately flush a file that is emptied and rewritten.
             cut_to(&file, &path, to_u64(bytes.len()))?;
         }
         if let Err(error) = fs::write_at(&file, position, &bytes, &[]) {
-            // What got there may be truncated before it is written again.
+            // Remove the partial write, because these entries may be truncated before the next attempt.
             fs::set_len(&file, position).map_err(failed("truncate", &path))?;
             return Err(StorageError::io("write", &path, error));
         }
@@ -125,7 +125,7 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(())
     }
 
-    /// Writes a table of which nothing is in a file yet to a new one, durably.
+    /// Writes and syncs a new file at `path`. All entries must still be pending.
     pub(crate) fn store(&mut self, path: &Path) -> Result<(), StorageError> {
         let file = fs::open(path, Access::Replace).map_err(failed("create", path))?;
         fs::write_at(&file, 0, &self.encode_pending(), &[]).map_err(failed("write", path))?;
@@ -147,7 +147,7 @@ impl<E: IndexEntry> IndexTable<E> {
         self.pending = Vec::new();
     }
 
-    /// Without entries, there is an empty file.
+    /// Ensures that an empty file exists if the table has no entries.
     pub(crate) fn ensure_file(&self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         if self.len() > 0 {
             return Ok(());
@@ -157,8 +157,8 @@ impl<E: IndexEntry> IndexTable<E> {
         cut_to(&file, &path, 0)
     }
 
-    /// The newest entry for which `holds` is true, as far as memory tells. `holds` is true for the oldest entries and
-    /// false for the rest.
+    /// Searches memory for the newest entry that satisfies `holds`. The predicate must be true for a prefix
+    /// of the entries and false for the rest.
     pub(crate) fn last_pending(&self, holds: impl Fn(&E) -> bool) -> Lookup<E> {
         let newest = |entries: &[E]| {
             entries.partition_point(&holds).checked_sub(1).and_then(|i| entries.get(i)).copied()
@@ -168,7 +168,7 @@ impl<E: IndexEntry> IndexTable<E> {
             .map_or(Lookup::InFile(self.in_file), Lookup::Found)
     }
 
-    /// The newest entry for which `holds` is true.
+    /// Returns the newest entry that satisfies `holds`.
     pub(crate) fn last_where(
         &self,
         dir: &Path,
@@ -183,7 +183,8 @@ impl<E: IndexEntry> IndexTable<E> {
         }
     }
 
-    /// As [`IndexTable::last_where`] among the first `count` entries of the file, with its slot.
+    /// Like [`IndexTable::last_where`], but searches the first `count` entries of the file and also returns
+    /// the slot.
     pub(crate) fn last_in_file(
         dir: &Path,
         base_offset: i64,
@@ -211,7 +212,7 @@ impl<E: IndexEntry> IndexTable<E> {
         }))
     }
 
-    /// All entries, oldest first.
+    /// Returns all entries, oldest first.
     pub(crate) fn entries(&self, dir: &Path, base_offset: i64) -> Result<Vec<E>, StorageError> {
         let mut entries = Vec::new();
         if self.in_file > 0 {
@@ -223,7 +224,7 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(entries)
     }
 
-    /// The oldest entry for which `holds` is false.
+    /// Returns the oldest entry that does not satisfy `holds`.
     pub(crate) fn first_where_not(
         &self,
         dir: &Path,
@@ -244,7 +245,8 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(Self::read(&file, &path, next, 1)?.first().copied())
     }
 
-    /// Keeps the oldest entries, those for which `holds` is true. The file stays as it is until [`IndexTable::cut_excess`].
+    /// Keeps only the leading entries that satisfy `holds`. The file is unchanged until
+    /// [`IndexTable::cut_excess`].
     pub(crate) fn forget(
         &mut self,
         dir: &Path,
@@ -266,7 +268,7 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(())
     }
 
-    /// Cuts the file behind its entries, where there is more.
+    /// Truncates the file after its last valid entry.
     pub(crate) fn cut_excess(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         if self.has_excess {
             let path = Self::path(dir, base_offset);
@@ -278,7 +280,7 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(())
     }
 
-    /// Keeps the oldest entries, in the file, too.
+    /// Keeps only the leading entries that satisfy `holds`, and truncates the file.
     #[cfg(test)]
     fn truncate(
         &mut self,
@@ -290,13 +292,13 @@ impl<E: IndexEntry> IndexTable<E> {
         self.cut_excess(dir, base_offset)
     }
 
-    /// Makes the file durable, if there is one.
+    /// Syncs the file if it exists.
     pub(crate) fn sync(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         fs::sync_existing(&Self::path(dir, base_offset))
     }
 }
 
-/// Cuts what a file has behind `len`.
+/// Truncates a file to `len` if it is longer.
 fn cut_to(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     if fs::len(file).map_err(failed("stat", path))? <= len {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Appending: offsets are assigned, and one write puts the batch behind the log's end.
+//! Appends batches to a log: assigns offsets, writes each batch with one system call, and updates indexes,
+//! leader epochs and producer state.
 
 use milena_records::{Batch, BatchHeader, Batches, HEADER_LEN, RecordsError, TimestampType};
 
@@ -11,47 +12,51 @@ use crate::{
     segment::indexed_batch,
 };
 
-/// Index entries that wait in memory for a write. What a crash takes of them is found again by reading the log
-/// from the last one in the file.
+/// Number of index entries buffered in memory before a write. After a crash, recovery rebuilds the lost ones
+/// by scanning the log from the last entry on disk.
 const PENDING_INDEX_ENTRIES: usize = 128;
 
-/// What was appended less long ago is taken to be in memory.
+/// Milliseconds after an append during which the log's tail is assumed to be in the page cache.
 const WARM_MS: i64 = 100;
 
-/// Of so many bytes at the end of a log every start looks at the batches, which know their leader epochs.
+/// Bytes that can be appended before a new leader epoch must be checkpointed. Every startup scans at least
+/// this much of the tail and recovers the epochs from the batches.
 const TELLS_ITS_EPOCHS: u64 = SUSPECT_TAIL / 4;
 
-/// What became of an append.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
     /// Offset of the first record.
     pub base_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// Time of the append for topics with `message.timestamp.type=LogAppendTime`, else -1.
+    /// Append time for topics with `message.timestamp.type=LogAppendTime`, otherwise -1.
     pub log_append_time: i64,
-    /// The log's first offset.
+    /// Log start offset.
     pub log_start_offset: i64,
-    /// Nothing was written: the batch had been appended before, at these offsets.
+    /// Whether the batch is a duplicate. If so, nothing was written, and the offsets are those of the
+    /// original.
     pub duplicate: bool,
 }
 
 impl Log {
-    /// Whether the next append waits for the disk: while nothing was written, the system has taken the last bytes out of memory,
-    /// and it reads the block that they share with what comes.
+    /// Returns whether the next append will block on a disk read. If the last page of an idle log was evicted
+    /// from the page cache, the kernel must read it before appending to it.
     pub fn has_cold_end(&self, now_ms: i64) -> bool {
         let Some(last) = self.active.size().checked_sub(1) else { return false };
         now_ms.saturating_sub(self.busy_at_ms) >= WARM_MS
             && self.active.file().is_ok_and(|file| !fs::is_in_memory(&file, last))
     }
 
-    /// Appends one batch that was validated (`validate_produce`), as the leader of `leader_epoch`. `batch.header`
-    /// is what is stored, but for base offset and leader epoch; it may differ from the header in `batch.bytes`
-    /// where the broker stamped the batch.
+    /// Appends one validated batch (see `validate_produce`) as the leader in `leader_epoch`.
+    ///
+    /// The stored header is `batch.header` with a new base offset and leader epoch. It can differ from the
+    /// header in `batch.bytes` if the broker set the timestamp.
     ///
     /// # Errors
-    /// [`StorageError::Producer`] for a sequence or epoch that does not follow; [`StorageError::DiskFull`], after
-    /// which the log is as before; other write errors, after which the log takes no more writes.
+    /// - [`StorageError::Producer`] if the sequence number or producer epoch is invalid.
+    /// - [`StorageError::DiskFull`], which leaves the log unchanged.
+    /// - Other write errors, after which the log rejects further writes.
     pub fn append(
         &mut self,
         batch: &Batch<'_>,
@@ -92,13 +97,15 @@ impl Log {
         Ok(self.info(header, placed.base_offset, placed.last_offset(), header.max_timestamp, false))
     }
 
-    /// Appends batches as a leader sent them, with their offsets and leader epochs: as many as fit into a segment by one
-    /// write. Checksums are verified; a batch that the buffer cuts short is left out, with all behind it. The answer is
-    /// none if no batch is whole.
+    /// Appends batches replicated from a leader, keeping their offsets and leader epochs, and verifies their
+    /// checksums. Batches that fit into the same segment are written with one system call.
+    ///
+    /// An incomplete batch at the end of `bytes` is ignored. Returns `None` if there is no complete batch.
     ///
     /// # Errors
-    /// As [`Log::append`]; [`StorageError::UnexpectedOffset`] for batches that do not follow the log's end;
-    /// [`StorageError::Records`] for corrupt ones. What came before the bad batch may have been appended.
+    /// Same as [`Log::append`], plus [`StorageError::UnexpectedOffset`] for a batch that does not follow the
+    /// log end offset and [`StorageError::Records`] for a corrupt batch. Batches before the invalid one may
+    /// have been appended.
     pub fn append_as_follower(
         &mut self,
         bytes: &[u8],
@@ -125,8 +132,8 @@ impl Log {
         }
     }
 
-    /// Bytes of the batches at the start of `bytes` that may follow the log's end and fit into the active segment, or of
-    /// the first one alone, and what is wrong with the one behind them, if something is.
+    /// Returns the length of the leading valid batches in `bytes` that fit into the active segment, and the
+    /// error for the next batch if it is invalid. The first batch is included even if it does not fit.
     fn good_run(&self, bytes: &[u8]) -> (usize, Option<StorageError>) {
         let room = u64::from(self.config.segment_bytes).saturating_sub(self.active.size());
         let mut expected = self.log_end_offset();
@@ -156,13 +163,16 @@ impl Log {
         if header.base_offset < expected || header.last_offset_delta < 0 {
             return Err(StorageError::UnexpectedOffset { expected, got: header.base_offset });
         }
-        // A leader's log has it already, in a segment of its own if it is that large.
+        // There is no size limit here, because the leader has already stored the batch, in its own segment if
+        // necessary.
         check_length(batch)
     }
 
-    /// Appends batches that were checked, by one write: the kernel takes memory in pieces as large as the write, and small
-    /// ones cost it several times as much. The answer is how many bytes of them: fewer where a new segment
-    /// is due before one of them.
+    /// Appends validated batches with one write. The kernel allocates page cache in units as large as the
+    /// write, and small units cost several times more CPU.
+    ///
+    /// Returns the number of bytes appended, which is less than `run.len()` if the segment must roll before
+    /// one of the batches.
     fn append_run(
         &mut self,
         run: &[u8],
@@ -181,7 +191,8 @@ impl Log {
         noted.map(|()| usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX))
     }
 
-    /// Takes note of batches that were written at `position`, up to one before which a new segment is due.
+    /// Indexes and publishes the batches written at `position`. Stops at the first batch that requires a
+    /// roll.
     fn note_run(
         &mut self,
         run: &[u8],
@@ -191,7 +202,8 @@ impl Log {
     ) -> Result<(), StorageError> {
         for (index, batch) in Batches::new(run).enumerate() {
             let batch = batch?;
-            // A leader of an older release may not have looked at the records.
+            // A leader that runs an older release may not have checked the header's timestamp against the
+            // records.
             let (header, len) = (&batch.timed_header(), to_u64(batch.bytes.len()));
             if index > 0 && self.needs_roll(header, len, now_ms)? {
                 return Ok(());
@@ -205,8 +217,8 @@ impl Log {
         Ok(())
     }
 
-    /// Clients can send less. What a coordinator has to write does not get smaller when it is refused: a batch of its that
-    /// is larger than a segment gets one of its own.
+    /// Rejects a client batch that is larger than a segment. Coordinators are exempt, because they cannot
+    /// retry with a smaller batch. Their oversized batches get a segment of their own.
     fn check_fits(&self, batch: &Batch<'_>) -> Result<(), StorageError> {
         let (size, limit) = (to_u64(batch.bytes.len()), u64::from(self.config.segment_bytes));
         if size > limit {
@@ -229,7 +241,7 @@ impl Log {
         AppendInfo { base_offset, last_offset, log_append_time, log_start_offset, duplicate }
     }
 
-    /// Writes behind the end of the active segment. The answer is the position.
+    /// Writes at the end of the active segment and returns the position of the write.
     fn write(&mut self, head: &[u8], rest: &[u8]) -> Result<u64, StorageError> {
         let file = self.shared.guard(self.active.file())?;
         let position = self.active.size();
@@ -249,12 +261,12 @@ impl Log {
         if !full {
             self.shared.poison(&error);
         }
-        // A part of the batch may be in the file.
+        // Part of the batch may have been written.
         self.shared.guard_all(wipe_behind(&file, &self.active.path(), position))?;
         Err(error)
     }
 
-    /// Indexes, epochs and producers take note of a batch that is written.
+    /// Updates the indexes, leader epochs and producer state for a written batch.
     fn note(&mut self, header: &BatchHeader, bytes: &[u8], position: u64) -> Result<(), StorageError> {
         let segment = &self.active;
         if let Some(indexed) = indexed_batch(segment.base_offset, header, position) {
@@ -266,7 +278,7 @@ impl Log {
                 }
                 index.flush(segment.dir(), segment.base_offset)
             });
-            // With a full disk the entries wait on: the batch itself is in the log.
+            // If the disk is full, the entries stay pending. The batch itself is already in the log.
             if let Err(error) = self.shared.guard(flushed)
                 && !error.leaves_log_intact()
             {
@@ -299,7 +311,8 @@ impl Log {
         Ok(())
     }
 
-    /// With a full disk the entry waits on: the marker itself is in the log.
+    /// Adds an aborted transaction to the transaction index. If the disk is full, the entry stays pending.
+    /// The marker itself is already in the log.
     fn note_aborted(&self, ended: &EndedTransaction) -> Result<(), StorageError> {
         let Some(aborted) = ended.aborted else { return Ok(()) };
         match self.shared.guard(self.active.add_aborted(aborted)) {
@@ -308,9 +321,10 @@ impl Log {
         }
     }
 
-    /// Notes the first offset of a leader epoch, whose records begin at `position` of the active segment. The checkpoint
-    /// says so when the next start would not find it out anyway: a broker that begins to lead thousands of partitions has
-    /// better things to do.
+    /// Records the start offset of a leader epoch whose records begin at `position` in the active segment.
+    ///
+    /// Writing the checkpoint is deferred as long as the next startup could recover the epoch from the log's
+    /// tail. This keeps it cheap to become the leader of thousands of partitions.
     pub(super) fn note_epoch(
         &mut self,
         epoch: i32,
@@ -337,7 +351,7 @@ impl Log {
         self.shared.write_epochs(durability)
     }
 
-    /// Lets readers see the batch.
+    /// Makes the batch visible to readers.
     fn publish(&mut self, header: &BatchHeader, position: u64) {
         self.active.set_size(position.saturating_add(to_u64(header.size_in_bytes())));
         self.shared.set_log_end_offset(header.next_offset());

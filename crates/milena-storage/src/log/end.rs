@@ -1,11 +1,12 @@
-//! Where a log ends, found without opening it.
+//! Checks how far a log extends without opening it.
 
 use std::{io, path::Path, sync::Arc};
 
 use super::{OpenMode, open::Listing, recover::last_indexed};
 use crate::{error::StorageError, segment::Segment};
 
-/// Whether the log in `dir` has batches up to `offset`, as their headers tell; true where there is no such directory.
+/// Returns whether the log in `dir` extends to `offset`, judging by batch headers. Returns `true` if the
+/// directory does not exist.
 ///
 /// # Errors
 /// A file cannot be read.
@@ -26,6 +27,6 @@ pub(crate) fn reaches(dir: &Path, offset: i64) -> Result<bool, StorageError> {
             return Ok(true);
         }
     }
-    // What a later release wrote goes as far as that knows.
+    // Records in a newer format cannot be parsed, so assume that they are complete.
     Ok(scan.check_format().is_err())
 }

@@ -1,4 +1,4 @@
-//! Making a log durable.
+//! Flushes a log to disk, and closes or deletes it.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -17,37 +17,39 @@ use crate::{
 
 /// A flush that can run without the log's lock.
 #[derive(Debug)]
-#[must_use = "nothing is durable before it has run"]
+#[must_use = "nothing is synced until the task is run"]
 pub struct FlushTask {
     shared: Arc<Shared>,
-    /// Segments with unflushed records that are written no more.
+    /// Sealed segments with unflushed records.
     sealed: Vec<Arc<Segment>>,
-    /// The one that is appended to, unless the others are enough.
+    /// The active segment. `None` if only sealed segments are synced.
     active: Option<Arc<Segment>>,
     up_to: i64,
     truncations: u64,
 }
 
 impl FlushTask {
-    /// What of a log is to be synced; none if everything is on disk, or nothing can be written any more.
+    /// Returns a task that syncs a log, or `None` if everything is synced or the log is not writable.
     pub(crate) fn of(shared: &Arc<Shared>) -> Option<FlushTask> {
         let task = FlushTask::of_all(shared, shared.truncations(), shared.log_end_offset())?;
         task.is_needed().then_some(task)
     }
 
-    /// As [`FlushTask::of`], without the segment that is appended to: appends would wait for a sync of it.
+    /// Like [`FlushTask::of`], but omits the active segment, because syncing it would stall appends.
     pub(crate) fn of_sealed(shared: &Arc<Shared>) -> Option<FlushTask> {
         let mut task = FlushTask::of_all(shared, shared.truncations(), shared.log_end_offset())?;
         task.up_to = task.active.take()?.base_offset;
         task.is_needed().then_some(task)
     }
 
-    /// Whatever may not be on disk. The offset and the count are from before the segments are looked at.
+    /// Returns a task for all segments that may be unsynced. `truncations` and `up_to` must be read before
+    /// the segment list.
     fn of_all(shared: &Arc<Shared>, truncations: u64, up_to: i64) -> Option<FlushTask> {
         let point = *shared.recovery_point.lock();
         let segments = shared.segments();
         let (active, sealed) = segments.split_last()?;
-        // A segment that ends at the recovery point may have got its indexes since.
+        // A segment that ends exactly at the recovery point may have had its indexes written after the last
+        // sync.
         let first = segments.partition_point(|segment| segment.base_offset < point).saturating_sub(1);
         let sealed = sealed.get(first..).unwrap_or_default().to_vec();
         Some(FlushTask { shared: shared.clone(), sealed, active: Some(active.clone()), up_to, truncations })
@@ -61,21 +63,21 @@ impl FlushTask {
         self.sealed.iter().chain(&self.active)
     }
 
-    /// Number of segments to sync.
+    /// Returns the number of segments to sync.
     pub(crate) fn files(&self) -> usize {
         self.segments().count()
     }
 
-    /// Syncs the files. The answer is the recovery point: everything below it is on disk.
+    /// Syncs the files and returns the new recovery point, below which everything is on disk.
     ///
     /// # Errors
-    /// A sync failed. The log takes no more writes: what the kernel dropped cannot be known.
+    /// A sync failed. The log then rejects further writes, because the kernel may have dropped data.
     pub fn run(self) -> Result<i64, StorageError> {
         let synced = self.sync();
         self.settle(synced)
     }
 
-    /// Writes what is to be synced and is only in memory, before the whole file system is synced.
+    /// Writes state that is only in memory to its files, in preparation for syncing the whole file system.
     pub(crate) fn prepare(&self) -> Result<(), StorageError> {
         self.segments().try_for_each(|segment| segment.write_aborted())?;
         let epochs = self.shared.epochs.write().take_unsynced();
@@ -87,10 +89,10 @@ impl FlushTask {
         Ok(())
     }
 
-    /// Notes how the sync ended. The answer is the recovery point.
+    /// Applies the result of the sync and returns the recovery point.
     pub(crate) fn settle(self, synced: Result<(), StorageError>) -> Result<i64, StorageError> {
         match synced {
-            // A truncation or the topic's deletion took the files: nothing of them is promised any more.
+            // Truncation or topic deletion removed the files, so they no longer need to be durable.
             Ok(()) | Err(StorageError::Deleted { .. }) => {}
             Err(error) => {
                 self.shared.sync_failed(&error);
@@ -112,7 +114,8 @@ impl FlushTask {
                 segment.sync_aborted()
             });
             match synced {
-                // Retention took it meanwhile, and the directory has to say so: it would come back without its end.
+                // Retention deleted the segment meanwhile. The directory must be synced, or a power loss
+                // could bring the segment back without its tail.
                 Err(StorageError::Deleted { .. }) => self.shared.dir_changed.store(true, Ordering::Release),
                 other => other?,
             }
@@ -143,13 +146,14 @@ fn sync_log(segment: &Segment) -> Result<(), StorageError> {
 }
 
 impl Log {
-    /// What is to be synced; none if everything is on disk. Take it under the log's lock, run it without.
+    /// Returns a task that syncs the log, or `None` if everything is synced. Create it under the log's lock
+    /// and run it without the lock.
     pub fn flush_task(&self) -> Option<FlushTask> {
         FlushTask::of(&self.shared)
     }
 
-    /// Asks for a flush where `flush.messages` or `flush.ms` call for one. It happens in the background, together
-    /// with those of other logs of the directory, and is told to the listener of [`Log::on_flush`].
+    /// Requests a flush if `flush.messages` or `flush.ms` requires one. It runs in the background together
+    /// with other logs of the directory, and then calls the [`Log::on_flush`] listener.
     pub fn ask_for_flush(&self) {
         let (messages, ms) = (self.config.flush_messages, self.config.flush_ms);
         if (messages, ms) == (i64::MAX, i64::MAX) {
@@ -164,8 +168,9 @@ impl Log {
         }
     }
 
-    /// Asks for a flush where a sealed segment is not known to be on disk. The recovery point follows the segments, so
-    /// that a start after a power cut reads few of them. Never the active one: appends would wait for its journal commit.
+    /// Requests a flush of the sealed segments if any may be unsynced. This advances the recovery point, so
+    /// that recovery after a power loss reads few segments. The active segment is excluded, because appends
+    /// would wait for its journal commit.
     pub fn flush_sealed(&self) {
         if let Some(disk) = self.shared.disk.get().filter(|_| self.recovery_point() < self.active.base_offset)
         {
@@ -173,37 +178,40 @@ impl Log {
         }
     }
 
-    /// Calls `listener` when a flush has ended, well or badly, from the thread that does it. The first one stays.
+    /// Registers a listener that the flush thread calls after each flush, successful or not. Only the first
+    /// registration takes effect.
     pub fn on_flush(&self, listener: impl Fn() + Send + Sync + 'static) {
         self.shared.flush.listen(Box::new(listener));
     }
 
-    /// Records below are as durable as the topic asks: on disk where `flush.messages` calls for that, with the
-    /// operating system else.
+    /// Returns the offset below which records are as durable as the topic config requires: synced to disk if
+    /// `flush.messages` demands it, and otherwise in the page cache.
     pub fn durable_end(&self) -> i64 {
         self.shared.durable_end(self.config.flush_messages)
     }
 
-    /// Syncs the log now. The answer is the recovery point.
+    /// Syncs the log now and returns the recovery point.
     ///
     /// # Errors
-    /// As [`FlushTask::run`].
+    /// Same as [`FlushTask::run`].
     pub fn flush(&mut self) -> Result<i64, StorageError> {
         self.shared.check_writable()?;
         self.flush_task().map_or(Ok(self.recovery_point()), FlushTask::run)
     }
 
-    /// Records that are not on disk yet, for `flush.messages`.
+    /// Returns the number of records that are not synced yet, for `flush.messages`.
     pub fn unflushed_records(&self) -> i64 {
         self.log_end_offset().saturating_sub(self.recovery_point())
     }
 
-    /// Writes what the next start needs to scan nothing, and takes no more writes. Nothing is synced: that is done
-    /// for all logs together ([`LogDir::mark_clean_shutdown`](crate::LogDir::mark_clean_shutdown)). The answer is
-    /// the recovery point of before.
+    /// Closes the log for writing, and writes the state that lets the next startup skip recovery. Returns the
+    /// unchanged recovery point.
+    ///
+    /// Nothing is synced here. [`LogDir::mark_clean_shutdown`](crate::LogDir::mark_clean_shutdown) syncs all
+    /// logs together.
     ///
     /// # Errors
-    /// Something could not be written; the data directory must not be marked as cleanly shut down then.
+    /// A file cannot be written. The data directory must then not be marked as cleanly shut down.
     pub fn close_clean(&mut self) -> Result<i64, StorageError> {
         self.shared.check_writable()?;
         self.complete_index()?;
@@ -220,8 +228,9 @@ impl Log {
         Ok(self.recovery_point())
     }
 
-    /// The log's directory is about to be deleted: no read or write begins any more. The answer knows which files are still
-    /// read, and is to be removed together with the directory.
+    /// Marks the log as deleted, so that new reads and writes fail. Call this before deleting its directory.
+    /// The result tracks the files that are still being read, and must be removed together with the
+    /// directory.
     pub fn delete(&mut self) -> Garbage {
         self.shared.mark_deleted();
         let mut garbage = Garbage::default();

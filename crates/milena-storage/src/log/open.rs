@@ -1,4 +1,4 @@
-//! Making a log, and opening one that is on disk.
+//! Creates a log, or opens and recovers an existing one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,64 +29,66 @@ use crate::{
     segment::{Segment, SegmentFile, file_name, parse_file_name},
 };
 
-/// How much of a log can be relied on when it is opened.
+/// How the previous run ended, which determines how much of a log is verified when it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// The log was closed in order: nothing is verified.
+    /// The log was closed cleanly. Nothing is verified.
     Clean,
-    /// The process died, the operating system did not: all that was written is there, but the last write may be
-    /// torn. The tail is verified.
+    /// The process crashed, but the machine did not reboot. All data is present, but the last write may be
+    /// torn, so the tail is verified.
     SameBoot,
-    /// The machine went down: everything behind the recovery point is verified.
+    /// Unsynced data may be lost, as after a power loss. Everything after the recovery point is verified.
     Recover,
 }
 
-/// What checkpoints say of a log that is opened.
+/// The parameters for opening a log, taken from its data directory and checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogStart {
-    /// How much can be relied on.
+    /// How much of the log is verified.
     pub mode: OpenMode,
-    /// Everything below it is on disk (`recovery-point-offset-checkpoint`).
+    /// Offset below which everything is synced (`recovery-point-offset-checkpoint`).
     pub recovery_point: i64,
-    /// Records below it were deleted (`log-start-offset-checkpoint`).
+    /// Offset below which records were deleted (`log-start-offset-checkpoint`).
     pub log_start_offset: i64,
-    /// Apache Kafka may have compacted the log: it leaves gaps between the last record of a segment and the next segment,
-    /// which say nothing of records that are missing.
+    /// Whether Apache Kafka may have compacted the log. Its cleaner leaves offset gaps between segments,
+    /// which do not indicate lost records.
     pub may_have_gaps: bool,
 }
 
-/// What opening a log had to do.
+/// The outcome of recovering a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Log end offset after it.
+    /// Log end offset after recovery.
     pub log_end_offset: i64,
     /// Bytes whose checksums were verified.
     pub verified_bytes: u64,
-    /// Bytes cut from the segment in which the first bad batch was.
+    /// Bytes truncated from the segment that contained the first invalid batch.
     pub truncated_bytes: u64,
-    /// Segments behind that, removed.
+    /// Number of later segments that were removed.
     pub removed_segments: usize,
-    /// What was wrong with the first bad batch.
+    /// Why the first invalid batch was rejected.
     pub reason: Option<String>,
-    /// The cut took what had been on disk for sure: not a torn write, but damage.
+    /// Whether truncation removed records that had been synced, which indicates corruption rather than a torn
+    /// write.
     pub below_recovery_point: bool,
-    /// Files beside the log with what was cut, but for what is plainly a write that a crash interrupted.
+    /// The `.cut` files that hold the truncated data. A write that a crash evidently interrupted is not
+    /// saved.
     pub set_aside: Vec<PathBuf>,
 }
 
 impl RecoveryReport {
-    /// Whether anything was cut.
+    /// Returns whether recovery truncated anything.
     pub fn lost_bytes(&self) -> bool {
         self.truncated_bytes > 0 || self.removed_segments > 0
     }
 }
 
 impl Log {
-    /// Makes an empty log in `dir`, which is made too. It survives the process; the first flush makes it survive
-    /// the machine.
+    /// Creates `dir` and an empty log in it. The log survives a process crash immediately, and a power loss
+    /// after its first flush.
     ///
     /// # Errors
-    /// The directory has a log already, or cannot be written.
+    /// The directory already contains a log, or cannot be written.
     pub fn create(
         dir: &Path,
         topic_id: Option<Uuid>,
@@ -95,7 +97,7 @@ impl Log {
     ) -> Result<Log, StorageError> {
         fs::create_dir_all(dir).map_err(failed("create directory", dir))?;
         if !Listing::read(dir)?.logs.is_empty() {
-            let reason = "there is a log already".to_owned();
+            let reason = "the directory already contains a log".to_owned();
             return Err(StorageError::BadFile { path: dir.to_path_buf(), reason });
         }
         if let Some(id) = topic_id {
@@ -119,7 +121,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Log, StorageError> {
         let Some(active) = shared.segments().last().cloned() else {
-            let reason = "no segment".to_owned();
+            let reason = "the log has no segments".to_owned();
             return Err(StorageError::BadFile { path: shared.dir.to_path_buf(), reason });
         };
         let clock = RollClock::new(now_ms);
@@ -142,11 +144,11 @@ impl Log {
         })
     }
 
-    /// Opens the log in `dir`; one without segments begins at the log start offset.
+    /// Opens and recovers the log in `dir`. A log without segments starts at the log start offset.
     ///
     /// # Errors
-    /// [`StorageError::NewerFormat`], and nothing was changed; files cannot be read or written. Damage is no error: what is
-    /// behind it is cut, set aside and reported.
+    /// Files cannot be read or written, or [`StorageError::NewerFormat`], in which case nothing is modified.
+    /// Corruption is not an error: the log is truncated there, and the removed data is saved and reported.
     pub fn open(
         dir: &Path,
         config: Arc<LogConfig>,
@@ -170,7 +172,7 @@ impl Log {
         listing.remove_leftovers(&dir)?;
         let mut snapshots = Snapshots::new(listing.snapshots);
         if segments.is_empty() {
-            // What producers wrote last is among what is gone.
+            // The producer snapshots describe records that are gone.
             snapshots.remove_where(&dir, |_| true)?;
             segments.push(Arc::new(Segment::create(&dir, start.log_start_offset)?));
             report.log_end_offset = start.log_start_offset;
@@ -184,13 +186,15 @@ impl Log {
                 _ => start.recovery_point.clamp(0, report.log_end_offset),
             },
         };
-        // An epoch that began at the log's end has no record to tell of it; after a clean stop the checkpoint is believed.
+        // An epoch that starts at the log end offset has no records to confirm it. Trust the checkpoint only
+        // after a clean shutdown.
         let keeps_last = i64::from(start.mode == OpenMode::Clean);
         epochs.truncate_from_end(offsets.log_end.saturating_add(keeps_last));
         epochs.truncate_from_start(start.log_start_offset);
         let range = Range { log_start: offsets.log_start, log_end: offsets.log_end };
         if start.mode == OpenMode::Recover {
-            // A snapshot may have survived what a power cut took of the transaction index.
+            // A snapshot can survive a power loss that dropped transaction index entries, and would keep
+            // replay from restoring them.
             snapshots.remove_where(&dir, |offset| offset > offsets.recovery_point)?;
         }
         if (start.mode == OpenMode::Recover || report.lost_bytes())
@@ -201,21 +205,21 @@ impl Log {
         let of_lost_records = snapshots.latest().is_some_and(|at| at > offsets.log_end);
         let producers = load_producers(&dir, &segments, &mut snapshots, range, &config, now_ms)?;
         if of_lost_records {
-            // The removed files must not come back once there are other records.
+            // The removed snapshots must not reappear after different records have been appended.
             fs::sync_dir(&dir)?;
         }
-        // 10,000 logs that were looked over must not hold 10,000 files.
+        // Opening 10,000 logs must not leave 10,000 files open.
         segments.iter().for_each(|segment| segment.close_file());
         let shared = Shared::new(dir, segments, offsets, epochs);
         shared.set_undecided(&producers);
-        // The next start may look at less than this one did.
+        // The next startup may scan less of the log than this one did.
         shared.write_epochs(config.epoch_durability())?;
         let kept = (snapshots, SetAside::new(listing.cuts));
         Ok((Log::over(shared, config, topic_id, producers, kept, now_ms)?, report))
     }
 }
 
-/// Brings segments and leader epochs to the end of the last whole batch. No segment may be left.
+/// Truncates the segments and leader epochs after the last valid batch. This can remove all segments.
 fn recover(
     dir: &Arc<Path>,
     segments: &mut Vec<Arc<Segment>>,
@@ -236,7 +240,8 @@ fn recover(
         OpenMode::Clean => (last, Depth::Headers),
         OpenMode::SameBoot => (last, Depth::Tail),
         OpenMode::Recover => {
-            // Of one that ends at the recovery point the records are on disk, but its indexes may not be.
+            // A segment that ends exactly at the recovery point has synced records, but its indexes may be
+            // unsynced.
             let above = segments.partition_point(|segment| segment.base_offset < start.recovery_point);
             (above.saturating_sub(1), Depth::Whole)
         }
@@ -245,7 +250,7 @@ fn recover(
     let mut epochs = known_epochs(stored, segments.get(..first).unwrap_or_default(), log_start)?;
     let stored = epochs.clone();
     if unknown && depth != Depth::Whole {
-        // Of a part of the last segment nothing else would tell.
+        // Recovery scans only part of the last segment, so the epochs in the rest must be collected here.
         let is_partly_read = |last: &&Arc<Segment>| match depth {
             Depth::Tail => last.size() > SUSPECT_TAIL,
             _ => last.size() > 0,
@@ -286,13 +291,13 @@ fn recover(
         && report.log_end_offset < start.log_start_offset
         && let Some(first) = segments.first()
     {
-        // Nothing is missing, so not so much can have been deleted.
+        // No data is missing, so records cannot have been deleted up to that offset.
         let (wrong, end) = (start.log_start_offset, report.log_end_offset);
-        tracing::error!(log = %dir.display(), wrong, end, "DAMAGE: the log start offset in the checkpoint is behind the log's end; going on without it");
+        tracing::error!(log = %dir.display(), log_start_offset = wrong, log_end_offset = end, "DAMAGE: the checkpointed log start offset is past the log end offset; ignoring it");
         start.log_start_offset = first.base_offset;
     }
     if !segments.is_empty() && report.log_end_offset < start.log_start_offset {
-        // Files are missing, or damage went further than deletions: nothing is left that may be read.
+        // Files are missing, or corruption reaches below the log start offset. No readable record is left.
         for gone in segments.drain(..).rev() {
             let held_something = cutting.keep_segment(&gone)?;
             report.removed_segments = report.removed_segments.saturating_add(usize::from(held_something));
@@ -301,34 +306,37 @@ fn recover(
     }
     report.set_aside = cutting.files.iter().map(|file| file.path.clone()).collect();
     if report.lost_bytes() {
+        let saved: Vec<String> = report.set_aside.iter().map(|path| path.display().to_string()).collect();
         tracing::warn!(
             log = %dir.display(),
-            set_aside = ?report.set_aside,
+            saved_to = saved.join(","),
             log_end_offset = report.log_end_offset,
             truncated_bytes = report.truncated_bytes,
             removed_segments = report.removed_segments,
             reason = report.reason.as_deref().unwrap_or("the log ends below its start offset"),
-            "cut the end of a log"
+            "truncated the log during recovery"
         );
         fs::sync_dir(dir)?;
     }
     Ok((epochs, report))
 }
 
-/// What is wrong where a segment that ends at `end` is followed by one that begins at `next`. Files reach the disk in
-/// any order, so that a power cut may take the last batches of a segment, and none of the next one.
+/// Returns a reason if the gap between a segment that ends at `end` and one that starts at `next` means lost
+/// data. Files reach the disk in any order, so a power loss can drop the tail of a segment and leave the next
+/// one intact.
 fn lost_end(end: i64, next: i64, start: LogStart) -> Option<String> {
-    // A segment begins where the one before ends, unless offsets are too far apart for one (`Log::roll_if_needed`).
+    // A segment starts where the previous one ends, unless the offset gap exceeds 32 bits
+    // (`Log::roll_if_needed`).
     let missing = next.saturating_sub(end);
     let lost = start.mode == OpenMode::Recover
         && !start.may_have_gaps
         && next > start.recovery_point
         && (1..=i64::from(i32::MAX)).contains(&missing);
-    lost.then(|| format!("the segment ends at offset {end}, the next one begins at {next}"))
+    lost.then(|| format!("the segment ends at offset {end}, but the next one starts at {next}"))
 }
 
-/// Leader epochs as the checkpoint tells them, and the batches where it does not. The last segments,
-/// which are looked over anyway, are not among `segments`.
+/// Returns the leader epochs from the checkpoint, completed from the batches for offsets that it does not
+/// cover. `segments` excludes the last segments, which recovery scans anyway.
 fn known_epochs(
     stored: Option<LeaderEpochs>,
     segments: &[Arc<Segment>],
@@ -339,10 +347,10 @@ fn known_epochs(
     if first <= log_start {
         return Ok(stored);
     }
-    // Either nothing is stored, or records were deleted, the checkpoint forgot their epochs, and then a crash took the
-    // deletion back.
+    // Either nothing is stored, or records were deleted, their epochs were dropped from the checkpoint, and a
+    // crash then undid the deletion.
     let back = segments.iter().take_while(|segment| segment.base_offset < first).cloned().collect::<Vec<_>>();
-    // Or they are from before there were epochs. Kafka forgets those before such a record.
+    // Or the records are legacy messages without leader epochs. Kafka drops all epochs before such a record.
     if let Some(last) = back.last()
         && has_message_before(last, first)?
     {
@@ -353,7 +361,7 @@ fn known_epochs(
     Ok(epochs)
 }
 
-/// Leader epochs as the batches tell them.
+/// Collects the leader epochs from the batch headers.
 fn epochs_of(segments: &[Arc<Segment>]) -> Result<LeaderEpochs, StorageError> {
     let mut epochs = LeaderEpochs::default();
     for segment in segments {
@@ -368,11 +376,11 @@ fn epochs_of(segments: &[Arc<Segment>]) -> Result<LeaderEpochs, StorageError> {
 /// The files of a log's directory.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
-    /// Base offset to size.
+    /// Segment sizes in bytes, by base offset.
     pub(super) logs: BTreeMap<i64, u64>,
     snapshots: BTreeSet<i64>,
     cuts: Vec<CutFile>,
-    /// How many of the two index files there are.
+    /// Number of existing index files (offset and time), by base offset.
     indexes: BTreeMap<i64, usize>,
     aborted: BTreeSet<i64>,
     swaps: Vec<i64>,
@@ -407,7 +415,7 @@ impl Listing {
         Ok(listing)
     }
 
-    /// Tells a segment which index files it has, so that it does not look for them, or write them again.
+    /// Records on a segment which index files exist, so that it does not look for them or rewrite them.
     pub(super) fn note_index_files(&self, segment: &Segment, mode: OpenMode) {
         match self.indexes.get(&segment.base_offset) {
             None => segment.note_no_index_files(),
@@ -415,7 +423,7 @@ impl Listing {
         }
     }
 
-    /// Removes what an interrupted deletion, cleaning or checkpoint left.
+    /// Removes the files left by an interrupted deletion, compaction or checkpoint write.
     fn remove_leftovers(&self, dir: &Path) -> Result<(), StorageError> {
         for path in &self.garbage {
             fs::remove(path)?;

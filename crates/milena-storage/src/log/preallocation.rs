@@ -1,45 +1,45 @@
-//! Disk space taken ahead of the log's end.
+//! Preallocates disk space past the end of the log.
 //!
-//! A write into space that is there needs nothing of the file system. One that needs new space waits for the locks under
-//! which the file system looks for some, and under which it notes what has come to the disk: both may take as long as
-//! the disk does for all that it has to write. So a segment doubles the space that it has, and begins with what the one
-//! before it had in the end.
+//! A write into allocated space needs no work from the file system. A write that needs new space waits for
+//! the locks under which the file system allocates blocks and records completed writes. Either can be held
+//! until the disk has finished all pending writes. A segment therefore doubles its allocation as it grows,
+//! and starts with the final size of the previous segment.
 
 use std::{fs::File, ops::Range};
 
 use crate::fs;
 
-/// A log of less than this takes nothing ahead.
+/// Segment size in bytes below which nothing is preallocated.
 const SMALL: u64 = 4 << 20;
-/// Most that is taken at a time.
+/// Maximum number of bytes preallocated at a time.
 const MAX_PREALLOCATION_BYTES: u64 = 256 << 20;
-/// What is less than this part of a segment is not worth giving back: a file system that is mounted with `discard` has
-/// its disk forget it at once, and appends wait for that.
+/// Unused space is released only if it exceeds the segment size divided by this. With the `discard` mount
+/// option, releasing space issues an immediate discard, which stalls appends.
 const WORTH_A_CUT: u64 = 64;
 
-/// What the active segment has taken. The file ends where its last batch does.
+/// Preallocation state of the active segment. The file length always ends at the last batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Preallocation {
-    /// Space was asked for up to this position.
+    /// Position up to which space has been requested.
     up_to: u64,
-    /// Size of the segment before it.
+    /// Size of the previous segment in bytes.
     last: u64,
 }
 
-/// How much may be taken.
+/// Limits on preallocation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// Largest size of the segment.
+    /// Maximum segment size in bytes.
     pub(super) segment: u64,
-    /// Bytes that the disk has for this.
+    /// Bytes of disk space available for preallocation.
     pub(super) room: u64,
-    /// All of the segment's space is taken at once (`preallocate`).
+    /// Whether the full segment size is allocated at once (`preallocate`).
     pub(super) whole: bool,
 }
 
 impl Preallocation {
-    /// Takes space for the batch that goes there and for what follows, unless it is there. The answer is how many bytes
-    /// were taken.
+    /// Allocates space for the byte range `batch` and for later appends, unless it is already allocated.
+    /// Returns the number of bytes allocated.
     pub(super) fn allocate_ahead(&mut self, file: &File, batch: Range<u64>, limits: Limits) -> u64 {
         let size = batch.end.max(self.last);
         if batch.end <= self.up_to || !(limits.whole || size >= SMALL && !fs::is_slow_with_space()) {
@@ -56,14 +56,15 @@ impl Preallocation {
             return 0;
         }
         self.up_to = from.saturating_add(missing);
-        // A write needs no space taken ahead; whether there is room for it, it finds out itself.
+        // Errors are ignored: the write works without preallocation and detects a full disk itself.
         if fs::allocate(file, from, missing).is_ok() { missing } else { 0 }
     }
 
-    /// Gives back what is behind the end of a file that is written no more. The next one begins.
+    /// Releases the unused space of a segment that is being sealed, and resets the state for the next
+    /// segment.
     pub(super) fn release(&mut self, file: &File, size: u64) {
         if self.up_to.saturating_sub(size) > size / WORTH_A_CUT {
-            // What stays is lost space, not lost records.
+            // A failure only wastes space.
             let _ = fs::set_len(file, size);
         }
         *self = Preallocation { up_to: 0, last: size };
@@ -86,18 +87,18 @@ mod tests {
         let file = tempfile::tempfile().unwrap();
         let mut ahead = Preallocation::default();
         let mut take = |end: u64, limits| ahead.allocate_ahead(&file, end - 1000..end, limits);
-        assert_eq!(take(SMALL - 1, ANY), 0, "it is small");
-        assert_eq!(take(SMALL, Limits { room: 0, ..ANY }), 0, "there is no room");
+        assert_eq!(take(SMALL - 1, ANY), 0, "the segment is too small");
+        assert_eq!(take(SMALL, Limits { room: 0, ..ANY }), 0, "no space is available");
         assert_eq!(take(SMALL, ANY), SMALL + 1000);
-        assert_eq!(take(2 * SMALL, ANY), 0, "it is there");
+        assert_eq!(take(2 * SMALL, ANY), 0, "already allocated");
         assert_eq!(take(2 * SMALL + 1, Limits { room: 5000, ..ANY }), 5000);
         assert_eq!(take(2 * MAX_PREALLOCATION_BYTES, ANY), MAX_PREALLOCATION_BYTES + 1000);
-        assert_eq!(take(ANY.segment - 10, ANY), 1010, "a segment has an end");
+        assert_eq!(take(ANY.segment - 10, ANY), 1010, "capped at the segment size");
         ahead.release(&file, 2 * SMALL);
         assert_eq!(
             ahead.allocate_ahead(&file, 0..1000, ANY),
             2 * SMALL + 1000,
-            "the next one is to be as large"
+            "the next segment starts with the previous size"
         );
         ahead.release(&file, SMALL - 1);
         assert_eq!(ahead.allocate_ahead(&file, 0..1000, ANY), 0);
@@ -112,8 +113,8 @@ mod tests {
             Preallocation { up_to: size + LEFT, last: 0 }.release(&file, size);
             file.metadata().unwrap().len()
         };
-        assert_eq!(released(WORTH_A_CUT * LEFT), 100, "a full segment keeps what is left");
-        assert_eq!(released(LEFT), LEFT, "one that ends early does not");
+        assert_eq!(released(WORTH_A_CUT * LEFT), 100, "a full segment keeps its unused space");
+        assert_eq!(released(LEFT), LEFT, "a segment rolled early releases it");
     }
 
     #[test]

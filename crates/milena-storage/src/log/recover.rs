@@ -1,4 +1,4 @@
-//! Finding where a segment's whole batches end, and cutting what is behind.
+//! Recovers one segment: finds the end of its valid batches and truncates the rest.
 
 use milena_records::BatchHeader;
 
@@ -11,37 +11,39 @@ use crate::{
     segment::{IndexBuilder, ScanEnd, Segment, clear_index_files},
 };
 
-/// After a crash on the same boot, so many bytes at the end of a segment are verified at least.
+/// Minimum number of bytes verified at the end of a segment after a process crash.
 pub(super) const SUSPECT_TAIL: u64 = 4 << 20;
 
-/// How much of a segment is looked at.
+/// How much of a segment recovery checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Depth {
-    /// Headers from the last index entry on: the log was closed in order.
+    /// Only the headers after the last index entry. Used after a clean shutdown.
     Headers,
-    /// Checksums of the tail: the process died, the operating system did not.
+    /// The checksums of the tail. Used after a process crash without a reboot.
     Tail,
-    /// Checksums of the whole segment; its indexes are built anew.
+    /// The checksums of the whole segment. Its indexes are rebuilt.
     Whole,
 }
 
-/// What was found in a segment.
+/// The outcome of recovering a segment.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    /// The offset after the last whole batch.
+    /// The offset after the last valid batch.
     pub(super) next_offset: i64,
     /// Bytes whose checksums were verified.
     pub(super) verified_bytes: u64,
-    /// Bytes cut from the end, and why.
+    /// Number of bytes truncated, and the reason.
     pub(super) cut: Option<(u64, String)>,
 }
 
-/// The newest leader epoch of which both a batch and the checkpoint tell. Epochs never go back in a log, Kafka's own and
-/// compacted ones included, and no checksum covers a batch's: one below this is damage. An epoch that one of the two
-/// alone knows proves nothing: a checkpoint may be older than the log, a batch's may be what is damaged.
+/// Tracks the latest leader epoch on which a batch and the checkpoint agree.
+///
+/// Epochs never decrease in a log, including compacted logs and logs written by Kafka. No checksum covers a
+/// batch's epoch, so an epoch lower than the confirmed one is how its corruption shows. One source alone
+/// proves nothing: the checkpoint may be older than the log, and the batch's epoch may be the corrupt value.
 #[derive(Clone, Debug)]
 pub(super) struct Confirmed<'a> {
-    /// The leader epochs as the checkpoint tells them.
+    /// The leader epochs from the checkpoint.
     stored: &'a LeaderEpochs,
     newest: i32,
 }
@@ -51,11 +53,11 @@ impl Confirmed<'_> {
         Confirmed { stored, newest: -1 }
     }
 
-    /// What is wrong with the epoch of the next batch.
+    /// Checks the leader epoch of the next batch, and returns the reason if it is invalid.
     fn refusal(&mut self, header: &BatchHeader) -> Option<String> {
         let epoch = header.partition_leader_epoch;
         if (0..self.newest).contains(&epoch) {
-            return Some(format!("leader epoch {epoch} behind {}", self.newest));
+            return Some(format!("leader epoch {epoch} follows the higher epoch {}", self.newest));
         }
         if epoch > self.newest && self.stored.epoch_at(header.base_offset) == Some(epoch) {
             self.newest = epoch;
@@ -64,10 +66,11 @@ impl Confirmed<'_> {
     }
 }
 
-/// Looks at a segment, cuts what is not a whole batch, and brings its indexes up to its end. `is_last`: nothing is behind it.
+/// Scans a segment, truncates it after its last valid batch, and updates its indexes. `is_last` says that no
+/// later segment has data.
 ///
 /// # Errors
-/// [`StorageError::NewerFormat`], and nothing was changed; a file cannot be read or written.
+/// A file cannot be read or written, or [`StorageError::NewerFormat`], in which case nothing is modified.
 pub(super) fn recover_segment(
     (segment, is_last): (&Segment, bool),
     depth: Depth,
@@ -78,26 +81,27 @@ pub(super) fn recover_segment(
 ) -> Result<Found, StorageError> {
     if segment.size() == 0 {
         if depth == Depth::Whole {
-            // A power cut may have taken back that they were emptied with the segment.
+            // A power loss may have undone the truncation of the index files but not that of the segment.
             clear_index_files(segment)?;
         }
         segment.set_index(SegmentIndex::new());
         return Ok(Found { next_offset: segment.base_offset, ..Found::default() });
     }
     if depth == Depth::Whole {
-        // Memory may have what a failed sync kept from the disk.
-        fs::drop_cache(&*segment.file()?).map_err(failed("read anew", &segment.path()))?;
+        // After a failed sync, the page cache can hold data that is not on disk.
+        fs::drop_cache(&*segment.file()?).map_err(failed("drop the page cache of", &segment.path()))?;
     }
     let (start, index) = match depth {
         Depth::Whole => (0, None),
-        // Too short for an entry that would save anything: its files need no look.
+        // The segment is too short for an index entry to save any work, so the index files are not read.
         _ if segment.size() <= u64::from(interval) => (0, Some(SegmentIndex::new())),
         Depth::Tail => trusted(segment, segment.size().saturating_sub(SUSPECT_TAIL))?,
         Depth::Headers => last_indexed(segment)?,
     };
     let mut pass = Pass { segment, depth, start, interval };
     let mut result = pass.run(index, confirmed.clone())?;
-    // Nothing is cut on the word of an index alone, nor unless every checksum before the cut was right.
+    // Never truncate based on an index alone, or without verifying every checksum before the truncation
+    // point.
     let doubtful = result.good == start && start > 0 || depth == Depth::Headers;
     if result.bad.is_some() && doubtful {
         pass = Pass { depth: Depth::Whole, start: 0, ..pass };
@@ -110,14 +114,15 @@ pub(super) fn recover_segment(
     pass.settle(result, confirmed.stored, epochs)
 }
 
-/// Refuses a log whose newest records are of a later release, before anything is changed.
+/// Returns an error if the log's newest records use a newer release's format. Call this before modifying
+/// anything.
 pub(super) fn refuse_newer_format(last: &Segment) -> Result<(), StorageError> {
     let mut scan = last.scan(last_indexed(last)?.0, last.size())?;
     while scan.next_header()?.is_some() {}
     scan.check_format()
 }
 
-/// Whether the last entry of a segment below `offset` is a message from before there were batches.
+/// Returns whether the last entry of a segment below `offset` is a legacy message (magic 0 or 1).
 pub(super) fn has_message_before(segment: &Segment, offset: i64) -> Result<bool, StorageError> {
     let (dir, base) = (segment.dir(), segment.base_offset);
     let is_below = |relative: i32| base.saturating_add(i64::from(relative)).saturating_add(1) < offset;
@@ -133,7 +138,7 @@ pub(super) fn has_message_before(segment: &Segment, offset: i64) -> Result<bool,
     Ok(is_message)
 }
 
-/// The last indexed position, and the indexes as they are. None: begin anew.
+/// Returns the last indexed position and the stored indexes. `None` means that the indexes must be rebuilt.
 pub(super) fn last_indexed(segment: &Segment) -> Result<(u64, Option<SegmentIndex>), StorageError> {
     if !segment.has_index_files() {
         return Ok((0, None));
@@ -143,7 +148,8 @@ pub(super) fn last_indexed(segment: &Segment) -> Result<(u64, Option<SegmentInde
     Ok((u64::from(start), index))
 }
 
-/// The last indexed position up to `limit`, and the indexes as far as that; their files are as before. None: begin anew.
+/// Returns the last indexed position up to `limit`, and the indexes truncated there in memory only. `None`
+/// means that the indexes must be rebuilt.
 fn trusted(segment: &Segment, limit: u64) -> Result<(u64, Option<SegmentIndex>), StorageError> {
     let (dir, base) = (segment.dir(), segment.base_offset);
     let Some(mut index) = SegmentIndex::load(dir, base, segment.size())? else { return Ok((0, None)) };
@@ -155,7 +161,7 @@ fn trusted(segment: &Segment, limit: u64) -> Result<(u64, Option<SegmentIndex>),
     Ok((u64::from(entry.position), Some(index)))
 }
 
-/// One way over a segment.
+/// One recovery scan of a segment.
 struct Pass<'a> {
     segment: &'a Segment,
     depth: Depth,
@@ -167,23 +173,23 @@ struct Pass<'a> {
 struct Beginning {
     epoch: i32,
     offset: i64,
-    /// Where the batch before it ends. What was between them, compaction has taken.
+    /// End offset of the previous batch. Compaction removed any records between it and `offset`.
     after: i64,
 }
 
-/// What a pass has found. Nothing is changed yet.
+/// The result of a scan, before any file is modified.
 struct PassResult {
     index: SegmentIndex,
-    /// The index owes nothing to its files.
+    /// Whether the index was built from scratch instead of from its files.
     anew: bool,
-    /// Leader epochs as they begin here.
+    /// The leader epochs that start in the scanned range.
     epochs: Vec<Beginning>,
-    /// The newest that the checkpoint knows, too.
+    /// The latest epoch that the checkpoint confirms.
     confirmed: i32,
     next_offset: i64,
-    /// Up to here all is well.
+    /// Position up to which the segment is valid.
     good: u64,
-    /// Why no further.
+    /// Why the data at `good` is invalid, if the scan stopped early.
     bad: Option<String>,
 }
 
@@ -211,7 +217,7 @@ impl Pass<'_> {
                 break;
             }
             if !builder.add(&batch) {
-                bad = Some(format!("offset {} is too far from the first", batch.header.last_offset()));
+                bad = Some(format!("offset {} is too far from the base offset", batch.header.last_offset()));
                 break;
             }
             let epoch = batch.header.partition_leader_epoch;
@@ -231,7 +237,7 @@ impl Pass<'_> {
         Ok(PassResult { index, anew, epochs, confirmed, next_offset, good, bad })
     }
 
-    /// Makes the files say what the pass has found.
+    /// Applies the result of the scan to the segment's files and to the leader epochs.
     fn settle(
         &self,
         result: PassResult,
@@ -239,11 +245,11 @@ impl Pass<'_> {
         epochs: &mut LeaderEpochs,
     ) -> Result<Found, StorageError> {
         let segment = self.segment;
-        // The checkpoint may tell of epochs whose records a crash took. The batches know.
+        // The checkpoint can list epochs whose records were lost in a crash. The batches are authoritative.
         let mut told = epochs.clone();
         told.truncate_from_end(result.epochs.first().map_or(segment.base_offset, |first| first.offset));
         for Beginning { epoch, offset, after } in &result.epochs {
-            // Which epoch wrote what is compacted, only the checkpoint knows.
+            // Only the checkpoint knows the epochs of records that compaction removed.
             let between = stored
                 .entries()
                 .iter()
@@ -258,7 +264,7 @@ impl Pass<'_> {
         if result.bad.is_some() {
             cut(segment, result.good)?;
         }
-        // What was cut may have had entries in files that were not looked at.
+        // Index files that were not read may have entries for the truncated batches.
         self.settle_index(result.index, result.anew || result.bad.is_some() && self.start == 0)?;
         let verified_bytes = match self.depth {
             Depth::Headers => 0,
@@ -286,7 +292,8 @@ impl Pass<'_> {
     }
 }
 
-/// Cuts the file, durably: what is appended next must not be followed by old bytes after a power cut.
+/// Truncates and syncs the file. Without the sync, old bytes could reappear after new appends following a
+/// power loss.
 fn cut(segment: &Segment, size: u64) -> Result<(), StorageError> {
     let file = segment.file()?;
     let path = segment.path();

@@ -1,4 +1,4 @@
-//! Knowing the producers again: the newest snapshot, and the batches behind it.
+//! Rebuilds producer state from the latest snapshot and the batches after it.
 
 use std::{path::Path, sync::Arc};
 
@@ -13,14 +13,14 @@ use crate::{
     segment::Segment,
 };
 
-/// The offsets between which a log's producers are to be known.
+/// The offset range of the log whose producer state is rebuilt.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Range {
     pub(super) log_start: i64,
     pub(super) log_end: i64,
 }
 
-/// The producers at `range.log_end`. Snapshots above it, and unreadable ones, are removed.
+/// Returns the producer state at `range.log_end`. Removes corrupt snapshots and those past that offset.
 pub(super) fn load_producers(
     dir: &Path,
     segments: &[Arc<Segment>],
@@ -30,7 +30,7 @@ pub(super) fn load_producers(
     now_ms: i64,
 ) -> Result<ProducerState, StorageError> {
     let now_ms = crate::clock::believed(now_ms);
-    // From one that is older than the log's first segment nothing leads on: what lay between is deleted.
+    // A snapshot older than the first segment is useless, because the batches that follow it are deleted.
     let first = segments.first().map_or(0, |segment| segment.base_offset);
     snapshots.remove_where(dir, |offset| offset > range.log_end || offset < first)?;
     let mut state = ProducerState::default();
@@ -52,7 +52,7 @@ pub(super) fn load_producers(
     Ok(state)
 }
 
-/// Takes note of all batches from offset `from` on.
+/// Applies all batches at or after offset `from` to the producer state.
 fn replay(
     segments: &[Arc<Segment>],
     state: &mut ProducerState,
@@ -74,7 +74,7 @@ fn replay(
             if !batch.header.is_control() {
                 state.update(&batch.header, batch.header.base_offset);
             } else if let Some(marker) = marker_of(&segment.read_batch(&batch)?) {
-                // A crash may have taken its entry in the transaction index.
+                // A crash may have lost the marker's entry in the transaction index.
                 let ended = state.end(&batch.header, marker);
                 ended
                     .and_then(|ended| ended.aborted)
@@ -86,9 +86,9 @@ fn replay(
     Ok(())
 }
 
-/// The end of a transaction that a control batch tells; none for other control records and malformed ones.
+/// Parses the transaction marker in a control batch. Returns `None` for other or malformed control records.
 pub(crate) fn marker_of(batch: &[u8]) -> Option<EndTxnMarker> {
-    /// Control records are small; nothing larger is looked at.
+    /// Maximum decompressed size in bytes. Control records are small.
     const MAX_CONTROL_BYTES: usize = 64 << 10;
     let batch = Batch::parse(batch).ok()?;
     let records = batch.records(MAX_CONTROL_BYTES).ok()?;

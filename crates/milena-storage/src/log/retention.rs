@@ -1,4 +1,4 @@
-//! Deleting old records: whole segments from the start of the log.
+//! Retention: deletes whole segments from the start of the log.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -6,12 +6,15 @@ use super::{Log, open::Listing};
 use crate::{clock, error::StorageError, garbage::Garbage, reader::LogReader, segment::Segment};
 
 impl Log {
-    /// Deletes segments that `retention.ms`, `retention.bytes` or the log start offset no longer keep, and what starts have
-    /// cut long ago. Segments that the high watermark has not passed stay, and so do all while the log is being cleaned: one
-    /// whose neighbour goes meanwhile would keep old values of keys, and no cleaning would look for them again.
+    /// Deletes the segments that exceed `retention.ms` or `retention.bytes` or lie below the log start
+    /// offset, and expired `.cut` files.
+    ///
+    /// Segments that the high watermark has not passed are kept. No segment is deleted during a cleaner run:
+    /// a segment whose neighbor disappeared mid-run would keep superseded records, and no later run would
+    /// look for them.
     ///
     /// # Errors
-    /// Files cannot be renamed, or the log takes no writes.
+    /// Files cannot be renamed, or the log is not writable.
     pub fn retention(&mut self, now_ms: i64, high_watermark: i64) -> Result<Garbage, StorageError> {
         self.shared.check_writable()?;
         let mut garbage = self.delete_old_segments(now_ms, high_watermark)?;
@@ -32,17 +35,18 @@ impl Log {
             return Ok(Garbage::default());
         }
         if count == self.shared.segments().len() {
-            // The log always has a segment to write to.
+            // The log must always have an active segment.
             self.roll(now_ms)?;
         }
         self.delete_first(count)
     }
 
-    /// Moves the log start offset up to `offset` (DeleteRecords); the caller checks the high watermark. Segments
-    /// below it go with the next retention. The answer is the log start offset.
+    /// Advances the log start offset to `offset` (DeleteRecords) and returns the resulting log start offset.
+    /// The caller checks `offset` against the high watermark. The next retention check deletes the segments
+    /// below it.
     ///
     /// # Errors
-    /// [`StorageError::OffsetOutOfRange`] for an offset behind the log's end.
+    /// [`StorageError::OffsetOutOfRange`] if `offset` is negative or past the log end offset.
     pub fn delete_records(&mut self, offset: i64) -> Result<i64, StorageError> {
         self.shared.check_writable()?;
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
@@ -61,7 +65,7 @@ impl Log {
         segments.iter().skip(1).take_while(|next| next.base_offset <= start).count()
     }
 
-    /// Segments from the start whose every record the high watermark has passed, with their end offsets.
+    /// Returns the leading segments whose records are all below the high watermark.
     fn deletable(&self, high_watermark: i64) -> Vec<Arc<Segment>> {
         let segments = self.shared.segments();
         let ends = segments.iter().skip(1).map(|next| next.base_offset).chain([self.log_end_offset()]);
@@ -81,7 +85,8 @@ impl Log {
         let believed_ms = clock::believed(now_ms);
         let mut count = count_older(&segments, believed_ms, age_ms)?;
         if believed_ms < now_ms {
-            // What has lain here for all of its retention goes, whichever time is the right one: no disk fills by a doubt.
+            // A segment that has been on disk for the full retention time of trusted uptime has expired
+            // whether or not the clock is right. Deleting it keeps an untrusted clock from filling the disk.
             let written_before_ms = clock::before(now_ms, age_ms);
             for segment in segments.iter().take(count_older(&segments, now_ms, age_ms)?).skip(count) {
                 if segment.modified_ms()? >= written_before_ms {
@@ -111,14 +116,14 @@ impl Log {
         let Some(first) = kept.first().map(|segment| segment.base_offset) else {
             return Ok(Garbage::default());
         };
-        // First no read may begin there any more, then the files may go.
+        // Block new reads from these segments before removing their files.
         self.shared.set_log_start_offset(self.log_start_offset().max(first));
         let mut garbage = Garbage::default();
         gone.iter().for_each(|segment| garbage.spare_readers(segment));
         let taken = self.take_below(first, &mut garbage);
         self.shared.dir_changed.store(true, Ordering::Release);
-        // What is there yet stays in the list. A flush has to sync it, for a recovery may begin there, and cuts the log where
-        // something is missing.
+        // Segments that could not be deleted stay in the list so that flushes sync them. Recovery may start
+        // there, and would truncate the log at any missing data.
         let left = if taken.is_ok() { Vec::new() } else { self.on_disk_below(first)? };
         self.shared.set_segments(left.into_iter().chain(kept.iter().cloned()).collect());
         taken?;
@@ -127,8 +132,8 @@ impl Log {
         Ok(garbage)
     }
 
-    /// Takes the files of all segments below `first` out of the log. Those, too, whose deletion failed before, the oldest
-    /// first: what is left must have no gap, behind which a recovery would cut the log.
+    /// Detaches the files of all segments below `first`, including those whose deletion failed earlier. Goes
+    /// oldest first, because recovery would truncate the log at a gap between the remaining segments.
     fn take_below(&self, first: i64, garbage: &mut Garbage) -> Result<(), StorageError> {
         let files = self.shared.guard(Listing::read(&self.shared.dir))?;
         let mut below = files.logs.into_keys().take_while(|base_offset| *base_offset < first);
@@ -143,13 +148,14 @@ impl Log {
     }
 }
 
-/// How many segments from the first on have only records that are older than `age_ms`.
+/// Counts the leading segments whose records are all older than `age_ms`.
 fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<usize, StorageError> {
     let is_older = |time: i64| now_ms.saturating_sub(time) > age_ms;
     for (count, segment) in segments.iter().enumerate() {
         let all_are = match segment.max_timestamp()?.timestamp {
             -1 => is_older(segment.modified_ms()?),
-            // The indexes may have it from headers that say too little. An old file has no young records.
+            // The indexed timestamp may come from batch headers that understate it, so check the records too.
+            // An old file cannot contain recent records and needs no check.
             newest => {
                 is_older(newest) && (is_older(segment.modified_ms()?) || is_older(segment.newest_record()?))
             }
@@ -162,8 +168,8 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
 }
 
 impl LogReader {
-    /// Looks for young records where [`Log::retention`] would have to, which then has the answer: that may take long, and
-    /// nothing waits for it here.
+    /// Scans and caches the record timestamps that [`Log::retention`] will need. This can be slow, and runs
+    /// here without the log's lock.
     ///
     /// # Errors
     /// The log cannot be read.

@@ -1,4 +1,4 @@
-//! When a segment is full or old, it is sealed and a new one begins.
+//! Rolls segments: seals the active segment when it is full or old, and starts a new one.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -7,7 +7,7 @@ use milena_records::BatchHeader;
 use super::Log;
 use crate::{error::StorageError, segment::Segment};
 
-/// What decides on rolling by time.
+/// State for time-based rolling of the active segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RollClock {
     created_ms: i64,
@@ -17,20 +17,20 @@ pub(super) struct RollClock {
 }
 
 impl RollClock {
-    /// The active segment was made or opened now.
+    /// Starts the clock for an active segment that was just created or opened.
     pub(super) fn new(now_ms: i64) -> RollClock {
         RollClock { created_ms: now_ms, first_timestamp: None, jitter: rand::random() }
     }
 
-    /// Notes a batch at `position` of the active segment.
+    /// Records a batch appended at `position` in the active segment.
     pub(super) fn note(&mut self, position: u64, max_timestamp: i64) {
         if position == 0 {
             self.first_timestamp = Some(max_timestamp);
         }
     }
 
-    /// A part of `segment.jitter.ms` that stays the same for a segment. As Kafka, less than the `longest` that a segment
-    /// may wait: one that waits for nothing would be rolled at each append.
+    /// Returns this segment's fixed random share of `segment.jitter.ms`. As in Kafka, it is less than
+    /// `longest`, the maximum segment age. Otherwise, the segment would roll on every append.
     fn jitter_ms(&self, jitter_ms: i64, longest: i64) -> i64 {
         let limit = u64::try_from(jitter_ms.min(longest)).unwrap_or(0);
         self.jitter.checked_rem(limit).and_then(|ms| i64::try_from(ms).ok()).unwrap_or(0)
@@ -38,7 +38,7 @@ impl RollClock {
 }
 
 impl Log {
-    /// Rolls where `next` does not fit or the segment is old enough.
+    /// Rolls if `next` does not fit into the active segment or the segment is too old.
     pub(super) fn roll_if_needed(
         &mut self,
         next: &BatchHeader,
@@ -46,7 +46,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         if self.needs_roll(next, len, now_ms)? {
-            // A segment begins where the one before ends, by which recovery sees that nothing is missing between.
+            // The new segment starts where the previous one ends, which lets recovery verify that nothing is
+            // missing between them.
             let end = self.log_end_offset();
             let near = next.last_offset().saturating_sub(end) <= i64::from(i32::MAX);
             self.roll_at(if near { end } else { next.base_offset }, now_ms)?;
@@ -54,7 +55,7 @@ impl Log {
         Ok(())
     }
 
-    /// Whether `next`, of so many bytes, begins a new segment.
+    /// Returns whether the batch `next`, of `len` bytes, must start a new segment.
     pub(super) fn needs_roll(
         &mut self,
         next: &BatchHeader,
@@ -88,8 +89,9 @@ impl Log {
         Ok(waited > longest.saturating_sub(jitter))
     }
 
-    /// How long the first record of the active segment has been there, by its own time and by this process's clock,
-    /// ms; -1 where there is none. Records that come with old times do not make it older than it is.
+    /// Returns the age of the active segment's first record in milliseconds, or -1 if the segment is empty.
+    /// The age is capped at the time since the segment was created or opened, so old timestamps do not
+    /// inflate it.
     pub(crate) fn active_waits_since(&self, now_ms: i64) -> Result<i64, StorageError> {
         let first = match self.clock.first_timestamp {
             Some(known) => Some(known),
@@ -98,10 +100,10 @@ impl Log {
         Ok(first.map_or(-1, |first| now_ms.saturating_sub(first.max(self.clock.created_ms))))
     }
 
-    /// Seals the active segment, unless it is empty.
+    /// Seals the active segment and starts a new one, unless it is empty.
     ///
     /// # Errors
-    /// The new segment cannot be made; the log is as before.
+    /// The new segment cannot be created. The log is unchanged.
     pub fn roll(&mut self, now_ms: i64) -> Result<(), StorageError> {
         self.shared.check_writable()?;
         if self.active.size() == 0 {
@@ -111,7 +113,8 @@ impl Log {
     }
 
     fn roll_at(&mut self, base_offset: i64, now_ms: i64) -> Result<(), StorageError> {
-        // A start on the same boot looks at the last segment alone: the epochs of the others it has from the checkpoint.
+        // Recovery after a process crash scans only the last segment, and takes earlier epochs from the
+        // checkpoint.
         self.shared.keep_epochs(self.config.epoch_durability())?;
         self.complete_index()?;
         self.release_space();
@@ -119,7 +122,7 @@ impl Log {
         let segment = Arc::new(self.shared.guard(Segment::create(&self.shared.dir, base_offset))?);
         let mut segments = self.shared.segments().to_vec();
         if self.active.size() == 0 {
-            // Nothing was ever written to it: the new segment takes its place.
+            // The active segment is empty, so the new one replaces it.
             segments.pop();
         }
         segments.push(segment.clone());
@@ -134,15 +137,15 @@ impl Log {
         Ok(())
     }
 
-    /// Gives back disk space that was taken ahead for the active segment.
+    /// Releases the active segment's unused preallocated space.
     pub(super) fn release_space(&mut self) {
         if let Ok(file) = self.active.file() {
             self.preallocation.release(&file, self.active.size());
         }
     }
 
-    /// Brings the index files of the active segment up to its end, as Kafka wants them of one that is sealed or closed.
-    /// Nothing is written where the last stop did that and nothing has come since.
+    /// Finalizes the active segment's index files, as Kafka expects for a sealed or closed segment. Writes
+    /// nothing if the last shutdown did so and nothing was appended since.
     pub(super) fn complete_index(&self) -> Result<(), StorageError> {
         let segment = &self.active;
         if segment.has_complete_index() {

@@ -1,5 +1,5 @@
-//! What a start cuts from a log's end is kept beside the log for a while: a person or another tool may
-//! read what this broker cannot.
+//! Keeps the data that recovery truncates from a log in `.cut` files for a limited time. An administrator or
+//! another tool may be able to read data that this broker cannot.
 
 use std::path::{Path, PathBuf};
 
@@ -14,33 +14,33 @@ use crate::{
     segment::{Segment, file_name},
 };
 
-/// How long it stays.
+/// Retention time of `.cut` files, in milliseconds.
 const KEPT_MS: i64 = 7 * DAY_MS;
-/// How long it stays where the disk is full.
+/// Retention time of `.cut` files while the disk is full, in milliseconds.
 const KEPT_ON_FULL_DISK_MS: i64 = DAY_MS;
 const DAY_MS: i64 = 24 * 3_600_000;
-/// What so many starts have cut is kept. Of one more the oldest goes.
+/// Maximum number of recoveries whose files are kept. The oldest are deleted first.
 const MOST_STARTS: usize = 16;
-/// What older starts have cut is kept up to so many bytes, beside that of the newest.
+/// Maximum total size in bytes of the files from all recoveries but the latest.
 const MOST_OLDER_BYTES: u64 = 1 << 30;
-/// A write that a crash interrupts is no larger.
+/// Maximum size in bytes of a write that a crash can interrupt.
 const LARGEST_WRITE: u64 = 16 << 20;
-/// Bytes copied at once.
+/// Size of the copy buffer in bytes.
 const CHUNK: u64 = 1 << 20;
-/// Ends the name of a file with what was cut. Before it are its first offset and the time of the start, ms.
+/// File name suffix. The full name is `<first offset>.<recovery time in ms>.cut`.
 const SUFFIX: &str = ".cut";
 
-/// One file with what a start has cut.
+/// A file with data that recovery truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CutFile {
-    /// When it was cut, ms since the epoch.
+    /// Time of the recovery, in milliseconds since the Unix epoch.
     at_ms: i64,
     pub(super) path: PathBuf,
     bytes: u64,
 }
 
 impl CutFile {
-    /// The file of that name in a log's directory, if it is one of these.
+    /// Parses a file name in a log's directory. Returns `None` if it is not a `.cut` file.
     pub(super) fn parse(dir: &Path, name: &str, bytes: u64) -> Option<CutFile> {
         let (offset, at_ms) = name.strip_suffix(SUFFIX)?.split_once('.')?;
         offset.parse::<i64>().ok()?;
@@ -48,10 +48,10 @@ impl CutFile {
     }
 }
 
-/// What starts have cut from a log and is still there.
+/// The existing `.cut` files of a log.
 #[derive(Debug, Default)]
 pub(super) struct SetAside {
-    /// The oldest first.
+    /// The files, oldest first.
     files: Vec<CutFile>,
 }
 
@@ -61,12 +61,13 @@ impl SetAside {
         SetAside { files }
     }
 
-    /// Bytes of all of it.
+    /// Returns the total size in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.files.iter().map(|file| file.bytes).sum()
     }
 
-    /// Takes out what is older than `kept_ms`, or too much.
+    /// Removes from the list and returns the files that are older than `kept_ms` or exceed the count or size
+    /// limit.
     fn take_due(&mut self, now_ms: i64, kept_ms: i64) -> Vec<CutFile> {
         let mut starts: Vec<i64> = self.files.iter().map(|file| file.at_ms).collect();
         starts.dedup();
@@ -86,14 +87,14 @@ impl SetAside {
     }
 }
 
-/// One start, as it cuts a log.
+/// Saves the data that one recovery truncates from a log.
 #[derive(Debug)]
 pub(super) struct Cutting<'a> {
     dir: &'a Path,
     now_ms: i64,
-    /// Behind this offset a crash may have interrupted the last write; none after a stop in order.
+    /// Offset at or after which a crash may have interrupted the last write. `None` after a clean shutdown.
     unfinished_from: Option<i64>,
-    /// What was set aside.
+    /// The files written so far.
     pub(super) files: Vec<CutFile>,
 }
 
@@ -106,8 +107,11 @@ impl<'a> Cutting<'a> {
         self.dir.join(format!("{offset:020}.{}{SUFFIX}", self.now_ms))
     }
 
-    /// Copies what a segment has from `position` on, where the offset `next_offset` was expected, before it is cut. What
-    /// is plainly a write that a crash interrupted is worth nothing: `is_last` says that nothing is behind it.
+    /// Copies a segment's data from `position` onward before it is truncated. `next_offset` is the offset
+    /// expected there.
+    ///
+    /// If `is_last` says that no later segment has data, a write that a crash evidently interrupted is not
+    /// saved.
     pub(super) fn keep_tail(
         &mut self,
         segment: &Segment,
@@ -145,7 +149,7 @@ impl<'a> Cutting<'a> {
             fs::write_at(&target, done, &part, &[]).map_err(failed("write", &tmp))?;
             done = done.saturating_add(to_u64(part.len()));
         }
-        // Zeros take no room.
+        // Trailing zeros become a hole, which uses no space.
         fs::set_len(&target, bytes).map_err(failed("extend", &tmp))?;
         fs::sync_all(&target).map_err(not_synced("sync", &tmp))?;
         fs::rename(&tmp, &kept)?;
@@ -154,7 +158,8 @@ impl<'a> Cutting<'a> {
         Ok(())
     }
 
-    /// Takes a whole segment out of the log. The answer is whether it held anything.
+    /// Removes a whole segment from the log and keeps its data as a `.cut` file. Returns whether it had any
+    /// data.
     pub(super) fn keep_segment(&mut self, segment: &Segment) -> Result<bool, StorageError> {
         let bytes = segment.size();
         if bytes > 0 {
@@ -167,8 +172,8 @@ impl<'a> Cutting<'a> {
     }
 }
 
-/// Where the last byte of `from..to` ends that is not zero. Space that was taken ahead, and what a power cut kept from the
-/// disk, is zeros.
+/// Returns the position after the last nonzero byte in `from..to`. Preallocated space and data dropped by a
+/// power loss read as zeros.
 fn end_of_content(file: &std::fs::File, from: u64, to: u64) -> std::io::Result<u64> {
     let mut end = to;
     while end > from {
@@ -183,13 +188,13 @@ fn end_of_content(file: &std::fs::File, from: u64, to: u64) -> std::io::Result<u
     Ok(from)
 }
 
-/// Whether `rest` is the beginning of one batch that the end of the log cuts short, and nothing more.
+/// Returns whether `rest` is only the beginning of a single batch, cut short by the end of the file.
 fn is_unfinished_write(rest: &[u8], next_offset: i64) -> bool {
     let is_cut_short = |frame: Frame| {
         (0..=MAGIC_V2).contains(&frame.magic) && frame.offset >= next_offset && frame.size > rest.len()
     };
     let begins = Frame::parse(rest).map_or(rest.len() < PREFIX_LEN, is_cut_short);
-    // A length that is wrong looks like that, too, but then there are whole batches behind it.
+    // A corrupt length field looks the same, but is followed by valid batches.
     begins && !(1..rest.len()).any(|at| begins_with_batch(rest.get(at..).unwrap_or_default(), next_offset))
 }
 
@@ -200,14 +205,14 @@ fn begins_with_batch(bytes: &[u8], next_offset: i64) -> bool {
 }
 
 impl Log {
-    /// Lets go of what starts had cut, once a person has had the time to look at it.
+    /// Moves expired `.cut` files to `garbage`.
     pub(super) fn drop_old_cuts(&mut self, now_ms: i64, garbage: &mut Garbage) {
         let is_full = self.shared.disk.get().is_some_and(|disk| disk.is_full());
         let kept_ms = if is_full { KEPT_ON_FULL_DISK_MS } else { KEPT_MS };
-        // A person may have taken some of it.
+        // An administrator may have removed some files.
         self.set_aside.files.retain(|file| file.path.exists());
         for CutFile { path, .. } in self.set_aside.take_due(now_ms, kept_ms) {
-            tracing::info!(path = %path.display(), "what a start had cut from a log goes");
+            tracing::info!(path = %path.display(), "deleting an old file with data that log recovery truncated");
             garbage.add_cut(path);
         }
         self.shared.note_set_aside(self.set_aside.bytes());

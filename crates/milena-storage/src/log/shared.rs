@@ -1,4 +1,4 @@
-//! What a log and its readers share.
+//! State shared between a log and its readers.
 
 use std::{
     path::Path,
@@ -21,10 +21,10 @@ use crate::{
     transactions::Undecided,
 };
 
-/// Segments in the order of their base offsets. There is always one.
+/// Segments ordered by base offset. Never empty.
 pub(crate) type Segments = Arc<Vec<Arc<Segment>>>;
 
-/// The state of a log that readers see. The log alone changes it.
+/// The state of a log that readers see. Only the log modifies it.
 #[derive(Debug)]
 pub(crate) struct Shared {
     /// The log's directory.
@@ -32,35 +32,35 @@ pub(crate) struct Shared {
     segments: RwLock<Segments>,
     log_start_offset: AtomicI64,
     log_end_offset: AtomicI64,
-    /// Counts truncations: bytes below the size that a reader saw may have changed if it has moved.
+    /// Truncation counter. If it changes during a read, the bytes that were read may have been replaced.
     truncations: Arc<AtomicU64>,
     deleted: AtomicBool,
     closed: AtomicBool,
     poison: OnceLock<String>,
-    /// The data directory that the log lies in; none for a log by itself.
+    /// The data directory's shared state. Unset for a log outside any `LogDir`.
     pub(crate) disk: OnceLock<Arc<Disk>>,
-    /// The log's place among the logs to sync.
+    /// The log's status in the flush queue.
     pub(crate) flush: FlushTurn,
-    /// Leader epochs.
+    /// The leader epoch cache.
     pub(crate) epochs: RwLock<LeaderEpochs>,
     undecided: Mutex<Undecided>,
-    /// Whether any transaction is undecided: most logs have no transactions.
+    /// Whether any transaction is undecided. Avoids the lock for the many logs without transactions.
     has_undecided: AtomicBool,
-    /// Everything below is on disk.
+    /// Offset below which everything is synced to disk.
     pub(crate) recovery_point: Mutex<i64>,
-    /// Files came or went in the directory since it was last synced.
+    /// Whether files were created or removed since the directory was last synced.
     pub(crate) dir_changed: AtomicBool,
-    /// The directory itself is on disk.
+    /// Whether the directory's own entry in its parent is synced.
     pub(crate) dir_synced: AtomicBool,
-    /// The data directory that the log is in, if it is in one.
+    /// Link to the data directory's checkpoints. Unset for a log outside any `LogDir`.
     home: OnceLock<Home>,
-    /// The log is being copied, and must not be cleaned on the way.
+    /// Whether compaction is paused because the log is being copied.
     pub(crate) cleaning_paused: AtomicBool,
-    /// Bytes that starts have cut from the log and that are kept beside it.
+    /// Total size of the `.cut` files in bytes.
     set_aside_bytes: AtomicU64,
-    /// The log was cleaned since it was opened.
+    /// Whether the log was compacted since it was opened.
     pub(crate) cleaned: AtomicBool,
-    /// Held by each cleaning from its beginning until all of it is in place, or thrown away.
+    /// Reference count held by each cleaner run until its result is fully installed or discarded.
     pub(crate) cleaning: Arc<()>,
 }
 
@@ -96,13 +96,13 @@ impl Shared {
         }
     }
 
-    /// The log is one of a data directory.
+    /// Links the log to its data directory.
     pub(crate) fn keep_in(&self, home: Home) {
         let _ = self.home.set(home);
     }
 
-    /// Lowers the recovery point, and the high watermark that was written down, durably: records above `offset` are about
-    /// to be cut.
+    /// Durably lowers the recovery point and the checkpointed high watermark before the log is truncated to
+    /// `offset`.
     pub(crate) fn lower_recovery_point(&self, offset: i64) -> Result<(), StorageError> {
         {
             let mut point = self.recovery_point.lock();
@@ -146,7 +146,8 @@ impl Shared {
         if end.saturating_sub(point) >= flush_messages { point } else { end }
     }
 
-    /// Writes the checkpoint of leader epochs, if it is behind. With a full disk it stays so until the next time.
+    /// Writes the leader epoch checkpoint if it is out of date. If the disk is full, the write is deferred to
+    /// the next call.
     pub(crate) fn write_epochs(&self, durability: Durability) -> Result<(), StorageError> {
         match self.keep_epochs(durability) {
             Err(error) if error.leaves_log_intact() => Ok(()),
@@ -154,7 +155,7 @@ impl Shared {
         }
     }
 
-    /// As [`Shared::write_epochs`], where it must not stay behind.
+    /// Like [`Shared::write_epochs`], but a full disk is an error.
     pub(crate) fn keep_epochs(&self, durability: Durability) -> Result<(), StorageError> {
         let changes = self.epochs.write().take_changes();
         let Some(changes) = changes else { return Ok(()) };
@@ -165,7 +166,7 @@ impl Shared {
         })
     }
 
-    /// Where a leader epoch ends, not before the log starts.
+    /// Returns the end of a leader epoch, raised to the log start offset if it is lower.
     pub(crate) fn epoch_end_offset(&self, epoch: i32) -> Option<EpochEnd> {
         let end = self.epochs.read().end_offset(epoch, self.log_end_offset())?;
         Some(EpochEnd { end_offset: end.end_offset.max(self.log_start_offset()), ..end })
@@ -175,7 +176,7 @@ impl Shared {
         self.truncations.load(Ordering::SeqCst)
     }
 
-    /// The count itself, for slices of files that outlive a read.
+    /// Returns the truncation counter itself, for file slices that outlive a read.
     pub(crate) fn changes(&self) -> Arc<AtomicU64> {
         self.truncations.clone()
     }
@@ -200,17 +201,18 @@ impl Shared {
         self.closed.store(true, Ordering::Release);
     }
 
-    /// Transactions are as producers have them, and no end of one waits for the high watermark.
+    /// Resets the undecided transactions to those open in `producers`, with no markers waiting for the high
+    /// watermark.
     pub(crate) fn set_undecided(&self, producers: &ProducerState) {
         self.change_undecided(|undecided| *undecided = Undecided::of(producers));
     }
 
-    /// A transaction may have begun.
+    /// Publishes the oldest open transaction after a transactional append.
     pub(crate) fn show_open(&self, producers: &ProducerState) {
         self.change_undecided(|undecided| undecided.set_open(producers));
     }
 
-    /// A transaction has ended.
+    /// Publishes the end of a transaction.
     pub(crate) fn show_end(&self, ended: &EndedTransaction, producers: &ProducerState) {
         self.change_undecided(|undecided| {
             undecided.end(ended.first_offset, ended.marker);
@@ -225,7 +227,8 @@ impl Shared {
         answer
     }
 
-    /// Everything below it is decided: the high watermark, or where an open transaction began before it.
+    /// Returns the last stable offset: the high watermark, or the first offset of an undecided transaction if
+    /// that is lower.
     pub(crate) fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         if !self.has_undecided.load(Ordering::Acquire) {
             return high_watermark;
@@ -234,17 +237,18 @@ impl Shared {
         first.map_or(high_watermark, |first| first.min(high_watermark))
     }
 
-    /// Takes no more writes. The first reason stays. Where the disk failed, the whole directory goes out of service.
+    /// Makes the log reject all further writes. Only the first reason is kept. A disk failure also takes the
+    /// whole directory offline.
     pub(crate) fn poison(&self, reason: &StorageError) {
         if self.poison.set(reason.to_string()).is_ok() {
-            tracing::error!(log = %self.dir.display(), %reason, "the log takes no more writes");
+            tracing::error!(log = %self.dir.display(), %reason, "the log failed and rejects further writes");
         }
         if let Some(disk) = self.disk.get().filter(|_| reason.is_failed_disk()) {
             disk.fail(&reason.to_string());
         }
     }
 
-    /// An error where the log is deleted.
+    /// Returns an error if the log is deleted.
     pub(crate) fn check_readable(&self) -> Result<(), StorageError> {
         if self.deleted.load(Ordering::Acquire) {
             return Err(StorageError::Deleted { path: self.dir.to_path_buf() });
@@ -252,7 +256,7 @@ impl Shared {
         Ok(())
     }
 
-    /// An error where the log is deleted, closed or poisoned, or its directory is out of service.
+    /// Returns an error if the log is deleted, closed or poisoned, or its directory is offline.
     pub(crate) fn check_writable(&self) -> Result<(), StorageError> {
         self.check_readable()?;
         self.disk.get().map_or(Ok(()), |disk| disk.check())?;
@@ -267,15 +271,16 @@ impl Shared {
         }
     }
 
-    /// Takes the directory out of service where a read failed because the disk did: it would go on leading what it
-    /// cannot give to anybody.
+    /// Takes the directory offline if a read error indicates a disk failure. Otherwise, the broker would keep
+    /// leading partitions that it cannot serve.
     pub(crate) fn note_failed_read(&self, error: &StorageError) {
         if let Some(disk) = self.disk.get().filter(|_| error.is_failed_read()) {
             disk.fail(&error.to_string());
         }
     }
 
-    /// A sync failed. Even with a full disk: the kernel may have forgotten what it could not write.
+    /// Handles a failed sync. This applies to a full disk too, because the kernel may have dropped the data
+    /// that it could not write.
     pub(crate) fn sync_failed(&self, error: &StorageError) {
         self.poison(error);
         if let Some(home) = self.home.get() {
@@ -283,12 +288,13 @@ impl Shared {
         }
     }
 
-    /// Poisons the log on any error: something was begun that is to be done whole, and durably.
+    /// Treats any error as a failed sync and poisons the log. For operations that must complete durably once
+    /// started.
     pub(crate) fn guard_all<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         result.inspect_err(|error| self.sync_failed(error))
     }
 
-    /// Poisons the log on errors after which it may not be what it was.
+    /// Poisons the log on errors that may have left it modified.
     pub(crate) fn guard<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &result
             && !error.leaves_log_intact()
@@ -299,7 +305,7 @@ impl Shared {
     }
 }
 
-/// Offsets that a log starts with.
+/// The initial offsets of a log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Offsets {
     pub(crate) log_start: i64,

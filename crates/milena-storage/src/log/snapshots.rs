@@ -1,14 +1,15 @@
-//! Producer snapshots of a log: taken at every roll, at a clean close, and now and then between.
+//! Manages a log's producer snapshots, which are taken at every roll, at a clean close, and periodically in
+//! between.
 
 use std::{collections::BTreeSet, path::Path};
 
 use super::Log;
 use crate::{error::StorageError, fs, garbage::Garbage, segment::file_name};
 
-/// So much of a log is replayed at most to know its producers after a crash.
+/// Bytes appended between snapshots. This bounds the replay needed to rebuild producer state after a crash.
 const INTERVAL_BYTES: u64 = 64 << 20;
 
-/// Which snapshots there are.
+/// The offsets of a log's snapshot files.
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
     offsets: BTreeSet<i64>,
@@ -16,39 +17,39 @@ pub(super) struct Snapshots {
 }
 
 impl Snapshots {
-    /// The snapshots that were found on disk.
+    /// Creates the set from the snapshots found on disk.
     pub(super) fn new(offsets: BTreeSet<i64>) -> Snapshots {
         Snapshots { offsets, bytes_since: 0 }
     }
 
-    /// Notes bytes appended, or replayed at open.
+    /// Counts bytes that were appended, or replayed while opening the log.
     pub(super) fn written(&mut self, bytes: u64) {
         self.bytes_since = self.bytes_since.saturating_add(bytes);
     }
 
-    /// Whether it is time for another snapshot.
+    /// Returns whether another snapshot is due.
     pub(super) fn due(&self) -> bool {
         self.bytes_since >= INTERVAL_BYTES
     }
 
-    /// The newest one.
+    /// Returns the offset of the latest snapshot.
     pub(super) fn latest(&self) -> Option<i64> {
         self.offsets.last().copied()
     }
 
-    /// Whether there is one at that offset.
+    /// Returns whether there is a snapshot at `offset`.
     pub(super) fn contains(&self, offset: i64) -> bool {
         self.offsets.contains(&offset)
     }
 
-    /// Writes one. Where that fails there is none.
+    /// Writes a snapshot. A failure is ignored, and the snapshot is not registered.
     pub(super) fn put(&mut self, dir: &Path, offset: i64, content: &[u8]) {
         if fs::write(&path(dir, offset), content).is_ok() {
             self.offsets.insert(offset);
         }
     }
 
-    /// Takes snapshots out of the log by their offset.
+    /// Moves the snapshots whose offsets satisfy `gone` to `garbage`.
     pub(super) fn take_where(
         &mut self,
         dir: &Path,
@@ -58,7 +59,7 @@ impl Snapshots {
         self.drop_where(gone, |offset| garbage.take_file(&path(dir, offset)))
     }
 
-    /// Removes snapshots by their offset.
+    /// Deletes the snapshots whose offsets satisfy `gone`.
     pub(super) fn remove_where(
         &mut self,
         dir: &Path,
@@ -81,13 +82,13 @@ impl Snapshots {
     }
 }
 
-/// Path of the snapshot at an offset.
+/// Returns the path of the snapshot at `offset`.
 pub(super) fn path(dir: &Path, offset: i64) -> std::path::PathBuf {
     dir.join(file_name(offset, "snapshot"))
 }
 
 impl Log {
-    /// Takes the snapshots up to the end of the segment at `base_offset` out of the log.
+    /// Moves all snapshots below the end of the segment at `base_offset` to `garbage`.
     pub(crate) fn forget_snapshots_within(
         &mut self,
         base_offset: i64,
@@ -100,9 +101,10 @@ impl Log {
         self.snapshots.take_where(&dir, |offset| offset < end, garbage)
     }
 
-    /// Takes a snapshot at `offset`, the log's end. One that cannot be written, or that a power cut takes, costs time
-    /// at the next start and nothing else: its checksum tells, and an older one is used. So it is written in
-    /// place, not synced, and a failure is no error.
+    /// Takes a snapshot at `offset`, which must be the log end offset.
+    ///
+    /// A missing or torn snapshot only slows down the next startup, which detects it by its checksum and uses
+    /// an older one. The file is therefore written in place and not synced, and a failure is not an error.
     pub(super) fn take_snapshot(&mut self, offset: i64) {
         self.snapshots.bytes_since = 0;
         let dir = self.shared.dir.clone();
@@ -110,22 +112,23 @@ impl Log {
             true => self.producers.to_snapshot_with_recent_batches(),
             false => self.producers.to_snapshot(),
         };
-        // The next start finds aborted transactions again only behind the newest snapshot.
+        // Write the transaction index first, because startup only recovers aborted transactions after the
+        // latest snapshot.
         let written = self.active.write_aborted().and_then(|()| {
             let path = path(&dir, offset);
             fs::write(&path, &content).map_err(fs::failed("write", &path))
         });
         if let Err(error) = written {
-            tracing::warn!(log = %dir.display(), %error, "no producer snapshot");
+            tracing::warn!(log = %dir.display(), %error, "cannot write producer snapshot");
             return;
         }
         self.snapshots.offsets.insert(offset);
-        // As Kafka, keep those at which segments begin: a truncation may go back to them.
+        // Like Kafka, keep the snapshots at segment boundaries, because truncation may need them.
         let segments = self.shared.segments();
         let at_segment = |at| segments.binary_search_by_key(&at, |segment| segment.base_offset).is_ok();
         let tidied = self.snapshots.remove_where(&dir, |at| at != offset && !at_segment(at));
         if let Err(error) = tidied {
-            tracing::warn!(log = %dir.display(), %error, "old producer snapshots stay");
+            tracing::warn!(log = %dir.display(), %error, "cannot delete old producer snapshots");
         }
     }
 }

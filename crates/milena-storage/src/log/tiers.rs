@@ -1,4 +1,5 @@
-//! A log whose older records are kept elsewhere, too: what is copied from it, and what comes back to it.
+//! Support for tiered storage: information about the segments to upload, and import of producer state for
+//! records that are only remote.
 
 use super::{Log, snapshots};
 use crate::{
@@ -6,31 +7,34 @@ use crate::{
     reader::first_readable,
 };
 
-/// A segment that is appended to no more.
+/// A segment that no longer receives appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealedSegment {
     /// Base offset of the next segment.
     pub end: i64,
-    /// Bytes of its batches.
+    /// Size in bytes.
     pub bytes: u64,
-    /// When its file was written last, ms.
+    /// Modification time of its file, in milliseconds.
     pub written_ms: i64,
-    /// The time of its newest record, ms; when it was written, where that is earlier or records have no time.
+    /// Largest record timestamp in milliseconds. Equals `written_ms` if that is earlier or the records have
+    /// no timestamps.
     pub newest_ms: i64,
 }
 
-/// The segment that is appended to.
+/// The segment that receives appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveSegment {
-    /// No record of it has a smaller offset.
+    /// Lower bound of its offsets.
     pub base_offset: i64,
-    /// Bytes of its batches.
+    /// Size in bytes.
     pub bytes: u64,
 }
 
 impl LogReader {
-    /// The sealed segments that have records from `offset` on, the oldest first. To learn its times a segment is opened, so that
-    /// ends with the first one that is not older than `timed_to_ms`: those behind it have `i64::MAX`.
+    /// Returns the sealed segments with records at or after `offset`, oldest first.
+    ///
+    /// Reading a segment's times requires opening it, so that stops after the first segment that is not older
+    /// than `timed_to_ms`. Later segments report `i64::MAX` for both times.
     ///
     /// # Errors
     /// A file or an index cannot be read.
@@ -57,7 +61,7 @@ impl LogReader {
         })
     }
 
-    /// The segment that is appended to.
+    /// Returns the active segment.
     pub fn active_segment(&self) -> ActiveSegment {
         let segments = self.shared.segments();
         let (base_offset, bytes) =
@@ -65,7 +69,7 @@ impl LogReader {
         ActiveSegment { base_offset, bytes }
     }
 
-    /// The time of the newest record in the segment that is appended to, as [`SealedSegment::newest_ms`].
+    /// Returns the active segment's equivalent of [`SealedSegment::newest_ms`], or `None` if it is empty.
     ///
     /// # Errors
     /// Its file or its index cannot be read.
@@ -75,38 +79,41 @@ impl LogReader {
         Ok(Some(active.newest_ms()?.min(active.modified_ms()?)))
     }
 
-    /// Whether a whole segment lies below the log start offset.
+    /// Returns whether a whole segment lies below the log start offset.
     pub fn has_segment_below_start(&self) -> bool {
         self.shared.segments().get(1).is_some_and(|second| second.base_offset <= self.log_start_offset())
     }
 
-    /// The leader epochs that are known, the oldest first.
+    /// Returns the known leader epochs, oldest first.
     pub fn epochs(&self) -> Vec<EpochEntry> {
         self.shared.epochs.read().entries().to_vec()
     }
 }
 
 impl Log {
-    /// The producers as they were at `offset`, in the form of a `.snapshot` file; as they are now where no snapshot was kept.
+    /// Returns the producer state at `offset` in `.snapshot` format, or the current state if there is no
+    /// snapshot at that offset.
     pub fn producers_at(&self, offset: i64) -> Vec<u8> {
         let kept = fs::read_small(&snapshots::path(&self.shared.dir, offset)).ok().flatten();
         kept.unwrap_or_else(|| self.producers.to_snapshot_with_recent_batches())
     }
 
-    /// Where the first segment begins, if the log may not know the producers that wrote before it.
+    /// Returns the first segment's base offset if the log may lack the state of producers that wrote before
+    /// it.
     pub fn lacks_producers_before(&self) -> Option<i64> {
         let first = self.shared.segments().first()?.base_offset;
         (first > 0 && !self.snapshots.contains(first)).then_some(first)
     }
 
-    /// Learns from the `snapshot` of another replica what producers wrote before the first segment. Transactions that were open
-    /// there must have ended below the high watermark.
+    /// Imports the producer state from before the first segment, using another replica's `snapshot`.
+    /// Transactions that are open in the snapshot must have ended below the high watermark.
     pub fn add_earlier_producers(&mut self, snapshot: &[u8], now_ms: i64) {
         let Some(first) = self.lacks_producers_before() else { return };
         let (now_ms, expiration_ms) = (crate::clock::believed(now_ms), self.config.producer_id_expiration_ms);
         let found = ProducerState::from_snapshot(snapshot, now_ms, expiration_ms).unwrap_or_default();
         let earlier = found.settled_before(first);
-        // A truncation goes back to this one, and the next start knows by it that nothing is lacking.
+        // Truncation can fall back to this snapshot, and it shows the next startup that no producer state is
+        // missing.
         self.snapshots.put(&self.shared.dir, first, &earlier.to_snapshot_with_recent_batches());
         self.producers.add_earlier(earlier);
         self.take_snapshot(self.log_end_offset());

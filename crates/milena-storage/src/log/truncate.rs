@@ -1,4 +1,4 @@
-//! Taking records off the end of a log, as a follower that has to agree with its leader.
+//! Truncates a log, as a follower must when it has diverged from its leader.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ use crate::{
 };
 
 impl Log {
-    /// Removes all records from `offset` on, durably. Of a batch that contains it, nothing is left. The answer is
-    /// the new log end offset.
+    /// Durably removes all records at or after `offset` and returns the new log end offset. A batch that
+    /// contains `offset` is removed entirely.
     ///
     /// # Errors
-    /// Files cannot be cut: the log takes no more writes then.
+    /// Files cannot be truncated. The log then rejects further writes.
     pub fn truncate_to(&mut self, offset: i64, now_ms: i64) -> Result<i64, StorageError> {
         self.shared.check_writable()?;
         if offset >= self.log_end_offset() {
@@ -44,7 +44,7 @@ impl Log {
         shared.guard_all(self.cut_to(offset, cut, above, now_ms))
     }
 
-    /// Keeps the first `kept` segments, the last of them up to the position and offset of `cut`.
+    /// Keeps the first `kept` segments, and truncates the last of them at `position`, which is offset `end`.
     fn cut_to(
         &mut self,
         offset: i64,
@@ -57,15 +57,16 @@ impl Log {
         let Some(active) = kept.last().cloned() else { return Ok(self.log_end_offset()) };
         let log_start = self.log_start_offset();
         if end < log_start {
-            // The batch lies across the log start offset: without it nothing is left that may be read.
+            // The removed batch spans the log start offset, so no readable record is left.
             self.start_anew(log_start, now_ms)?;
             return Ok(log_start);
         }
-        // Readers first stop seeing what goes; a read under way notices the count and begins anew.
+        // Hide the records from readers first. A read in progress sees the counter change and retries.
         self.shared.set_log_end_offset(end);
         self.shared.count_truncation();
         self.shared.set_segments(kept.to_vec());
-        // The oldest first: what a crash leaves then ends where it did, and does not begin again below its start.
+        // Oldest first, so that after a crash the log still has its old end and does not restart below its
+        // start offset.
         for segment in gone.iter() {
             segment.mark_removed();
             remove_segment(&self.shared.dir, segment.base_offset)?;
@@ -82,10 +83,10 @@ impl Log {
         Ok(end)
     }
 
-    /// Removes all records; the next one gets `offset`.
+    /// Removes all records. The next record gets `offset`.
     ///
     /// # Errors
-    /// Files cannot be removed or made; the log takes no more writes then.
+    /// Files cannot be removed or created. The log then rejects further writes.
     pub fn truncate_fully_and_start_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         self.shared.check_writable()?;
         self.shared.lower_recovery_point(self.log_start_offset().min(offset))?;
@@ -96,10 +97,11 @@ impl Log {
     fn start_anew(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let gone = self.shared.segments();
         self.shared.count_truncation();
-        // The oldest first: what a crash leaves then ends where it did, and does not begin again below its start.
+        // Oldest first, so that after a crash the log still has its old end and does not restart below its
+        // start offset.
         gone.iter().for_each(|segment| segment.mark_removed());
-        // All that there are: one whose deletion failed is in no list any more, and a recovery would take what follows
-        // on it for the part behind a gap.
+        // List the directory, because a segment whose deletion failed may no longer be in the segment list.
+        // If it remained, recovery would see a gap after it and truncate the new records.
         for base_offset in Listing::read(&self.shared.dir)?.logs.into_keys() {
             remove_segment(&self.shared.dir, base_offset)?;
         }
@@ -117,7 +119,8 @@ impl Log {
         self.settle(Range { log_start: offset, log_end: offset }, now_ms)
     }
 
-    /// Producers and leader epochs at the new end; all of it durable, for a follower must not fetch before.
+    /// Rebuilds producer state and leader epochs for the new log end, and syncs them. A follower must not
+    /// fetch before the truncation is durable.
     fn settle(&mut self, range: Range, now_ms: i64) -> Result<(), StorageError> {
         let segments = self.shared.segments();
         self.producers =
@@ -132,7 +135,7 @@ impl Log {
             epochs::content(&epochs)
         };
         match epochs::store(&self.shared.dir, &content, Durability::Machine) {
-            // The batches tell their epochs, too.
+            // The epochs can be recovered from the batches.
             Err(error) if error.leaves_log_intact() => self.shared.epochs.write().mark_dirty(),
             other => other?,
         }
@@ -140,7 +143,8 @@ impl Log {
     }
 }
 
-/// Where the batch that contains `offset`, or the first one above it, begins, and the log's end without it.
+/// Returns the position of the batch that contains or first follows `offset`, and the log end offset without
+/// that batch.
 fn cut_position(segment: &Segment, offset: i64) -> Result<(u64, i64), StorageError> {
     let mut scan = segment.scan(segment.position_before(offset)?, segment.size())?;
     while let Some(batch) = scan.next_header()? {
@@ -181,11 +185,12 @@ mod tests {
         log.append(&Batch::parse(&batch.build().unwrap()).unwrap(), Origin::Client, 0, 0).unwrap();
     }
 
-    /// Segments whose deletion failed lack nothing, and leave no gap: a recovery would cut there what was flushed.
+    /// Segments whose deletion failed must stay complete and leave no gap. Otherwise, recovery would truncate
+    /// flushed records.
     #[test]
     fn what_a_failed_deletion_left_costs_nothing_at_a_power_cut() {
         let cases = ["nothing more", "another retention", "an emptied log"];
-        // What a power cut takes is drawn.
+        // The seed determines which data the power loss drops.
         for (then, seed) in cases.into_iter().flat_map(|then| (0..8).map(move |seed| (then, seed))) {
             let root = tempfile::tempdir().unwrap();
             let dir = root.path().join("log");

@@ -1,4 +1,4 @@
-//! A log's place in the rounds of the flusher.
+//! A log's status in the flusher's queue.
 
 use std::{
     fmt,
@@ -8,13 +8,13 @@ use std::{
     },
 };
 
-/// What a log waits for, and the listener that hears when a round that it was in has ended.
+/// A log's pending flush requests, and the listener that is notified when a flush ends.
 pub(crate) struct FlushTurn {
-    /// The log is in the next round.
+    /// Whether the log is queued for the next round.
     queued: AtomicBool,
-    /// The log's sealed segments are to be synced.
+    /// Whether the log's sealed segments are queued for a sync.
     sealed: AtomicBool,
-    /// When `flush.ms` is over, in milliseconds of the directory's clock; `u64::MAX` while it does not run.
+    /// The `flush.ms` deadline in milliseconds on the directory's clock, or `u64::MAX` if there is none.
     due_ms: AtomicU64,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -32,44 +32,46 @@ impl Default for FlushTurn {
 }
 
 impl FlushTurn {
-    /// Whether the log was in the next round already; it is now.
+    /// Marks the log as queued. Returns whether it already was.
     pub(crate) fn asked(&self) -> bool {
         self.queued.swap(true, Ordering::AcqRel)
     }
 
-    /// The log's round begins. A swap, so that the round sees what was appended while it was queued.
+    /// Clears the queued flag when the log's round starts. Uses a swap, so that the round sees all appends
+    /// made while the log was queued.
     pub(crate) fn taken(&self) {
         self.queued.swap(false, Ordering::AcqRel);
     }
 
-    /// Whether its sealed segments waited to be synced already; they do now.
+    /// Marks the sealed segments as queued. Returns whether they already were.
     pub(crate) fn asked_for_sealed(&self) -> bool {
         self.sealed.swap(true, Ordering::AcqRel)
     }
 
-    /// The log's sealed segments wait no more.
+    /// Clears the queued flag of the sealed segments.
     pub(crate) fn sealed_taken(&self) {
         self.sealed.swap(false, Ordering::AcqRel);
     }
 
-    /// Whether its time comes by then already; it does now.
+    /// Lowers the deadline to `at_ms`. Returns whether it was already that early.
     pub(crate) fn due_by(&self, at_ms: u64) -> bool {
-        // Most appends find it set, and need no write to a line that others read.
+        // Most appends find the deadline set. Loading first avoids writing to a shared cache line.
         self.due_ms.load(Ordering::Relaxed) <= at_ms
             || self.due_ms.fetch_min(at_ms, Ordering::AcqRel) <= at_ms
     }
 
-    /// `flush.ms` is over.
+    /// Clears the deadline once it has passed.
     pub(crate) fn time_is_up(&self) {
         self.due_ms.store(u64::MAX, Ordering::Release);
     }
 
-    /// Calls `listener` when a round has ended, well or badly. The first one stays.
+    /// Registers a listener for the end of each round, successful or not. Only the first registration takes
+    /// effect.
     pub(crate) fn listen(&self, listener: Box<dyn Fn() + Send + Sync>) {
         let _ = self.listener.set(listener);
     }
 
-    /// A round has ended.
+    /// Notifies the listener that a round has ended.
     pub(crate) fn announce_end(&self) {
         if let Some(listener) = self.listener.get() {
             listener();

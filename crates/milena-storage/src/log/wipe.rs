@@ -1,4 +1,4 @@
-//! Bytes in a file behind the log's end: what a write that was refused half way leaves.
+//! Erases the bytes that a partially failed write leaves after the end of the log.
 
 use std::{fs::File, path::Path};
 
@@ -8,15 +8,17 @@ use crate::{
     num::to_u64,
 };
 
-/// Zeros written at once.
+/// Number of zero bytes per write.
 const CHUNK: u64 = 64 << 10;
 
-/// Takes away what is in the file behind `end`, so that no crash brings it back: the batch that comes there next may be
-/// of the same leader epoch, by which replicas could not tell the two apart. It is overwritten, and that is synced,
-/// before the file is cut: a process that dies on the way leaves what the next start sees, and cuts itself.
+/// Removes the file's data after `end` so that no crash can bring it back. The next batch at that position
+/// may have the same leader epoch, and replicas could then not tell the two apart.
+///
+/// The data is zeroed and synced before the file is truncated. If the process crashes in between, the next
+/// startup sees the leftover bytes and truncates them itself.
 ///
 /// # Errors
-/// It is not known what a crash would leave: the log must take no more writes.
+/// The state after a crash would be unknown, so the caller must poison the log.
 pub(super) fn wipe_behind(file: &File, path: &Path, end: u64) -> Result<(), StorageError> {
     let len = fs::len(file).map_err(failed("stat", path))?;
     if len <= end {
@@ -30,7 +32,7 @@ pub(super) fn wipe_behind(file: &File, path: &Path, end: u64) -> Result<(), Stor
         at = at.saturating_add(to_u64(part));
     }
     fs::sync_all(file).map_err(not_synced("sync", path))?;
-    fs::set_len(file, end).map_err(failed("cut", path))
+    fs::set_len(file, end).map_err(failed("truncate", path))
 }
 
 #[cfg(test)]
@@ -46,7 +48,7 @@ mod tests {
         fs::faulty::{Failure, Mounted, Op, Plan, mount},
     };
 
-    /// Disks, each of which loses something else.
+    /// Number of simulated disks. Each loses different data.
     const DISKS: u64 = 300;
     const EPOCH: i32 = 5;
 
@@ -70,7 +72,7 @@ mod tests {
         log.append(&Batch::parse(&bytes).unwrap(), Origin::Client, EPOCH, 0).unwrap();
     }
 
-    /// Batches that a disk refuses half way, as many bytes of them as it likes.
+    /// Appends batches that fail with `errno` after a random number of bytes.
     fn refused(log: &mut Log, disk: &Mounted, errno: Errno, dies_after: Option<u64>) -> StorageError {
         let run = [batch(1, 0, "refused 1"), batch(2, 0, "refused 2"), batch(3, 0, "refused 3")].concat();
         let failure = Some(Failure { op: Op::Extend, after: 0, errno });
@@ -85,7 +87,7 @@ mod tests {
         Log::open(&root.join("log"), config.clone(), start, 0).unwrap().0
     }
 
-    /// Base offsets and bytes of all batches.
+    /// Returns the base offsets and bytes of all batches.
     fn held(log: &Log) -> Vec<(i64, Vec<u8>)> {
         let (mut all, mut offset) = (Vec::new(), 0);
         while offset < log.log_end_offset() {
@@ -103,7 +105,7 @@ mod tests {
         found.len() <= all.len() && found == &all[..found.len()]
     }
 
-    /// What was refused is gone for good, whatever of the pages that came there later a power cut takes.
+    /// Rejected batches never reappear, whichever of the pages written over them a power loss drops.
     #[test]
     fn a_power_cut_brings_back_nothing_that_was_refused() {
         for seed in 0..DISKS {
@@ -123,7 +125,8 @@ mod tests {
         }
     }
 
-    /// Nor where the process died while it took that away, or could not: what the next start finds, it keeps.
+    /// The same holds if the process crashes during the wipe or the wipe fails: the data that the next
+    /// startup finds is stable.
     #[test]
     fn nor_after_a_death_on_the_way() {
         for (seed, errno) in (0..DISKS).flat_map(|seed| [(seed, Errno::NOSPC), (seed, Errno::IO)]) {
@@ -133,7 +136,7 @@ mod tests {
             let mut log = Log::create(&root.path().join("log"), None, config.clone(), 0).unwrap();
             append(&mut log, "flushed");
             log.flush().unwrap();
-            // The last ones are beyond the last call.
+            // The largest counts exceed the number of calls, so the process survives.
             refused(&mut log, &disk, errno, Some(1 + seed % 7));
             drop(log);
             disk.disk(|disk| disk.process_death());
@@ -147,7 +150,7 @@ mod tests {
         }
     }
 
-    /// A log whose disk does not take that away takes no more writes.
+    /// A log rejects further writes if the wipe fails.
     #[test]
     fn what_stays_stops_the_log() {
         for op in [Op::Write, Op::Sync, Op::SetLen] {
@@ -170,7 +173,8 @@ mod tests {
         }
     }
 
-    /// A segment that became too old within what the leader sent is not followed by batches that the next one has, too.
+    /// If a segment rolls by age in the middle of a fetch response, it must not keep batches that the next
+    /// segment has too.
     #[test]
     fn a_segment_that_ends_within_a_run_ends_there() {
         for seed in 0..DISKS {
@@ -193,7 +197,7 @@ mod tests {
             assert_eq!(
                 u64::try_from(bytes).unwrap(),
                 log.size_in_bytes(),
-                "disk {seed}: some are there twice"
+                "disk {seed}: some batches are stored twice"
             );
         }
     }

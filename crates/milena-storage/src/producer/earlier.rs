@@ -1,11 +1,11 @@
-//! Producers that wrote before a log begins.
+//! Merges in the state of producers that wrote before the log's first local segment.
 
 use std::collections::hash_map::Entry;
 
 use super::ProducerState;
 
 impl ProducerState {
-    /// Those whose last batch lies below `offset`, with no transaction open.
+    /// Keeps only the producers whose last batch is below `offset`, and treats their transactions as ended.
     pub(crate) fn settled_before(mut self, offset: i64) -> ProducerState {
         self.ongoing.clear();
         self.producers.retain(|_, entry| {
@@ -15,7 +15,7 @@ impl ProducerState {
         self
     }
 
-    /// Adds what `earlier` knows and the log itself has not told.
+    /// Adds the producers and batches from `earlier` that this state lacks.
     pub(crate) fn add_earlier(&mut self, earlier: ProducerState) {
         for (producer_id, before) in earlier.producers {
             match self.producers.entry(producer_id) {

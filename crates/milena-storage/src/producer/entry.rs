@@ -1,25 +1,25 @@
-//! One producer's last batches.
+//! The state of a single producer.
 
 use milena_records::{BatchChecksum, BatchHeader};
 
 use super::{NO_PRODUCER_EPOCH, ProducerError, memory::Counted};
 
-/// Batches remembered for each producer: a client has at most five requests in flight.
+/// Number of batches tracked per producer. An idempotent client has at most 5 requests in flight.
 const BATCHES_TO_RETAIN: usize = 5;
 
-/// A batch that a producer wrote.
+/// Metadata of a batch that a producer wrote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BatchMetadata {
     pub(super) last_sequence: i32,
     pub(super) last_offset: i64,
     pub(super) offset_delta: i32,
     pub(super) timestamp: i64,
-    /// None where only a snapshot tells of it.
+    /// The batch's checksum. `None` if the entry was loaded from a snapshot.
     pub(super) checksum: Option<BatchChecksum>,
 }
 
 impl BatchMetadata {
-    /// A batch that is in the log from `base_offset` on.
+    /// Creates the metadata for a batch appended at `base_offset`.
     pub(super) fn new(batch: &BatchHeader, base_offset: i64) -> BatchMetadata {
         BatchMetadata {
             last_sequence: batch.last_sequence(),
@@ -34,7 +34,7 @@ impl BatchMetadata {
         self.last_offset.saturating_sub(i64::from(self.offset_delta))
     }
 
-    /// Sequences wrap from `i32::MAX` to 0.
+    /// Returns the first sequence number. Sequence numbers wrap from `i32::MAX` to 0.
     fn first_sequence(&self) -> i32 {
         if self.last_sequence >= self.offset_delta {
             self.last_sequence.saturating_sub(self.offset_delta)
@@ -44,22 +44,22 @@ impl BatchMetadata {
     }
 }
 
-/// Whether a sequence comes before another one, which may have wrapped.
+/// Returns whether `sequence` precedes `other`, allowing for wraparound.
 fn is_before(sequence: i32, other: i32) -> bool {
     const HALF: i32 = 1 << 30;
     (1..HALF).contains(&(other.wrapping_sub(sequence) & i32::MAX))
 }
 
-/// One producer.
+/// The epoch, open transaction and latest batches of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ProducerEntry {
     pub(super) epoch: i16,
     pub(super) coordinator_epoch: i32,
     pub(super) last_timestamp: i64,
     pub(super) current_txn_first_offset: Option<i64>,
-    /// Offset of its last marker, if that was written or read since the log was opened.
+    /// Offset of its last marker, if one was appended or replayed since the log was opened.
     pub(super) last_marker: Option<i64>,
-    /// Oldest first; only the first `kept` count.
+    /// The latest batches, oldest first. Only the first `kept` are valid.
     recent: [BatchMetadata; BATCHES_TO_RETAIN],
     kept: usize,
     _counted: Counted,
@@ -81,22 +81,22 @@ impl Default for ProducerEntry {
 }
 
 impl ProducerEntry {
-    /// The last batches, the oldest first.
+    /// Returns the tracked batches, oldest first.
     pub(super) fn batches(&self) -> &[BatchMetadata] {
         self.recent.get(..self.kept).unwrap_or_default()
     }
 
-    /// The newest batch.
+    /// Returns the newest batch.
     pub(super) fn last(&self) -> Option<&BatchMetadata> {
         self.batches().last()
     }
 
-    /// Sequence of the newest record, -1 for none.
+    /// Returns the sequence number of the newest record, or -1 if there is none.
     pub(super) fn last_sequence(&self) -> i32 {
         self.last().map_or(-1, |batch| batch.last_sequence)
     }
 
-    /// A batch of the same sequences, if it is among the last ones.
+    /// Returns the tracked batch with the same epoch and sequence range as `batch`.
     pub(super) fn find(&self, batch: &BatchHeader) -> Option<&BatchMetadata> {
         if batch.producer_epoch != self.epoch {
             return None;
@@ -105,8 +105,9 @@ impl ProducerEntry {
         self.batches().iter().find(|known| known.first_sequence() == first && known.last_sequence == last)
     }
 
-    /// Whether `batch` is the one that is `known`, sent again. A producer that gives up a batch with its transaction may use
-    /// the same sequences for other records in the next one, though the log has the first.
+    /// Returns whether `batch` is a retry of `known`. A producer that abandons a batch along with its
+    /// transaction may reuse the sequence numbers for different records in the next transaction, even though
+    /// the log has the first batch.
     pub(super) fn is_repeated(&self, batch: &BatchHeader, known: &BatchMetadata) -> bool {
         let is_in_transaction = self.current_txn_first_offset.is_some_and(|first| first <= known.last_offset);
         let is_same = |known: BatchChecksum| known.is_of_same_records(BatchChecksum::of(batch));
@@ -124,8 +125,11 @@ impl ProducerEntry {
         })
     }
 
-    /// A new epoch begins at 0, the same one goes on where it was. After [`ProducerError::UnknownProducerId`] every client
-    /// aborts its transaction and goes on in a new epoch; the other error ends some for good.
+    /// Checks that the sequence number starts at 0 in a new epoch, or continues the previous batch.
+    ///
+    /// A transactional batch that reuses sequence numbers gets [`ProducerError::UnknownProducerId`], after
+    /// which every client aborts its transaction and bumps its epoch. The out-of-order error is fatal for
+    /// some clients.
     pub(super) fn check_sequence(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
         let got = batch.base_sequence;
         let expected = match self.last_sequence() {
@@ -143,7 +147,8 @@ impl ProducerEntry {
         Err(ProducerError::OutOfOrderSequence { producer_id: batch.producer_id, expected, got })
     }
 
-    /// Batches of an older epoch say nothing about the new one.
+    /// Sets the epoch. If it changes, the tracked batches are dropped, because they do not apply to the new
+    /// epoch.
     pub(super) fn set_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.epoch = epoch;
@@ -164,7 +169,7 @@ impl ProducerEntry {
         self.last_timestamp = batch.timestamp;
     }
 
-    /// Puts the batches that `before` knows in front of those known here, as far as there is room.
+    /// Prepends the batches from `before` to the tracked batches, as far as capacity allows.
     pub(super) fn add_earlier_batches(&mut self, before: &ProducerEntry) {
         if before.epoch != self.epoch {
             return;
@@ -178,7 +183,7 @@ impl ProducerEntry {
         self.last_timestamp = own.last_timestamp;
     }
 
-    /// A producer as a snapshot tells it: with its newest batch alone.
+    /// Creates an entry from a snapshot entry, which has only the newest batch.
     pub(super) fn from_snapshot(
         epoch: i16,
         coordinator_epoch: i32,

@@ -14,7 +14,8 @@ pub fn memory_bytes() -> usize {
     ENTRIES.load(Ordering::Relaxed).saturating_mul(ENTRY_BYTES)
 }
 
-/// A field of every entry, so that no way of creating or dropping entries can miss the count.
+/// Counts its own instances. Every entry has one, so that no way of creating or dropping entries can bypass
+/// the count.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Counted(());
 

@@ -1,5 +1,6 @@
-//! Producer snapshots in Kafka's format (ProducerSnapshot, version 1): version, CRC-32C of what follows,
-//! entries of fixed size. Tiered logs have a version of their own, with an entry for each of a producer's last batches.
+//! Producer snapshots in Kafka's format (ProducerSnapshot, version 1): the version, a CRC-32C of the rest,
+//! and fixed-size entries. Tiered logs use a Milena-specific version that has one entry for each of a
+//! producer's tracked batches.
 
 use milena_records::crc32c;
 
@@ -9,21 +10,22 @@ use super::{
 };
 
 const VERSION: i16 = 1;
-/// Far from the numbers that Kafka will use.
+/// Milena's own version number, chosen far away from any that Kafka will use.
 const VERSION_WITH_RECENT_BATCHES: i16 = 0x4d01;
-/// Version (2), CRC (4); the CRC covers what comes after.
+/// Size of the version (2 bytes) and the CRC (4 bytes). The CRC covers everything after them.
 const CRC_END: usize = 6;
-/// Producer id, epoch, last sequence, last offset, offset delta, timestamp, coordinator epoch, first offset of
-/// the open transaction.
+/// Entry size in bytes: producer ID, epoch, last sequence, last offset, offset delta, timestamp, coordinator
+/// epoch, and first offset of the open transaction.
 const ENTRY_LEN: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
 impl ProducerState {
-    /// The content of a `.snapshot` file as Kafka writes it: each producer with its last batch.
+    /// Serializes the state as a Kafka `.snapshot` file, with the last batch of each producer.
     pub fn to_snapshot(&self) -> Vec<u8> {
         self.write_snapshot(VERSION, 1)
     }
 
-    /// The same with every batch that a producer may send again, for a log whose records leave the disk before it does.
+    /// Like [`ProducerState::to_snapshot`], but includes every batch that a producer may retry. Used for
+    /// tiered logs, whose batches can be deleted locally before the retry arrives.
     pub fn to_snapshot_with_recent_batches(&self) -> Vec<u8> {
         self.write_snapshot(VERSION_WITH_RECENT_BATCHES, usize::MAX)
     }
@@ -58,7 +60,8 @@ impl ProducerState {
         bytes
     }
 
-    /// Reads a `.snapshot` file; producers that have expired by `now_ms` are left out. None: the file is corrupt.
+    /// Parses a `.snapshot` file, omitting producers that have expired by `now_ms`. Returns `None` if the
+    /// file is corrupt.
     pub fn from_snapshot(bytes: &[u8], now_ms: i64, expiration_ms: i64) -> Option<ProducerState> {
         let mut cursor = Cursor(bytes);
         let version = i16::from_be_bytes(cursor.take()?);
@@ -80,7 +83,7 @@ impl ProducerState {
                 entry.add_earlier_batches(&before);
             }
             let open = entry.current_txn_first_offset;
-            // No snapshot has a producer twice, nor two transactions that begin at one offset.
+            // A valid snapshot never lists a producer twice, or two transactions with the same first offset.
             let twice = open.is_some_and(|first| state.ongoing.insert(first, producer_id).is_some());
             if twice || state.producers.insert(producer_id, entry).is_some() {
                 return None;

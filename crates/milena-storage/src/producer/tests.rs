@@ -46,7 +46,7 @@ fn the_last_five_batches_are_known_again() {
     assert_eq!(found, Ok(Check::Duplicate { base_offset: 106, last_offset: 108, timestamp: 1000 }));
     let found = state.check(&header(0, 2, 1), Origin::Client);
     assert_eq!(found, Ok(Check::Duplicate { base_offset: 102, last_offset: 102, timestamp: 1000 }));
-    // The sixth one back is forgotten, and what overlaps another batch is no duplicate of it.
+    // The sixth-newest batch is no longer tracked, and a batch that only overlaps another is not a duplicate.
     for (sequence, records) in [(0, 2), (6, 2), (5, 2)] {
         let refused = state.check(&header(0, sequence, records), Origin::Client);
         let expected = ProducerError::OutOfOrderSequence { producer_id: ID, expected: 9, got: sequence };
@@ -112,7 +112,7 @@ fn end_transaction(state: &mut ProducerState, epoch: i16) {
     state.end_txn(&marker, EndTxnMarker { commit: false, coordinator_epoch: 0 });
 }
 
-/// As librdkafka does, which takes what it has given up for never sent.
+/// librdkafka reuses sequence numbers, because it treats abandoned batches as never sent.
 #[test]
 fn sequences_that_were_given_up_with_their_transaction_are_not_taken_for_repeated() {
     let sent = |sequence, records| transactional(header(0, sequence, records));
@@ -129,7 +129,7 @@ fn sequences_that_were_given_up_with_their_transaction_are_not_taken_for_repeate
             }
         };
         refuse_all(&state);
-        // In the next transaction, too.
+        // They are rejected in the next transaction too.
         assert_eq!(state.check(&sent(3, 1), Origin::Client), Ok(Check::New));
         state.update(&sent(3, 1), 104);
         refuse_all(&state);
@@ -142,7 +142,7 @@ fn sequences_that_were_given_up_with_their_transaction_are_not_taken_for_repeate
     }
 }
 
-/// What was given up may come so late that it is appended to the next transaction.
+/// An abandoned batch can arrive so late that it is appended to the next transaction.
 #[test]
 fn other_records_are_no_repetition() {
     let sent = |value: &[u8], timestamp| {
@@ -154,7 +154,11 @@ fn other_records_are_no_repetition() {
     state.update(&sent(b"given up", 1000), 100);
     let repeated = Check::Duplicate { base_offset: 100, last_offset: 100, timestamp: 1000 };
     assert_eq!(state.check(&sent(b"given up", 1000), Origin::Client), Ok(repeated));
-    assert_eq!(state.check(&sent(b"given up", 2000), Origin::Client), Ok(repeated), "KafkaJS stamps it anew");
+    assert_eq!(
+        state.check(&sent(b"given up", 2000), Origin::Client),
+        Ok(repeated),
+        "KafkaJS restamps retries"
+    );
     let other = ProducerError::UnknownProducerId { producer_id: ID, got: 0 };
     assert_eq!(state.check(&sent(b"next one", 1000), Origin::Client), Err(other));
 }
@@ -172,7 +176,7 @@ fn idle_producers_expire_but_not_within_a_transaction() {
     assert!(state.is_empty());
 }
 
-/// Where the batch with that sequence is found, which is sent again.
+/// Returns the offset of the original batch if a retry with `sequence` is detected as a duplicate.
 fn offset_of_repeated(state: &ProducerState, sequence: i32) -> Option<i64> {
     match state.check(&header(0, sequence, 1), Origin::Client) {
         Ok(Check::Duplicate { base_offset, .. }) => Some(base_offset),

@@ -1,4 +1,4 @@
-//! From an offset to the place of the batch that contains it.
+//! Finds the batch that contains an offset.
 
 use std::sync::Arc;
 
@@ -8,26 +8,27 @@ use crate::{
     segment::{ScanEnd, Scanned, Segment},
 };
 
-/// Bytes read at once while looking for a batch: about what lies between two index entries.
+/// Read size in bytes while searching for a batch. It roughly matches the index interval.
 pub(super) const LOOKUP_CHUNK: u32 = 4096;
 
-/// How often a read begins anew. Truncations are rare: more than one overtaking a read is not expected.
+/// Maximum number of attempts for a read. Truncations are rare, so more than one retry is not expected.
 const MAX_ATTEMPTS: u32 = 16;
 
-/// A batch and where it is.
+/// A batch and its segment.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) segment: Arc<Segment>,
     pub(super) batch: Scanned,
-    /// Base offset of the next segment: what reaches up to it is damaged.
+    /// Base offset of the next segment. A batch that reaches this offset is corrupt.
     pub(super) end: i64,
 }
 
 impl LogReader {
-    /// An error unless `log start <= offset <= log end`.
+    /// Returns an error unless `log start <= offset <= log end`.
     pub(super) fn check_range(&self, offset: i64) -> Result<(), StorageError> {
         self.shared.check_readable()?;
-        // End before start: a log that is truncated fully moves both up, and must not look empty on the way.
+        // Load the end before the start. A full truncation raises both, and the log must not appear empty in
+        // between.
         let end = self.log_end_offset();
         let start = self.log_start_offset();
         if offset < start || offset > end {
@@ -36,10 +37,10 @@ impl LogReader {
         Ok(())
     }
 
-    /// Does `work` until neither a truncation nor a deletion has overtaken it.
+    /// Runs `work`, and retries it if a truncation or segment deletion happened concurrently.
     ///
     /// # Errors
-    /// Those of `work`, and [`StorageError::OffsetOutOfRange`] where the offset that is looked for went away meanwhile.
+    /// Errors of `work`, and [`StorageError::OffsetOutOfRange`] if `offset` was removed in the meantime.
     pub(crate) fn attempt<T>(
         &self,
         offset: Option<i64>,
@@ -61,11 +62,11 @@ impl LogReader {
         }
     }
 
-    /// The batch that contains `offset`, or the first one above it. None: the log ends before.
+    /// Returns the batch that contains or first follows `offset`, or `None` if the log ends before it.
     pub(super) fn find(&self, offset: i64) -> Result<Option<Place>, StorageError> {
         let segments = self.shared.segments();
-        // Segments go only after the log start offset has moved. With the segments in hand and the offset still in
-        // range, the batch found is not one that follows a deleted one.
+        // Segments are removed only after the log start offset has moved. If the offset is still in range
+        // after taking the segment list, the search cannot skip over a deleted batch.
         self.check_range(offset)?;
         let first = segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
         let ends = segments.iter().skip(first.saturating_add(1)).map(|next| next.base_offset);
@@ -73,7 +74,7 @@ impl LogReader {
             if let Some(batch) = find_in(segment, offset)? {
                 if batch.header.last_offset() >= end {
                     let reason = format!(
-                        "a batch up to offset {}, in a segment that ends at {end}",
+                        "the batch's last offset is {}, but the next segment starts at {end}",
                         batch.header.last_offset()
                     );
                     return Err(segment.corrupt(batch.position, reason));
@@ -85,7 +86,7 @@ impl LogReader {
     }
 }
 
-/// The batch of a segment that contains `offset`, or the first one above it.
+/// Returns the batch of a segment that contains or first follows `offset`.
 fn find_in(segment: &Segment, offset: i64) -> Result<Option<Scanned>, StorageError> {
     let size = segment.size();
     if size == 0 {
@@ -100,8 +101,8 @@ fn find_in(segment: &Segment, offset: i64) -> Result<Option<Scanned>, StorageErr
         }
         Walk::Lost { .. } => {}
     }
-    // Either the index or the log is damaged. A new index tells which.
-    tracing::warn!(segment = %segment.path().display(), "the index points at no batch; rebuilding it");
+    // Either the index or the log is corrupt. Rebuilding the index shows which.
+    tracing::warn!(segment = %segment.path().display(), "an index entry does not point to a valid batch; rebuilding it");
     segment.repair_index()?;
     match walk(segment, segment.position_before(offset)?, size, offset)? {
         Walk::Found(batch) => Ok(Some(batch)),
@@ -121,7 +122,7 @@ fn walk(segment: &Segment, start: u64, size: u64, offset: i64) -> Result<Walk, S
     let mut first = true;
     while let Some(batch) = scan.next_header()? {
         if first && start > 0 && batch.header.base_offset > offset {
-            let reason = format!("index entry for offset {offset} points behind it");
+            let reason = format!("the index entry for offset {offset} points past that offset");
             return Ok(Walk::Lost { position: start, reason });
         }
         first = false;

@@ -1,4 +1,4 @@
-//! Reading batches from an offset on.
+//! Reads batches starting at an offset, either into memory or as a file range.
 
 use std::{
     fs::File,
@@ -22,38 +22,38 @@ use crate::{
     segment::{ScanEnd, Scanned, Segment},
 };
 
-/// Batches as they lie in the log.
+/// Batches read into memory, in their stored format.
 #[derive(Clone, Debug, Default)]
 pub struct ReadSlice {
-    /// Base offset of the first batch, which may be below the offset asked for; the offset itself where there is
-    /// no batch.
+    /// Base offset of the first batch, which may be lower than the requested offset. Equals the requested
+    /// offset if there is no batch.
     pub first_batch_base_offset: i64,
-    /// Whole batches.
+    /// Complete batches.
     pub bytes: Bytes,
 }
 
-/// Where batches lie on disk, for a path that does not bring them into memory.
+/// A range of batches in a segment file, for zero-copy transfer.
 #[derive(Clone, Debug)]
 pub struct FileSlice {
     /// The segment file.
     pub file: Arc<File>,
     /// Position of the first batch.
     pub position: u64,
-    /// Bytes of whole batches.
+    /// Length in bytes. The range contains only complete batches.
     pub len: usize,
     /// Base offset of the first batch.
     pub first_batch_base_offset: i64,
-    /// The offset behind the last batch, or that of the batch that follows it, where compaction has left a gap.
+    /// The offset after the last batch, or the base offset of the following batch if compaction left a gap.
     pub next_offset: i64,
-    /// Counts changes of bytes that were there: a truncation, before and after. Deletion and compaction change no
-    /// file that is open.
+    /// The log's truncation counter, incremented before and after each truncation. Deletion and compaction
+    /// never modify an open file.
     pub changes: Arc<AtomicU64>,
-    /// The count before the slice was looked up: another one means that the file may hold something else now.
+    /// Value of `changes` before the lookup. If it differs now, the file's content may have changed.
     pub seen: u64,
 }
 
 impl FileSlice {
-    /// The bytes; none where they have changed.
+    /// Reads the bytes. Returns `None` if the log was truncated since the lookup.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -66,9 +66,11 @@ impl FileSlice {
 }
 
 impl LogReader {
-    /// Whole batches from the one that contains `offset` (or the next one, where compaction has left a gap), all
-    /// below `up_to` (the high watermark, say), in at most `max_bytes`; with `min_one_batch` the first one whatever
-    /// its size. A read ends with the segment.
+    /// Reads complete batches, starting with the one that contains `offset`, or the next one if compaction
+    /// left a gap.
+    ///
+    /// The batches are all below offset `up_to` (such as the high watermark), come from one segment, and
+    /// total at most `max_bytes`. With `min_one_batch`, the first batch is returned even if it is larger.
     ///
     /// # Errors
     /// [`StorageError::OffsetOutOfRange`], [`StorageError::Corrupt`], or the file cannot be read.
@@ -113,12 +115,12 @@ impl LogReader {
         Ok(ReadSlice { first_batch_base_offset: first.base_offset, bytes: bytes.into() })
     }
 
-    /// As [`LogReader::read`], but says where the batches lie instead of reading them: what it costs does not
-    /// depend on how much it finds. Checksums of bytes that this process did not write are verified the first time.
-    /// None: nothing to read.
+    /// Like [`LogReader::read`], but returns the file range instead of reading it, so the cost does not
+    /// depend on its size. Returns `None` if there is nothing to read. Checksums of data that this process
+    /// did not write are verified on first access.
     ///
     /// # Errors
-    /// As [`LogReader::read`].
+    /// Same as [`LogReader::read`].
     pub fn locate(
         &self,
         offset: i64,
@@ -165,8 +167,8 @@ impl LogReader {
     }
 }
 
-/// Where the last whole batch ends that lies below `limit` in the file and below offset `up_to`, and the offset that
-/// follows; `first` does.
+/// Returns the end position and next offset of the last batch that ends by file position `limit` and is below
+/// offset `up_to`. `first` must satisfy both limits.
 fn end_of_batches(
     segment: &Segment,
     first: &Scanned,
@@ -184,16 +186,18 @@ fn end_of_batches(
     if near > first.end() {
         match walk_to_end(segment, near, limit, up_to)? {
             Some(end) => return Ok(end),
-            // The index points at no batch: the batches themselves tell.
-            None => tracing::warn!(segment = %segment.path().display(), "the index points at no batch"),
+            // Fall back to scanning from the first batch.
+            None => {
+                tracing::warn!(segment = %segment.path().display(), "an index entry does not point to a valid batch; scanning the segment instead")
+            }
         }
     }
     let end = walk_to_end(segment, first.end(), limit, up_to)?;
     Ok(end.filter(|(end, _)| *end > first.end()).unwrap_or(only))
 }
 
-/// As [`end_of_batches`], of messages from before there were batches. They end where batches begin: some clients take the
-/// first format of an answer for that of all.
+/// Like [`end_of_batches`], for legacy messages (magic 0 and 1). Stops at the first record batch, because
+/// some clients assume that a whole response has the format of its first entry.
 fn end_of_messages(
     segment: &Segment,
     first: &Scanned,
@@ -211,7 +215,8 @@ fn end_of_messages(
     Ok(end)
 }
 
-/// None where no batch begins at `from`.
+/// Scans from position `from` to the last batch within the limits. Returns `None` if no batch starts at
+/// `from`.
 fn walk_to_end(
     segment: &Segment,
     from: u64,
@@ -231,7 +236,7 @@ fn walk_to_end(
     Ok(end)
 }
 
-/// Verifies checksums of what this process did not write, the first time that it is read.
+/// Verifies the checksums of data that this process did not write, on first access.
 fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
     if to <= segment.verified() {
         return Ok(());
@@ -248,8 +253,8 @@ fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
     }
 }
 
-/// Bytes of the whole batches below `up_to` at the start of `bytes`, as far as their offsets rise. Checksums of bytes
-/// that this process did not write are verified the first time that they are read.
+/// Returns the length of the leading complete batches in `bytes` that are below `up_to` and have increasing
+/// offsets. Checksums of data that this process did not write are verified on first access.
 fn whole_batches(place: &Place, bytes: &[u8], up_to: i64) -> Result<usize, StorageError> {
     let segment = &place.segment;
     let start = place.batch.position;

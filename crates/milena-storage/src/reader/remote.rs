@@ -1,4 +1,4 @@
-//! Reading a sealed segment that is no file of a log.
+//! Reads a sealed segment that is not stored in a local log.
 
 use std::{ops::Range, path::Path, sync::Arc};
 
@@ -9,20 +9,21 @@ use crate::{
     segment::{Segment, SegmentSource},
 };
 
-/// A sealed segment whose batches are not on this disk.
+/// A sealed segment whose batches are stored remotely.
 #[derive(Clone, Debug)]
 pub struct RemoteSegment {
-    /// From its base offset to that of the next segment.
+    /// Offset range, from its base offset to the next segment's.
     pub offsets: Range<i64>,
-    /// Bytes of its batches.
+    /// Size in bytes.
     pub size: u64,
-    /// Where they are read from.
+    /// The source of the batches.
     pub source: Arc<dyn SegmentSource>,
 }
 
 impl RemoteSegment {
-    /// A reader that looks up, verifies and reads as that of a log does; [`LogReader::locate`] finds no file. The segment's
-    /// index files are looked for in `index_dir`, where those of offsets and times are built if they are missing.
+    /// Returns a reader that searches, verifies and reads like that of a local log, except that
+    /// [`LogReader::locate`] fails because there is no file. Index files are read from `index_dir`. Missing
+    /// offset and time indexes are built there.
     pub fn into_reader(self, index_dir: &Path) -> LogReader {
         let (dir, Range { start, end }) = (Arc::from(index_dir), self.offsets);
         let segments = vec![Arc::new(Segment::remote(&dir, start, self.size, self.source))];

@@ -1,4 +1,4 @@
-//! Offsets by time (ListOffsets).
+//! Looks up offsets by timestamp (ListOffsets).
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -10,24 +10,25 @@ use crate::{
     segment::{Scanned, Segment},
 };
 
-/// An answer to ListOffsets.
+/// The result of a ListOffsets lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampOffset {
     /// The offset.
     pub offset: i64,
-    /// Timestamp of the record there, -1 where the question was not about time.
+    /// Timestamp of the record at that offset, or -1 if the lookup was not by timestamp.
     pub timestamp: i64,
-    /// Epoch of the leader that wrote it, where that is known.
+    /// Leader epoch of the record, if known.
     pub leader_epoch: Option<i32>,
 }
 
 impl LogReader {
-    /// The log's first offset (`EARLIEST_TIMESTAMP`).
+    /// Returns the log start offset (`EARLIEST_TIMESTAMP`).
     pub fn earliest(&self) -> TimestampOffset {
         self.at(self.log_start_offset())
     }
 
-    /// The log's end (`LATEST_TIMESTAMP`); consumers are told the high watermark or the last stable offset instead.
+    /// Returns the log end offset (`LATEST_TIMESTAMP`). Consumers get the high watermark or the last stable
+    /// offset instead.
     pub fn latest(&self) -> TimestampOffset {
         let leader_epoch = self.latest_epoch().map(|entry| entry.epoch);
         TimestampOffset { offset: self.log_end_offset(), timestamp: -1, leader_epoch }
@@ -37,10 +38,10 @@ impl LogReader {
         TimestampOffset { offset, timestamp: -1, leader_epoch: self.epoch_at(offset) }
     }
 
-    /// The first record whose timestamp is `timestamp` or later, ms.
+    /// Returns the first record whose timestamp is at least `timestamp`, in milliseconds.
     ///
     /// # Errors
-    /// The log is corrupt there, or cannot be read.
+    /// The log is corrupt or cannot be read.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
         self.attempt(None, || self.find_time(timestamp))
     }
@@ -66,8 +67,8 @@ impl LogReader {
         Ok(None)
     }
 
-    /// Where the log ended at that time, ms, and where the segments before it begin, the newest first, as far as whole
-    /// segments tell (ListOffsets 0). `now_ms` is when it ends where it does.
+    /// Returns the segment base offsets from before `time_ms`, newest first (ListOffsets version 0). The list
+    /// starts with the log end offset if `time_ms` is at least `now_ms`.
     ///
     /// # Errors
     /// The log cannot be read.
@@ -88,17 +89,18 @@ impl LogReader {
         })
     }
 
-    /// The first record with the largest timestamp of those that may be read (`MAX_TIMESTAMP`, KIP-734).
+    /// Returns the first readable record with the largest timestamp (`MAX_TIMESTAMP`, KIP-734).
     ///
     /// # Errors
-    /// The log is corrupt there, or cannot be read.
+    /// The log is corrupt or cannot be read.
     pub fn max_timestamp(&self) -> Result<Option<TimestampOffset>, StorageError> {
         self.attempt(None, || {
             self.shared.check_readable()?;
             let start = self.log_start_offset();
             let segments = self.shared.segments();
             let mut newest = -1;
-            // The last ones are the youngest, as a rule: of the others then none has to be looked into.
+            // The last segments usually have the newest records, so going backward avoids scanning the
+            // others.
             for segment in segments.iter().skip(first_readable(&segments, start)).rev() {
                 newest = newest.max(max_timestamp_from(segment, start)?);
                 if segment.base_offset >= start && segment.hides_records_from(newest.saturating_add(1))? {
@@ -110,13 +112,14 @@ impl LogReader {
     }
 }
 
-/// The segment in which the log begins. Those before it are about to go; after a power cut that took their deletion back
-/// their indexes may be of any content.
+/// Returns the index of the segment that contains offset `start`. Earlier segments are about to be deleted.
+/// Their indexes can be invalid if a power loss undid their deletion.
 pub(crate) fn first_readable(segments: &[Arc<Segment>], start: i64) -> usize {
     segments.partition_point(|segment| segment.base_offset <= start).saturating_sub(1)
 }
 
-/// The first record of a segment behind `position` and from offset `from` on with that timestamp or a later one.
+/// Scans a segment from `position` for the first record with an offset of at least `from` and a timestamp of
+/// at least `timestamp`.
 fn find_in(
     segment: &Segment,
     position: u64,
@@ -137,7 +140,7 @@ fn find_in(
     Ok(None)
 }
 
-/// The largest timestamp of a segment's records from offset `from` on; -1 where there is none.
+/// Returns the largest timestamp of a segment's records at or after offset `from`, or -1 if there is none.
 fn max_timestamp_from(segment: &Segment, from: i64) -> Result<i64, StorageError> {
     let newest = segment.max_timestamp()?.timestamp;
     if segment.base_offset >= from || newest < 0 {
@@ -146,7 +149,7 @@ fn max_timestamp_from(segment: &Segment, from: i64) -> Result<i64, StorageError>
     if find_in(segment, segment.position_before_time(newest, from)?, newest, from)?.is_some() {
         return Ok(newest);
     }
-    // The newest record is among those that were deleted.
+    // The record with the largest timestamp is below the log start offset.
     let mut newest = -1;
     let mut scan = segment.scan(segment.position_before(from)?, segment.size())?;
     while let Some(batch) = scan.next_timed()? {
@@ -172,7 +175,7 @@ fn find_in_batch(
     find_record(segment, scanned, from, |record| record.timestamp >= timestamp)
 }
 
-/// The first record of a batch from offset `from` on that is `wanted`.
+/// Returns the first record of a batch at or after offset `from` that satisfies `wanted`.
 fn find_record(
     segment: &Segment,
     scanned: &Scanned,
@@ -194,9 +197,9 @@ fn find_record(
         ControlFlow::Break(())
     });
     if let Err(error) = read {
-        // Older releases stored compressed bytes unseen: that they cannot be read is between a client and its consumers,
-        // and the batch is where its header says that the time is.
-        tracing::warn!(segment = %segment.path().display(), %error, "a batch cannot be searched by time");
+        // Older releases stored compressed batches without validating them. Undecodable records are a matter
+        // between the producer and its consumers, so fall back to the header's timestamp.
+        tracing::warn!(segment = %segment.path().display(), %error, "cannot decode a batch for a timestamp lookup; using the timestamp in its header");
         let offset = batch.header.base_offset.max(from);
         let record = TimestampOffset { offset, timestamp: batch.header.max_timestamp, leader_epoch };
         return Ok(wanted(&record).then_some(record));

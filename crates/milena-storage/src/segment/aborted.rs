@@ -1,4 +1,5 @@
-//! The aborted transactions whose markers lie in a segment, kept in memory while they are in use.
+//! A segment's transaction index: the aborted transactions whose markers are in the segment. It is cached in
+//! memory while in use.
 
 use std::sync::Arc;
 
@@ -8,12 +9,12 @@ use crate::{
     transactions::{self, AbortedTransaction},
 };
 
-/// The entries of a segment, and how many of them are in its file.
+/// The entries of a transaction index, and how many of them are written to the file.
 #[derive(Debug, Default)]
 pub(super) struct AbortedTable {
     entries: Arc<Vec<AbortedTransaction>>,
     in_file: usize,
-    /// The file has changed since it was synced.
+    /// Whether the file has changed since it was last synced.
     unsynced: bool,
 }
 
@@ -44,12 +45,12 @@ impl Segment {
         work(table)
     }
 
-    /// The entries, oldest first.
+    /// Returns the entries, oldest first.
     pub(crate) fn aborted(&self) -> Result<Arc<Vec<AbortedTransaction>>, StorageError> {
         self.with_aborted(|table| Ok(table.entries.clone()))
     }
 
-    /// Adds an entry, unless it is there already. Where it cannot be written it waits in memory.
+    /// Adds an entry unless it already exists. If the write fails, the entry stays pending in memory.
     ///
     /// # Errors
     /// The file cannot be read or written.
@@ -62,10 +63,10 @@ impl Segment {
         })
     }
 
-    /// Has these entries alone, durably and at once.
+    /// Replaces all entries atomically and durably.
     ///
     /// # Errors
-    /// The file cannot be written; it is as before.
+    /// The file cannot be written. It is then unchanged.
     pub(crate) fn replace_aborted(&self, entries: Vec<AbortedTransaction>) -> Result<(), StorageError> {
         self.with_aborted(|table| {
             if *table.entries != entries || table.unsynced {
@@ -77,7 +78,7 @@ impl Segment {
         })
     }
 
-    /// Drops entries of markers from `offset` on.
+    /// Removes the entries whose markers are at or after `offset`.
     pub(crate) fn cut_aborted(&self, offset: i64) -> Result<(), StorageError> {
         self.with_aborted(|table| {
             let kept = table.entries.partition_point(|entry| entry.last_offset < offset);
@@ -91,7 +92,7 @@ impl Segment {
         })
     }
 
-    /// Writes entries that wait in memory.
+    /// Writes the pending entries.
     pub(crate) fn write_aborted(&self) -> Result<(), StorageError> {
         match &mut *self.aborted.lock() {
             Some(table) => table.write(self),
@@ -99,7 +100,7 @@ impl Segment {
         }
     }
 
-    /// Makes the entries durable. Where none were written this costs nothing.
+    /// Writes and syncs the entries. Does no I/O if nothing has changed.
     pub(crate) fn sync_aborted(&self) -> Result<(), StorageError> {
         let mut slot = self.aborted.lock();
         let Some(table) = slot.as_mut() else { return Ok(()) };
@@ -110,7 +111,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Forgets what the file has, to give memory back.
+    /// Drops the cached entries to free memory, provided that they are all written and synced.
     pub(super) fn forget_aborted(&self) {
         let mut slot = self.aborted.lock();
         if slot.as_ref().is_some_and(|table| table.in_file == table.entries.len() && !table.unsynced) {

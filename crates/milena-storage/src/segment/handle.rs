@@ -5,16 +5,16 @@ use std::{
     sync::{Arc, Weak},
 };
 
-/// One open file for all users of a segment, which tells whether there still are any.
+/// The single file descriptor shared by all users of a segment. Tracks whether any of them still holds it.
 #[derive(Debug, Default)]
 pub(super) struct Handle {
     kept: Option<Arc<File>>,
-    /// The same, which lives on while it is read.
+    /// The same file, which stays open as long as a reader holds it.
     shared: Weak<File>,
 }
 
 impl Handle {
-    /// The file, if it is open.
+    /// Returns the file if it is open.
     pub(super) fn get(&mut self) -> Option<Arc<File>> {
         if self.kept.is_none() {
             self.kept = self.shared.upgrade();
@@ -22,7 +22,7 @@ impl Handle {
         self.kept.clone()
     }
 
-    /// Keeps a file open.
+    /// Stores a newly opened file and keeps it open.
     pub(super) fn keep(&mut self, file: File) -> Arc<File> {
         let file = Arc::new(file);
         self.shared = Arc::downgrade(&file);
@@ -30,7 +30,7 @@ impl Handle {
         file
     }
 
-    /// Leaves the file to those that still use it.
+    /// Drops this handle's reference. The file closes when its last user drops it.
     pub(super) fn close(&mut self) -> Weak<File> {
         self.kept = None;
         self.shared.clone()

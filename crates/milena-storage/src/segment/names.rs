@@ -1,11 +1,11 @@
-//! Names of the files of a log.
+//! File names in a log's directory.
 
-/// `base_offset` in 20 digits, a dot and the suffix.
+/// Returns a segment file name: `base_offset` padded to 20 digits, a dot and `suffix`.
 pub(crate) fn file_name(base_offset: i64, suffix: &str) -> String {
     format!("{base_offset:020}.{suffix}")
 }
 
-/// A file of a log's directory, by its name.
+/// The kind of a file in a log's directory, determined by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SegmentFile {
     /// `.log`
@@ -14,21 +14,21 @@ pub(crate) enum SegmentFile {
     Index(i64),
     /// `.txnindex`
     Aborted(i64),
-    /// `.snapshot`, named by the offset that it was taken at
+    /// `.snapshot`, named after the offset at which it was taken
     Snapshot(i64),
-    /// `.cut`: what a start has cut from the log
+    /// `.cut`: data that recovery truncated from the log
     Cut,
-    /// `.deleted`, `.cleaned` or `.tmp`: left over from something that was interrupted
+    /// `.deleted`, `.cleaned` or `.tmp`: left over from an interrupted operation
     Garbage,
-    /// `.log.swap`: a cleaned segment whose sources may be gone
+    /// `.log.swap`: a cleaned segment whose sources may already be deleted
     Swap(i64),
-    /// Another file
+    /// Any other file
     Other,
 }
 
-/// What a file is.
+/// Classifies a file by its name.
 pub(crate) fn parse_file_name(name: &str) -> SegmentFile {
-    // No segment is ever written under such a name: it is a person's.
+    // The broker never writes a segment under this name, so the file belongs to a user.
     let is_persons = name.ends_with(".log.tmp");
     if [".deleted", ".cleaned", ".tmp"].iter().any(|suffix| name.ends_with(suffix)) && !is_persons {
         return SegmentFile::Garbage;

@@ -1,4 +1,4 @@
-//! Building a segment's indexes from its batches.
+//! Builds a segment's indexes from its batches.
 
 use milena_records::BatchHeader;
 
@@ -10,10 +10,10 @@ use crate::{
     num::{to_u32, to_u64},
 };
 
-/// `index.interval.bytes` where a segment is indexed apart from its log's configuration.
+/// The `index.interval.bytes` used when an index is rebuilt without access to the log's config.
 const DEFAULT_INTERVAL: u32 = 4096;
 
-/// Collects the index entries of batches in the order in which they lie.
+/// Builds index entries from batches in log order.
 #[derive(Debug)]
 pub(crate) struct IndexBuilder {
     base_offset: i64,
@@ -22,12 +22,12 @@ pub(crate) struct IndexBuilder {
 }
 
 impl IndexBuilder {
-    /// Goes on with `index`.
+    /// Creates a builder that extends `index`.
     pub(crate) fn new(base_offset: i64, interval: u32, index: SegmentIndex) -> IndexBuilder {
         IndexBuilder { base_offset, interval, index }
     }
 
-    /// Notes a batch; false where its offset is too far from the segment's base.
+    /// Adds a batch. Returns `false` if its offset is too far from the segment's base offset.
     pub(crate) fn add(&mut self, batch: &Scanned) -> bool {
         let Some(indexed) = indexed_batch(self.base_offset, &batch.header, batch.position) else {
             return false;
@@ -36,18 +36,19 @@ impl IndexBuilder {
         true
     }
 
-    /// The next batch gets an entry, however near the last one is.
+    /// Forces an index entry for the next batch, regardless of the interval.
     pub(super) fn mark_next(&mut self) {
         self.index.since_entry = u64::MAX;
     }
 
-    /// The result.
+    /// Returns the finished indexes.
     pub(crate) fn into_index(self) -> SegmentIndex {
         self.index
     }
 }
 
-/// What the indexes note of a batch at `position`; none where its offset is too far from the segment's base.
+/// Returns the index data for a batch at `position`, or `None` if its offset is too far from the segment's
+/// base offset.
 pub(crate) fn indexed_batch(base_offset: i64, header: &BatchHeader, position: u64) -> Option<IndexedBatch> {
     Some(IndexedBatch {
         last_relative: i32::try_from(header.last_offset().checked_sub(base_offset)?).ok()?,
@@ -57,14 +58,14 @@ pub(crate) fn indexed_batch(base_offset: i64, header: &BatchHeader, position: u6
     })
 }
 
-/// Replaces the indexes of a sealed segment. It goes as far as there are whole batches: what is behind a corrupt
-/// one is reached by nobody.
+/// Rebuilds the indexes of a sealed segment. Indexing stops at the first corrupt batch, and the data after it
+/// becomes unreachable.
 pub(crate) fn rebuild_index(segment: &Segment) -> Result<SegmentIndex, StorageError> {
     rebuild_index_around_damage(segment, &[])
 }
 
-/// As [`rebuild_index`]; where there is no whole batch, it goes on at the next entry of `old` that points at the batch
-/// that it names. What lies between is reached by nobody, what is behind stays readable.
+/// Like [`rebuild_index`], but resumes after a corrupt batch at the next entry of `old` that points to a
+/// matching batch. The data in between becomes unreachable, and the rest stays readable.
 pub(super) fn rebuild_index_around_damage(
     segment: &Segment,
     old: &[OffsetEntry],
@@ -83,8 +84,8 @@ pub(super) fn rebuild_index_around_damage(
             let position = scan.position();
             next = behind_damage(segment, old, position, next_offset)?;
             tracing::error!(
-                segment = %segment.path().display(), position, reason, goes_on_at = ?next,
-                "DAMAGE: records in the middle of a log are unreadable, and are not served; look at the disk"
+                segment = %segment.path().display(), position, reason, next_valid_position = next,
+                "DAMAGE: records in the middle of a log are corrupt and will not be served; check the disk"
             );
             builder.mark_next();
         }
@@ -92,13 +93,13 @@ pub(super) fn rebuild_index_around_damage(
     let mut index = builder.into_index();
     clear_index_files(segment)?;
     index.complete(segment.dir(), segment.base_offset)?;
-    // No flush comes by here any more.
+    // Sync now, because later flushes will not cover this segment.
     IndexTable::<OffsetEntry>::sync(segment.dir(), segment.base_offset)?;
     IndexTable::<TimeEntry>::sync(segment.dir(), segment.base_offset)?;
     Ok(index)
 }
 
-/// Where the first batch behind `position` begins that an entry of `old` names rightly.
+/// Returns the position of the first batch after `position` that matches an entry of `old`.
 fn behind_damage(
     segment: &Segment,
     old: &[OffsetEntry],

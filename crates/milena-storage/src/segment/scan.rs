@@ -1,4 +1,4 @@
-//! Going over the batches of a segment file, by headers alone or with checksums.
+//! Iterates over the batches of a segment file, with or without verifying checksums.
 
 use std::{
     path::{Path, PathBuf},
@@ -14,40 +14,41 @@ use crate::{
     num::{to_u64, to_usize},
 };
 
-/// Bytes read at once where batches follow each other closely.
+/// Default read size in bytes, for sequential scans.
 const CHUNK: u32 = 64 << 10;
 
-/// A batch that a scan has found.
+/// A batch found by a scan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scanned {
-    /// Where it begins in the file.
+    /// Position in the file.
     pub(crate) position: u64,
-    /// Its header.
+    /// The batch header.
     pub(crate) header: BatchHeader,
 }
 
 impl Scanned {
-    /// With the greatest timestamp of the records, where its own cannot be right.
+    /// Replaces the header's maximum timestamp with that of the records if it is evidently wrong.
     pub(crate) fn timed(self, bytes: &[u8]) -> Scanned {
         Scanned { header: Batch { header: self.header, bytes }.timed_header(), ..self }
     }
 
-    /// Where the next one begins.
+    /// Returns the position after the batch.
     pub(crate) fn end(&self) -> u64 {
         self.position.saturating_add(to_u64(self.header.size_in_bytes()))
     }
 }
 
-/// Why a scan went no further.
+/// Why a scan ended.
 #[derive(Debug)]
 pub(crate) enum ScanEnd {
-    /// There are no more bytes.
+    /// The end of the range was reached.
     Complete,
-    /// From the scan's position on there is no whole, right batch.
+    /// There is no complete, valid batch at the scan's position.
     Corrupt(String),
 }
 
-/// The name of a file. That of a segment is put together only where something is wrong with it: each lookup scans.
+/// The path of the scanned file. For a segment, it is only built on an error, because every lookup starts a
+/// scan.
 #[derive(Debug)]
 pub(crate) enum Name {
     Path(PathBuf),
@@ -63,22 +64,22 @@ impl Name {
     }
 }
 
-/// A scan of a range of a segment file.
+/// A scan over a byte range of a segment file.
 #[derive(Debug)]
 pub(crate) struct Scan {
     source: Arc<dyn SegmentSource>,
     name: Name,
     position: u64,
     end: u64,
-    /// No batch may begin before it.
+    /// Minimum base offset of the next batch.
     next_offset: i64,
-    /// Where the last message ends that was found.
+    /// End position of the last legacy message found.
     messages_to: Option<u64>,
     chunk: u32,
     buffer: Vec<u8>,
     buffer_at: u64,
     stopped: Option<String>,
-    /// The format of what is at the scan's position, where it may be one that came after this release.
+    /// Magic byte of the entry at the scan's position, if a newer release may have written it.
     newer_format: Option<i8>,
 }
 
@@ -105,31 +106,33 @@ impl Scan {
         }
     }
 
-    /// The scan begins where a message ends, after which `next_offset` comes.
+    /// Declares that the scan starts directly after a legacy message, and that `next_offset` follows it.
     pub(crate) fn following_message(mut self, next_offset: i64) -> Scan {
         (self.next_offset, self.messages_to) = (next_offset, Some(self.position));
         self
     }
 
-    /// Reads so many bytes at once. Small for lookups, which end soon.
+    /// Sets the read size in bytes. Lookups use a small size, because they end early.
     pub(crate) fn chunk(mut self, bytes: u32) -> Scan {
         self.chunk = bytes;
         self
     }
 
-    /// Where the next batch begins, or the bad bytes.
+    /// Returns the position of the next batch, or of the invalid data.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
-    /// The next batch's header; its records are not looked at. None: see [`Scan::end`].
+    /// Returns the next batch's header without reading its records. After `None`, [`Scan::end`] gives the
+    /// reason.
     pub(crate) fn next_header(&mut self) -> Result<Option<Scanned>, StorageError> {
         let Some(scanned) = self.peek()? else { return Ok(None) };
         self.advance(&scanned);
         Ok(Some(scanned))
     }
 
-    /// As [`Scan::next_header`]; where its greatest timestamp cannot be right, it has that of the records.
+    /// Like [`Scan::next_header`], but takes the maximum timestamp from the records if the header's is
+    /// evidently wrong.
     pub(crate) fn next_timed(&mut self) -> Result<Option<Scanned>, StorageError> {
         let Some(mut scanned) = self.peek()? else { return Ok(None) };
         if scanned.header.has_wrong_time() {
@@ -143,7 +146,7 @@ impl Scan {
         Ok(Some(scanned))
     }
 
-    /// The next batch, whose checksum is right. None: see [`Scan::end`].
+    /// Returns the next batch after verifying its checksum. After `None`, [`Scan::end`] gives the reason.
     pub(crate) fn next_verified(&mut self) -> Result<Option<(Scanned, &[u8])>, StorageError> {
         let Some(scanned) = self.peek()? else { return Ok(None) };
         let len = scanned.header.size_in_bytes();
@@ -160,7 +163,7 @@ impl Scan {
         Ok(self.bytes(scanned.position, len).map(|bytes| (scanned, bytes)))
     }
 
-    /// An error where the scan did not get past what a later release may have written.
+    /// Returns an error if the scan stopped at data that a newer release may have written.
     pub(crate) fn check_format(&self) -> Result<(), StorageError> {
         match self.newer_format {
             None => Ok(()),
@@ -170,12 +173,12 @@ impl Scan {
         }
     }
 
-    /// Why there was no next batch.
+    /// Returns why the scan ended.
     pub(crate) fn end(&self) -> ScanEnd {
         self.stopped.clone().map_or(ScanEnd::Complete, ScanEnd::Corrupt)
     }
 
-    /// As [`Scan::end`], where only a complete scan will do.
+    /// Returns an error unless the scan ended without finding invalid data.
     pub(crate) fn finish(self) -> Result<(), StorageError> {
         self.check_format()?;
         match self.stopped {
@@ -200,7 +203,7 @@ impl Scan {
                     self.newer_format = self.magic_of_newer_format();
                     Err(match other {
                         Some(Err(error)) => error.to_string(),
-                        _ => "the file ends within a batch's header".to_owned(),
+                        _ => "the file ends in the middle of a batch header".to_owned(),
                     })
                 }
             },
@@ -214,14 +217,15 @@ impl Scan {
         }
     }
 
-    /// The header of a message from before there were batches (magic 0 and 1); none where there is none.
+    /// Returns the header of the legacy message (magic 0 or 1) at the scan's position, if there is one.
     fn message_header(&mut self) -> Result<Option<BatchHeader>, StorageError> {
         let Ok(mut header) = BatchHeader::of_message(self.buffered()) else { return Ok(None) };
         let len = header.size_in_bytes();
         if self.messages_to == Some(self.position) {
             header = header.beginning_at(self.next_offset);
         } else {
-            // A batch with a wrong magic looks like a message, and where a wrapper begins its content alone tells.
+            // Parse and verify the whole message. A batch with a corrupt magic byte looks like a message, and
+            // only the content of a compressed wrapper message reveals its first offset.
             self.fill(len)?;
             let whole = self.bytes(self.position, len).and_then(|bytes| Batch::parse(bytes).ok());
             let Some(whole) = whole.filter(|whole| whole.verify_crc().is_ok()) else { return Ok(None) };
@@ -231,7 +235,8 @@ impl Scan {
         Ok(Some(header))
     }
 
-    /// The magic of what has the frame of a batch here and is none that this release knows.
+    /// Returns the magic byte if the data at the scan's position is framed like a batch but has an unknown,
+    /// newer format.
     fn magic_of_newer_format(&self) -> Option<i8> {
         let is_newer = |frame: &Frame| {
             let end = self.position.saturating_add(to_u64(frame.size));
@@ -242,20 +247,23 @@ impl Scan {
         Frame::parse(self.buffered()).filter(is_newer).map(|frame| frame.magic)
     }
 
-    /// Whether a header can be that of a batch here.
+    /// Checks that a header is plausible for a batch at the scan's position.
     fn judge(&self, header: BatchHeader) -> Result<Scanned, String> {
         let scanned = Scanned { position: self.position, header };
         if scanned.end() > self.end {
-            return Err(format!("the file ends within a batch of {} bytes", header.size_in_bytes()));
+            return Err(format!(
+                "the file ends in the middle of a batch of {} bytes",
+                header.size_in_bytes()
+            ));
         }
         if header.base_offset < self.next_offset {
             return Err(format!(
-                "base offset {} where {} was expected",
+                "base offset {} is lower than the expected offset {}",
                 header.base_offset, self.next_offset
             ));
         }
         if header.last_offset_delta < 0 || header.next_offset() == i64::MAX {
-            return Err(format!("last offset delta {}", header.last_offset_delta));
+            return Err(format!("invalid last offset delta {}", header.last_offset_delta));
         }
         Ok(scanned)
     }
@@ -265,7 +273,8 @@ impl Scan {
         self.next_offset = scanned.header.next_offset();
     }
 
-    /// Has `len` bytes from the scan's position in the buffer, fewer only where the range ends.
+    /// Ensures that the buffer has `len` bytes from the scan's position, or all bytes up to the end of the
+    /// range.
     fn fill(&mut self, len: usize) -> Result<(), StorageError> {
         let left = self.end.saturating_sub(self.position);
         let wanted = to_u64(len).min(left);
@@ -282,7 +291,7 @@ impl Scan {
         Ok(())
     }
 
-    /// What is in the buffer from the scan's position on.
+    /// Returns the buffered bytes from the scan's position onward.
     fn buffered(&self) -> &[u8] {
         let start = self.position.checked_sub(self.buffer_at).and_then(|start| usize::try_from(start).ok());
         start.and_then(|start| self.buffer.get(start..)).unwrap_or_default()

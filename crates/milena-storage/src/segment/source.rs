@@ -1,15 +1,17 @@
-//! Where the batches of a segment are read from.
+//! The storage from which a segment's batches are read.
 
 use std::{fmt::Debug, fs::File, io};
 
 use crate::fs;
 
-/// The bytes of a segment: a file on this disk, or anything else that can be read by ranges, such as an object in a bucket.
+/// The bytes of a segment: a local file, or anything else that supports range reads, such as an object in a
+/// bucket.
 pub trait SegmentSource: Debug + Send + Sync {
-    /// Appends `len` bytes from `position` on to `buffer`, fewer where the segment ends, and answers how many. It may block.
+    /// Appends `len` bytes at `position` to `buffer` and returns the number appended, which is smaller only
+    /// at the end of the segment. May block.
     ///
     /// # Errors
-    /// The bytes cannot be had now.
+    /// The bytes are currently unavailable.
     fn read_range(&self, position: u64, len: usize, buffer: &mut Vec<u8>) -> io::Result<usize>;
 }
 

@@ -1,17 +1,17 @@
-//! How new records are where batches do not tell: a header's greatest timestamp is what the producer wrote, if an older
-//! release stored a compressed batch, and the indexes were made from it.
+//! Reads timestamps from the records when batch headers are unreliable. Older releases stored compressed
+//! batches with whatever maximum timestamp the producer had set, and built the indexes from it.
 
 use milena_records::Batch;
 
 use super::{Scanned, Segment};
 use crate::error::StorageError;
 
-/// What is known of the records of a segment that were looked at.
+/// Cached result of scanning a segment's record timestamps.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LookedAt {
-    /// Up to this position.
+    /// Position up to which the segment was scanned.
     to: u64,
-    /// Their largest timestamp.
+    /// Largest timestamp found.
     newest: i64,
 }
 
@@ -20,7 +20,8 @@ impl LookedAt {
 }
 
 impl Segment {
-    /// The largest timestamp of all records, each of which is looked at once.
+    /// Returns the largest timestamp of all records. The result is cached, so each record is scanned only
+    /// once.
     pub(crate) fn newest_record(&self) -> Result<i64, StorageError> {
         let LookedAt { to, newest } = *self.looked_at.lock();
         let (newest, to) = self.newest_from(to, newest)?;
@@ -28,8 +29,8 @@ impl Segment {
         Ok(newest)
     }
 
-    /// Whether there may be records of that time or later, though the indexes know of none: the file was written since, and
-    /// what lies at its end is as new.
+    /// Returns whether the segment has records at or after `timestamp` that the indexes may not show. That is
+    /// the case if both the file's modification time and the records at its end are that recent.
     pub(crate) fn hides_records_from(&self, timestamp: i64) -> Result<bool, StorageError> {
         if self.modified_ms()? < timestamp {
             return Ok(false);
@@ -38,7 +39,8 @@ impl Segment {
         Ok(self.newest_from(last.map_or(0, |entry| u64::from(entry.position)), -1)?.0 >= timestamp)
     }
 
-    /// The largest of `newest` and the timestamps from `position` on, and where the last whole batch ends.
+    /// Returns the maximum of `newest` and all timestamps from `position` onward, and the end position of the
+    /// last complete batch.
     fn newest_from(&self, position: u64, mut newest: i64) -> Result<(i64, u64), StorageError> {
         let mut scan = self.scan(position, self.size())?;
         while let Some(batch) = scan.next_header()? {
@@ -47,7 +49,7 @@ impl Segment {
         Ok((newest, scan.position()))
     }
 
-    /// The largest timestamp of the batch that contains `offset`.
+    /// Returns the largest timestamp of the batch that contains `offset`.
     pub(super) fn newest_at(&self, offset: i64) -> Result<i64, StorageError> {
         let mut scan = self.scan(self.position_before(offset)?, self.size())?.chunk(0);
         while let Some(batch) = scan.next_header()? {

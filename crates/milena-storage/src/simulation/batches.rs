@@ -1,4 +1,4 @@
-//! Batches that a case sends, as the log stores them.
+//! Builds the batches that the simulation appends, and their stored form.
 
 use milena_records::{
     Attributes, Batch, BatchBuilder, BatchHeader, Batches, CONTROL_BIT, Compression, MessageFormat,
@@ -24,7 +24,7 @@ pub(super) struct Sent {
 }
 
 impl Sent {
-    /// The batch that a client sent, where the log puts it.
+    /// Returns a client's batch as the log stores it at `base_offset`.
     pub(super) fn placed(bytes: &[u8], base_offset: i64, leader_epoch: i32) -> Sent {
         let header = BatchHeader::parse(bytes).unwrap();
         let header = BatchHeader { base_offset, partition_leader_epoch: leader_epoch, ..header };
@@ -47,7 +47,7 @@ impl Sent {
         Sent { header, records: records.collect(), bytes: batch.bytes.to_vec() }
     }
 
-    /// The batches that were read.
+    /// Parses all batches in the result of a read.
     pub(super) fn all(bytes: &[u8]) -> Vec<Sent> {
         Batches::new(bytes).map(|batch| Sent::stored(&batch.unwrap())).collect()
     }
@@ -57,7 +57,7 @@ impl Sent {
     }
 }
 
-/// What is in a batch besides its records.
+/// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Producer {
     pub(super) id: i64,
@@ -66,7 +66,7 @@ pub(super) struct Producer {
     pub(super) transactional: bool,
 }
 
-/// A batch of records one millisecond apart.
+/// Builds a batch whose records are 1 ms apart.
 pub(super) fn build(
     producer: Option<Producer>,
     timestamp: i64,
@@ -85,7 +85,7 @@ pub(super) fn build(
     builder.build().unwrap().to_vec()
 }
 
-/// Messages as Kafka stored them before there were batches: from `offset` on, one of each record or one of all.
+/// Builds legacy messages starting at `offset`: one per record, or one compressed wrapper for all.
 pub(super) fn messages(
     format: MessageFormat,
     offset: i64,
@@ -100,7 +100,7 @@ pub(super) fn messages(
     down_convert(&builder.build().unwrap(), format, 0, 1 << 20).unwrap().to_vec()
 }
 
-/// The end of a transaction.
+/// Builds a transaction marker.
 pub(super) fn marker(id: i64, epoch: i16, timestamp: i64, commit: bool) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).producer(id, epoch, -1).transactional().control();
     let key = [0, 0, 0, u8::from(commit)];

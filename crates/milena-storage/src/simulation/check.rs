@@ -1,4 +1,4 @@
-//! A log that is open, held against the list.
+//! Checks an open log against the model.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,7 +15,7 @@ use crate::{
     segment::Segment,
 };
 
-/// All of it. `exact`: nothing was compacted, so that the bytes are those that were sent.
+/// Runs all checks. Without compaction, the stored bytes must equal those that were sent.
 pub(super) fn check(log: &Log, expect: &Expect, config: &LogConfig) {
     assert_eq!(log.log_end_offset(), expect.end(), "log end offset");
     assert_eq!(log.log_start_offset(), expect.start, "log start offset");
@@ -33,7 +33,7 @@ pub(super) fn check(log: &Log, expect: &Expect, config: &LogConfig) {
     readable.for_each(|segment| index(segment));
 }
 
-/// All batches, read in pieces.
+/// Reads all batches, at most `max_bytes` at a time.
 pub(super) fn read_all(log: &Log, max_bytes: usize) -> Vec<Sent> {
     let reader = log.reader();
     let (mut offset, mut all) = (log.log_start_offset(), Vec::new());
@@ -41,7 +41,7 @@ pub(super) fn read_all(log: &Log, max_bytes: usize) -> Vec<Sent> {
         let slice = reader.read(offset, max_bytes, i64::MAX, true).unwrap();
         let batches = Sent::all(&slice.bytes);
         let Some(last) = batches.last() else { break };
-        assert!(last.end() > offset, "a read from {offset} on gives what is before");
+        assert!(last.end() > offset, "a read at offset {offset} returned only earlier records");
         offset = last.end();
         all.extend(batches);
     }
@@ -64,8 +64,9 @@ fn offsets_rise(held: &[Sent]) {
     assert!(held.windows(2).all(rise), "batches overlap");
 }
 
-/// After compaction: nothing that was not sent, the newest record of every key, and none that a tombstone that went
-/// had deleted. What was aborted counts for nothing, what is undecided stays.
+/// Checks a compacted log. It must contain only records that were sent, the newest record of every key, and
+/// no record deleted by a removed tombstone. Aborted records are ignored, and records of open transactions
+/// must remain.
 fn newest_of_every_key(held: &[Sent], expect: &Expect) {
     let written: BTreeMap<i64, &Record> = expect
         .batches
@@ -76,7 +77,7 @@ fn newest_of_every_key(held: &[Sent], expect: &Expect) {
     let held: BTreeMap<i64, &Record> =
         held.iter().flat_map(|batch| &batch.records).map(|record| (record.offset, record)).collect();
     for (offset, record) in &held {
-        assert_eq!(Some(record), written.get(offset), "invented or changed");
+        assert_eq!(Some(record), written.get(offset), "the record was never sent or has changed");
     }
     let mut newest: BTreeMap<&[u8], &Record> = BTreeMap::new();
     let mut counting = Vec::new();
@@ -89,30 +90,33 @@ fn newest_of_every_key(held: &[Sent], expect: &Expect) {
             Fate::Undecided if expect.lost_marker => {
                 newest.remove(record.key.as_slice());
             }
-            Fate::Undecided => assert!(held.contains_key(&record.offset), "undecided, and gone: {record:?}"),
+            Fate::Undecided => assert!(
+                held.contains_key(&record.offset),
+                "record of an open transaction is missing: {record:?}"
+            ),
             Fate::CountsNot => {}
         }
     }
     for (key, record) in newest {
         if record.value.is_some() {
-            assert!(held.contains_key(&record.offset), "the newest of its key is gone: {record:?}");
+            assert!(held.contains_key(&record.offset), "newest record of its key is missing: {record:?}");
         } else if !held.contains_key(&record.offset) {
             let back = counting.iter().find(|older| older.key == key && held.contains_key(&older.offset));
-            assert_eq!(back, None, "{record:?} had deleted it");
+            assert_eq!(back, None, "a record deleted by {record:?} is still present");
         }
     }
 }
 
 enum Fate {
-    /// For its key.
+    /// The record supersedes older records with its key.
     Counts,
-    /// Aborted, or the end of a transaction.
+    /// The record was aborted, or is a transaction marker.
     CountsNot,
-    /// Of an open transaction.
+    /// The record belongs to an open transaction.
     Undecided,
 }
 
-/// All records that were written, with what became of their transactions, oldest first.
+/// Returns all written records with the outcomes of their transactions, oldest first.
 fn fates(expect: &Expect) -> Vec<(&Record, Fate)> {
     let mut ends: BTreeMap<i64, bool> = BTreeMap::new();
     let mut all = Vec::new();
@@ -138,7 +142,7 @@ fn fates(expect: &Expect) -> Vec<(&Record, Fate)> {
 
 fn epochs(log: &Log, expect: &Expect) {
     let mut starts: BTreeMap<i32, i64> = BTreeMap::new();
-    // Older messages are of no epoch.
+    // Legacy messages have no leader epoch.
     let has_epoch = |batch: &&Sent| batch.header.partition_leader_epoch >= 0;
     for batch in expect.batches.iter().filter(has_epoch) {
         starts.entry(batch.header.partition_leader_epoch).or_insert(batch.header.base_offset);
@@ -151,7 +155,7 @@ fn epochs(log: &Log, expect: &Expect) {
         assert_eq!(
             log.epoch_end_offset(*epoch),
             Some(EpochEnd { epoch: *epoch, end_offset }),
-            "end of an epoch of {:?}, batches tell {starts:?}",
+            "wrong epoch end: the cache has {:?}, the batches have {starts:?}",
             log.shared.epochs.read().entries()
         );
     }
@@ -173,15 +177,16 @@ fn times(log: &Log, held: &[Sent], expect: &Expect) {
     }
 }
 
-/// A producer that wrote something that is still there is known as a replay of the log knows it, with what was deleted
-/// or without; the others so, or not at all.
+/// Checks producer state. A producer with records still in the log must match a replay of the log, with or
+/// without the deleted records. Any other producer must match too, or be unknown.
 fn producers(log: &Log, held: &[Sent], expect: &Expect, compacts: bool) {
-    // Compaction may take a marker, by which alone a producer without data is known.
+    // Compaction can remove a marker, which is the only trace of a producer without data.
     let never_deleted = held
         .iter()
         .filter(|batch| batch.end() > expect.seen_start && !(compacts && batch.header.is_control()));
     let holds: HashSet<i64> = never_deleted.map(|batch| batch.header.producer_id).collect();
-    // Compaction may take a marker, and with it the coordinator's epoch, and a batch's largest timestamp.
+    // Compaction can remove a marker with its coordinator epoch, and the record with a batch's largest
+    // timestamp.
     let by_id = |state: &ProducerState| -> BTreeMap<i64, ActiveProducer> {
         let lasting = |mut producer: ActiveProducer| {
             producer.last_timestamp = 0;
@@ -193,7 +198,7 @@ fn producers(log: &Log, held: &[Sent], expect: &Expect, compacts: bool) {
         state.active().map(|producer| (producer.producer_id, lasting(producer))).collect()
     };
     let (known, all) = (by_id(log.producers()), by_id(&replay(expect.batches.iter())));
-    // Of a transaction that is open again, compaction may have taken the beginning while its end was there.
+    // If losing its marker reopened a transaction, compaction may already have removed its first records.
     let open_again = expect.lost_marker && compacts;
     let left = by_id(&replay(held.iter().filter(|_| open_again)));
     let without_beginning = |producer: &ActiveProducer| ActiveProducer {
@@ -232,7 +237,7 @@ fn replay<'a>(batches: impl Iterator<Item = &'a Sent>) -> ProducerState {
     state
 }
 
-/// Every entry points at a batch, and tells the truth about it.
+/// Checks that every index entry points to a batch and describes it correctly.
 fn index(segment: &Segment) {
     let mut scan = segment.scan(0, segment.size()).unwrap();
     let mut batches = Vec::new();

@@ -1,34 +1,36 @@
-//! What a log must hold, and what it may hold after a crash.
+//! The model: which batches a log must contain, and which it may contain after a crash.
 
 use super::{batches::Sent, faults::Crash};
 
-/// The list that a log is held against.
+/// The expected state of a log.
 #[derive(Debug, Default)]
 pub(super) struct Expect {
-    /// All that is in the log, in order, and what was before its start.
+    /// All acknowledged batches in order, including those below the log start offset.
     pub(super) batches: Vec<Sent>,
-    /// Sent behind them, and not acknowledged: each may be found at the next start, unless one before it is not.
+    /// Later batches that were sent but not acknowledged. Any prefix of them may exist after a restart.
     pub(super) doubtful: Vec<Sent>,
-    /// Where the log began when it was last emptied.
+    /// Log start offset after the last full truncation.
     pub(super) origin: i64,
-    /// Records below it survive the process. It is the log's end, unless a truncation may have been done.
+    /// Offset below which records survive a process crash. Equals the log end offset unless a truncation may
+    /// have happened.
     pub(super) floor: i64,
-    /// Records below it survive the machine.
+    /// Offset below which records survive a power loss.
     pub(super) durable: i64,
     /// Log start offset.
     pub(super) start: i64,
-    /// The largest log start offset that there ever was. Of what is below, producers may have been forgotten, and a crash
-    /// may have taken the deletion back.
+    /// Highest log start offset so far. Producer state below it may have been dropped, even if a crash has
+    /// undone the deletion.
     pub(super) seen_start: i64,
-    /// The log start offset that a checkpoint has.
+    /// Checkpointed log start offset.
     pub(super) kept_start: i64,
-    /// A power cut took the end of a transaction, by which compaction may have gone. Its coordinator writes it again.
+    /// Whether a power loss dropped a transaction marker that compaction may have acted on. The coordinator
+    /// writes it again.
     pub(super) lost_marker: bool,
-    /// A truncation of everything failed half way: nothing is promised of the log.
+    /// Whether a full truncation failed midway, after which nothing is guaranteed.
     pub(super) given_up: bool,
 }
 
-/// What a log shows when it was opened.
+/// The offsets of a log after it was opened.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Opened {
     pub(super) start: i64,
@@ -36,7 +38,7 @@ pub(super) struct Opened {
 }
 
 impl Expect {
-    /// Whether a truncation was begun, and not done.
+    /// Returns whether a truncation was started but not completed.
     pub(super) fn is_being_cut(&self) -> bool {
         self.given_up || self.floor < self.end()
     }
@@ -45,25 +47,25 @@ impl Expect {
         self.batches.last().map_or(self.origin, Sent::end)
     }
 
-    /// Batches that are to be read.
+    /// Returns the batches that must be readable.
     pub(super) fn live(&self) -> impl DoubleEndedIterator<Item = &Sent> {
         self.batches.iter().filter(|batch| batch.end() > self.start)
     }
 
-    /// A batch is acknowledged.
+    /// Records an acknowledged batch.
     pub(super) fn acknowledged(&mut self, batch: Sent) {
-        assert!(self.doubtful.is_empty(), "appended behind what is not known");
+        assert!(self.doubtful.is_empty(), "appended after a batch with an unknown outcome");
         assert_eq!(batch.header.base_offset, self.end());
         self.batches.push(batch);
         self.floor = self.end();
     }
 
-    /// Everything is with the operating system, and on disk.
+    /// Records a successful flush.
     pub(super) fn flushed(&mut self) {
         self.durable = self.end();
     }
 
-    /// All records from `offset` on went.
+    /// Records that the log was truncated to `offset`.
     pub(super) fn truncated(&mut self, offset: i64) {
         self.batches.retain(|batch| batch.end() <= offset);
         if self.batches.is_empty() {
@@ -72,7 +74,7 @@ impl Expect {
         self.may_be_truncated(offset);
     }
 
-    /// All records from `offset` on may go.
+    /// Records that the log may have been truncated to `offset`.
     pub(super) fn may_be_truncated(&mut self, offset: i64) {
         let kept = self.batches.iter().filter(|batch| batch.end() <= offset).map(Sent::end);
         let kept = kept.max().unwrap_or(self.origin);
@@ -80,7 +82,7 @@ impl Expect {
         self.durable = self.durable.min(kept);
     }
 
-    /// Nothing is left; the log goes on at `offset`.
+    /// Records a full truncation. The log continues at `offset`.
     pub(super) fn restarted(&mut self, offset: i64) {
         let (kept_start, seen_start) = (self.kept_start, self.seen_start);
         *self = Expect {
@@ -93,7 +95,7 @@ impl Expect {
         };
     }
 
-    /// The log after a crash. True where something acknowledged is gone.
+    /// Checks the log after a crash and updates the model. Returns whether acknowledged records were lost.
     pub(super) fn reopened(&mut self, crash: Crash, opened: Opened) -> bool {
         let least = if crash == Crash::Machine { self.durable.min(self.floor) } else { self.floor };
         let (before, promised, origin) = (self.end(), self.floor, self.origin);
@@ -102,14 +104,14 @@ impl Expect {
         self.lost_marker |= found.iter().any(|batch| batch.end() > opened.end && batch.header.is_control());
         found.retain(|batch| batch.end() <= opened.end);
         let end = found.last().map_or(origin, Sent::end);
-        // A log whose end is before its start holds nothing that may be read, and begins anew.
+        // A log that ends before its start offset has no readable records, and restarts empty.
         let anew = opened.start == opened.end && opened.end > end;
         if self.given_up && opened.start == opened.end {
             return false;
         }
         assert!(
             end == opened.end || (anew && opened.end <= self.start.max(self.kept_start)),
-            "ends at {}, where no batch ends that was sent; the last one before ends at {end}",
+            "the log ends at {}, which is not a batch boundary; the previous batch ends at {end}",
             opened.end
         );
         assert!(

@@ -1,11 +1,11 @@
-//! Which faults a case meets.
+//! Chooses the faults to inject.
 
 use rand::{Rng, rngs::StdRng};
 use rustix::io::Errno;
 
 use crate::fs::faulty::{Failure, Op, Plan};
 
-/// How a life of the broker ends.
+/// How a broker run ends: by a process crash or a power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Crash {
     Process,
@@ -16,7 +16,7 @@ pub(super) fn crash(rng: &mut StdRng) -> Crash {
     if rng.random() { Crash::Process } else { Crash::Machine }
 }
 
-/// What goes wrong during one operation; mostly nothing.
+/// Chooses the faults for one operation. Most operations get none.
 pub(super) fn plan(rng: &mut StdRng) -> Plan {
     let mut plan = Plan { hiccups: rng.random_bool(0.1), ..Plan::default() };
     match rng.random_range(0..24) {
@@ -31,7 +31,7 @@ pub(super) fn plan(rng: &mut StdRng) -> Plan {
     plan
 }
 
-/// What the system may answer to such a call.
+/// Chooses an error that the operating system can return for `op`.
 fn errno(op: Op, rng: &mut StdRng) -> Errno {
     let possible: &[Errno] = match op {
         Op::Open => &[Errno::IO, Errno::MFILE],

@@ -1,4 +1,4 @@
-//! A broker's data directory with one log, its lives, and its crashes.
+//! Simulates a broker with one data directory and one log through crashes and restarts.
 
 mod operations;
 
@@ -24,15 +24,15 @@ use crate::{
 const NOW: i64 = 1_700_000_000_000;
 const OWNER: Owner<'_> = Owner { cluster_id: Some("cluster"), node_id: 1 };
 
-/// What became of an operation.
+/// The outcome of an operation.
 enum Outcome<T> {
     Done(T),
     Refused(StorageError),
-    /// The process died on the way: nobody was answered.
+    /// The process crashed during the operation, so nothing was acknowledged.
     Died,
 }
 
-/// The broker while it runs.
+/// A running broker.
 struct Life {
     log: Log,
     dir: LogDir,
@@ -40,7 +40,7 @@ struct Life {
 
 pub(super) struct World {
     rng: StdRng,
-    /// Draws whether the machine goes down, or loses its volume alone.
+    /// Chooses between a power loss and the loss of only the volume.
     volumes: StdRng,
     mounted: Mounted,
     root: PathBuf,
@@ -48,25 +48,25 @@ pub(super) struct World {
     tp: TopicPartition,
     config: Arc<LogConfig>,
     life: Option<Life>,
-    /// How the last life ended, until another one has begun.
+    /// How the previous run ended. Reset once the next run has started.
     ended: Crash,
-    /// Whether the disk refused anything since the last start.
+    /// Whether any disk operation has failed since the last startup.
     was_refused: bool,
     generation: Option<Generation>,
     expect: Expect,
     clock: i64,
     epoch: i32,
     serial: u32,
-    /// Epoch and next sequence of each producer, as it counts itself.
+    /// Epoch and next sequence number of each producer, from the producer's point of view.
     sequences: BTreeMap<i64, (i16, i32)>,
-    /// Whether each transaction, by producer and first offset, was committed. Its coordinator does not change its mind when
-    /// the log loses the marker, by which records may have been compacted.
+    /// Whether each transaction was committed, by producer ID and first offset. The outcome stays the same if
+    /// the log loses the marker, because compaction may already have acted on it.
     decided: BTreeMap<(i64, Option<i64>), bool>,
-    /// Nothing more can be said of the log.
+    /// Whether the log's state is no longer predictable, which ends the simulation.
     over: bool,
-    /// Below it nothing is truncated, and records may be compacted and deleted.
+    /// Offset below which nothing is truncated, and records may be compacted or deleted.
     high_watermark: i64,
-    /// What was done, for a failure.
+    /// Trace of the operations, printed on failure.
     history: Vec<String>,
 }
 
@@ -127,7 +127,7 @@ impl World {
         world
     }
 
-    /// One operation, with what goes wrong on the way, and a look at the log.
+    /// Runs one random operation with random faults, then checks the log.
     pub(super) fn step(&mut self) {
         if self.over {
             return;
@@ -167,7 +167,7 @@ impl World {
         self.check();
     }
 
-    /// The last word: the machine goes down, and what must be there is.
+    /// Ends the simulation with a power loss, and checks that all durable records survive.
     pub(super) fn end(mut self) {
         if !self.over {
             self.die(Crash::Machine);
@@ -183,8 +183,8 @@ impl World {
         check(&self.life.as_ref().unwrap().log, &self.expect, &self.config);
     }
 
-    /// Does something to the log under a plan. After a refusal it goes on where the log does, and starts anew
-    /// where it does not.
+    /// Runs `work` under a random fault plan. After an error, the simulation continues if the log is still
+    /// writable, and restarts the broker otherwise.
     fn attempt<T>(&mut self, work: impl FnOnce(&mut Life) -> Result<T, StorageError>) -> Outcome<T> {
         let plan = plan(&mut self.rng);
         self.attempt_under(plan, work)
@@ -208,20 +208,21 @@ impl World {
         }
         self.was_refused |= !failed.is_empty();
         if failed.iter().any(|(op, _)| *op == Op::Sync) {
-            // What memory has is not believed any more.
+            // After a failed sync, the page cache is not trusted, as after a power loss.
             self.ended = Crash::Machine;
         }
         match result {
             _ if dead => Outcome::Died,
             Ok(done) => Outcome::Done(done),
             Err(error) => {
-                assert!(!failed.is_empty(), "refused without a reason: {error}");
+                assert!(!failed.is_empty(), "error without an injected fault: {error}");
                 Outcome::Refused(error)
             }
         }
     }
 
-    /// After a refusal: a log that takes no more writes takes none, and shows what it has. Then the broker stops.
+    /// Handles a failed operation. If the log is no longer writable, checks that it rejects every write and
+    /// then crashes the broker.
     fn refused(&mut self, error: &StorageError) {
         let log = &mut self.life.as_mut().unwrap().log;
         if log.shared.check_writable().is_ok() {
@@ -255,12 +256,12 @@ impl World {
         self.history.push(format!("  {crash:?} dies at {:?}", self.expect.end()));
         self.life = None;
         self.crash(crash);
-        // What a truncation was about to take may come and go until it is done.
+        // Records affected by an incomplete truncation may or may not exist.
         self.over = self.expect.is_being_cut();
         self.start();
     }
 
-    /// With the machine, or with its volume alone, goes what was not synced.
+    /// Applies a crash to the disk. A power loss or the loss of the volume drops unsynced data.
     fn crash(&mut self, crash: Crash) {
         let volume_alone = self.volumes.random_bool(0.3);
         self.mounted.disk(|disk| match crash {
@@ -273,7 +274,7 @@ impl World {
         }
     }
 
-    /// Starts the broker; the first attempts may meet faults, too.
+    /// Starts the broker. The first attempts can hit faults too.
     fn start(&mut self) {
         for attempt in 0.. {
             let plan = if attempt < 2 { plan(&mut self.rng) } else { Plan::default() };
@@ -291,10 +292,10 @@ impl World {
             }
             match opened {
                 Ok((life, report)) if !dead => return self.started(life, &report),
-                Err(error) if !dead && !failed => panic!("cannot be opened: {error}"),
+                Err(error) if !dead && !failed => panic!("cannot open the log: {error}"),
                 _ => {}
             }
-            // Another attempt, or another crash first.
+            // Crash again before the next attempt.
             let crash = if self.rng.random_bool(0.2) { Crash::Machine } else { Crash::Process };
             self.crash(crash);
         }
@@ -312,11 +313,14 @@ impl World {
         let known = self.generation.replace(generation);
         assert!(
             !lost || known != Some(generation),
-            "{report:?} lost what was acknowledged, and is generation {generation} still"
+            "{report:?} lost acknowledged records, but the generation is still {generation}"
         );
         assert!(known.is_none_or(|known| known.disk_id == generation.disk_id));
         let is_harmless = self.ended == Crash::Process && !std::mem::take(&mut self.was_refused);
-        assert!(!is_harmless || known.is_none_or(|known| known == generation), "a false alarm: {report:?}");
+        assert!(
+            !is_harmless || known.is_none_or(|known| known == generation),
+            "needless new generation: {report:?}"
+        );
         if life.dir.open_mode() == OpenMode::Clean {
             assert!(!lost && report.verified_bytes == 0 && !report.lost_bytes(), "{report:?}");
         }
@@ -326,7 +330,7 @@ impl World {
     }
 }
 
-/// A log that Kafka began before there were batches, in a directory that was never served.
+/// Creates a log in Kafka's legacy message formats, in a directory that has never been served.
 fn old_log(root: &std::path::Path) -> Expect {
     drop(LogDir::open(root, OWNER).unwrap());
     let partition = root.join("sample-0");
@@ -337,7 +341,8 @@ fn old_log(root: &std::path::Path) -> Expect {
         for serial in 0..5_u8 {
             let value = |key: u8| (serial % 3 != key).then(|| format!("old {serial}").into_bytes());
             let records: Vec<_> = (0..3).map(|key| (format!("key {key}").into_bytes(), value(key))).collect();
-            // One more or less makes the next ones compressed, or not.
+            // Varying the record count changes the offset's parity, which decides whether the next messages
+            // are compressed.
             let records = &records[usize::from(serial % 2)..];
             let bytes = messages(format, expect.end(), NOW - 1000 + i64::from(serial), records);
             expect.batches.extend(Sent::all(&bytes));
@@ -349,7 +354,7 @@ fn old_log(root: &std::path::Path) -> Expect {
     expect
 }
 
-/// Opens directory and log as the broker does.
+/// Opens the directory and the log in the same way as the broker.
 fn open(
     root: &std::path::Path,
     tp: &TopicPartition,

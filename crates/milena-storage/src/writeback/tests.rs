@@ -16,7 +16,7 @@ use crate::{
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 0 };
 const NOW: i64 = 1_700_000_000_000;
-/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+/// Generous enough for the slowest machine. Only a failing test waits this long.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 fn open(path: &Path) -> LogDir {
@@ -28,7 +28,7 @@ fn log(dir: &LogDir, index: i32, segment_bytes: u32) -> Log {
     dir.create_log(&TopicPartition::new("sample", index), ids::random(), Arc::new(config), NOW).unwrap()
 }
 
-/// Appends about so many bytes, in batches of 64 KiB.
+/// Appends about `bytes` bytes in batches of 64 KiB.
 fn fill(log: &mut Log, bytes: u64) {
     let value = vec![7; 64 << 10];
     let mut builder = BatchBuilder::new(0);
@@ -43,7 +43,7 @@ fn sent(segment: &Segment) -> u64 {
     segment.write_back.up_to()
 }
 
-/// All that is due was started: what is left is too near the end, or not worth a write.
+/// Returns whether all due write-back has started. The remainder is too close to the end or too small.
 fn is_done(segment: &Segment) -> bool {
     sent(segment) + LAG + LEAST + PAGE > segment.size()
 }
@@ -51,7 +51,7 @@ fn is_done(segment: &Segment) -> bool {
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -72,7 +72,7 @@ fn what_is_appended_goes_to_the_disk_by_itself_but_for_its_end() {
                 assert_eq!(sent(segment) % PAGE, 0);
             }
         }
-        // Each has left the list by itself, and is found again by the next append.
+        // Each segment leaves the queue on its own, and the next append queues it again.
         wait_until("nothing grows", || {
             let is_left = |segment: &Arc<Segment>| !segment.write_back.is_queued();
             logs.iter().all(|log| log.shared.segments().iter().all(is_left))
@@ -106,11 +106,11 @@ fn a_log_that_is_cut_or_deleted_meanwhile_is_no_failure() {
     log.truncate_to(10, NOW).unwrap();
     assert!(segment.size() < 1 << 20);
     fill(&mut log, 8 << 20);
-    wait_until("pages are sent after the cut", || is_done(&segment));
+    wait_until("pages are sent after the truncation", || is_done(&segment));
     fill(&mut log, 8 << 20);
     let _ = log.delete();
     std::fs::remove_dir_all(log.dir()).unwrap();
-    wait_until("the segment is let go", || !segment.write_back.is_queued());
+    wait_until("the segment is dequeued", || !segment.write_back.is_queued());
     assert_eq!(dir.failure(), None);
 }
 
@@ -131,7 +131,7 @@ fn write_back_that_fails_has_lost_records_whatever_the_reason() {
         Growing { log: log.shared.clone(), segment, seen: 0 }.send_due_pages(&mut in_flight, MOST);
         in_flight.wait_until_below(0);
         assert_eq!(mounted.disk(|disk| disk.failed().len()), 1, "{errno:?} after {after}");
-        assert!(dir.failure().is_some(), "{errno:?} after {after}: the directory goes on");
+        assert!(dir.failure().is_some(), "{errno:?} after {after}: the directory is still online");
         assert!(log.flush().is_err());
         drop((log, dir));
         let next = open(folder.path());

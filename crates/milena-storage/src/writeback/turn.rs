@@ -1,8 +1,8 @@
-//! A segment's place in the write-back of its directory.
+//! A segment's status in its directory's write-back queue.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// How far a segment's pages were sent to the disk, and whether the write-back thread sees to the rest.
+/// How far a segment has been written back, and whether it is queued for the write-back thread.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBackTurn {
     queued: AtomicBool,
@@ -10,34 +10,34 @@ pub(crate) struct WriteBackTurn {
 }
 
 impl WriteBackTurn {
-    /// Of a segment that is on disk up to there, or whose pages are the kernel's to write.
+    /// Creates the state for a segment whose first `size` bytes are on disk or left to the kernel.
     pub(crate) fn after(size: u64) -> WriteBackTurn {
         WriteBackTurn { queued: AtomicBool::new(false), up_to: AtomicU64::new(size) }
     }
 
-    /// Whether it was in the list already; it is now.
+    /// Marks the segment as queued. Returns whether it already was.
     pub(crate) fn queued(&self) -> bool {
-        // Most appends find it set, and need no write to a line that others read.
+        // Most appends find the flag set. Loading first avoids writing to a shared cache line.
         self.queued.load(Ordering::Relaxed) || self.queued.swap(true, Ordering::AcqRel)
     }
 
-    /// It is in the list no longer.
+    /// Marks the segment as not queued.
     pub(crate) fn leave(&self) {
         self.queued.swap(false, Ordering::AcqRel);
     }
 
-    /// Whether it is in the list.
+    /// Returns whether the segment is queued.
     #[cfg(test)]
     pub(crate) fn is_queued(&self) -> bool {
         self.queued.load(Ordering::Acquire)
     }
 
-    /// Up to where write-back was started.
+    /// Returns the position up to which write-back has been started.
     pub(crate) fn up_to(&self) -> u64 {
         self.up_to.load(Ordering::Relaxed)
     }
 
-    /// Notes up to where write-back was started. One thread does.
+    /// Sets the position up to which write-back has been started. Only one thread calls this.
     pub(crate) fn set_up_to(&self, position: u64) {
         self.up_to.store(position, Ordering::Relaxed);
     }

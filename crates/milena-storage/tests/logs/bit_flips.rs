@@ -1,5 +1,6 @@
-//! Every bit of every file of a small data directory, changed one at a time: the directory opens or is refused with
-//! the file's name, what is before the damage stays, and nothing is served that was not appended.
+//! Flips every bit of every file in a small data directory, one at a time. The directory must either open or
+//! fail with an error that names the file. Data before the corruption must survive, and only appended data
+//! may be served.
 
 use std::{
     fs,
@@ -14,7 +15,7 @@ use milena_storage::{Log, LogConfig, LogDir, Owner, StorageError, TopicPartition
 use uuid::Uuid;
 
 const OWNER: Owner<'_> = Owner { cluster_id: Some("cluster"), node_id: 3 };
-/// Of a batch, what no checksum covers: base offset, and leader epoch.
+/// Byte ranges of a batch that no checksum covers: the base offset and the leader epoch.
 const UNCHECKED: [std::ops::Range<usize>; 2] = [0..8, 12..16];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,12 +25,12 @@ enum Stop {
     PowerCut,
 }
 
-/// A directory with a log of two segments, as files.
+/// The files of a data directory that has one log with two segments.
 struct Sample {
     files: Vec<(PathBuf, Vec<u8>)>,
     /// The stored batches, oldest first.
     batches: Vec<Vec<u8>>,
-    /// Those of the last segment begin here.
+    /// Index in `batches` of the last segment's first batch.
     last_segment: usize,
 }
 
@@ -89,7 +90,7 @@ fn collect(root: &Path, dir: &Path, files: &mut Vec<(PathBuf, Vec<u8>)>) {
     }
 }
 
-/// Opens the directory with one bit changed. An error names a file of it.
+/// Writes the sample to `root` with one bit flipped, and opens it.
 fn open(root: &Path, sample: &Sample, file: usize, bit: usize) -> Result<(Log, LogDir), StorageError> {
     let _ = fs::remove_dir_all(root);
     fs::create_dir_all(root.join(tp().to_string())).unwrap();
@@ -105,7 +106,7 @@ fn open(root: &Path, sample: &Sample, file: usize, bit: usize) -> Result<(Log, L
     Ok((log, dir))
 }
 
-/// All batches that can be read, whatever cannot.
+/// Reads all batches up to the first corrupt one.
 fn readable(log: &Log) -> Vec<Vec<u8>> {
     let (mut offset, mut all) = (log.log_start_offset(), Vec::new());
     while offset < log.log_end_offset() {
@@ -114,7 +115,7 @@ fn readable(log: &Log) -> Vec<Vec<u8>> {
             Ok(slice) => {
                 let batch = Batches::new(&slice.bytes).next().unwrap().unwrap();
                 batch.verify_crc().unwrap();
-                assert!(batch.header.last_offset() >= offset, "what is before offset {offset}");
+                assert!(batch.header.last_offset() >= offset, "the batch ends before offset {offset}");
                 all.push(batch.bytes.to_vec());
                 offset = batch.header.next_offset();
             }
@@ -125,14 +126,15 @@ fn readable(log: &Log) -> Vec<Vec<u8>> {
     all
 }
 
-/// Without base offset and leader epoch.
+/// Returns the batch with its base offset and leader epoch zeroed.
 fn checked(batch: &[u8]) -> Vec<u8> {
     let mut batch = batch.to_vec();
     UNCHECKED.into_iter().for_each(|range| batch[range].fill(0));
     batch
 }
 
-/// How many batches stay, whatever becomes of the byte; and whether all must be as they were.
+/// Returns how many batches must survive corruption of `byte`, and whether every readable batch must be
+/// unchanged.
 fn spared(sample: &Sample, path: &Path, byte: usize) -> (usize, bool) {
     let name = path.file_name().unwrap().to_str().unwrap();
     let Some(base) = name.strip_suffix(".log") else { return (sample.batches.len(), true) };
@@ -164,17 +166,20 @@ fn flip_all(stop: Stop) {
                     refused += 1;
                     let text = error.to_string();
                     assert!(text.contains(root.to_str().unwrap()), "{at}: {text}");
-                    assert!(!path.ends_with(".log"), "{at}: damage is cut, not refused: {text}");
+                    assert!(
+                        !path.ends_with(".log"),
+                        "{at}: corruption must be truncated instead of failing startup: {text}"
+                    );
                     continue;
                 }
             };
             opened += 1;
             let (spared, exact) = spared(&sample, path, bit / 8);
             let held: Vec<Vec<u8>> = readable(&log).iter().map(|batch| checked(batch)).collect();
-            // Where another log start offset was made of a checkpoint, batches are missing from the start.
+            // If the flip changed the checkpointed log start offset, the leading batches are hidden.
             let hidden = all.iter().position(|batch| held.first() == Some(batch)).unwrap_or(all.len());
             let below = if log.log_start_offset() > 0 { hidden } else { 0 };
-            assert!(below + held.len() >= spared, "{at}: {} batches, of which {spared} stay", held.len());
+            assert!(below + held.len() >= spared, "{at}: {} batches, but {spared} must survive", held.len());
             if exact {
                 assert!(all.get(below..).unwrap().starts_with(&held), "{at}");
             } else {

@@ -1,4 +1,5 @@
-//! A log whose last bytes have left memory says so: its next append waits for the disk.
+//! Tests that a log detects when its tail has left the page cache, so that its next append would block on the
+//! disk.
 
 use std::{fs::File, io::IoSliceMut, path::Path, sync::Arc};
 
@@ -10,16 +11,17 @@ use rustix::{
     io::{Errno, ReadWriteFlags, preadv2},
 };
 
-/// Long enough after an append for its bytes to have left memory.
+/// A time long enough after an append for its pages to have been evicted.
 const LATER: i64 = NOW + 1000;
-/// Asking whether a byte is in memory begins to read it, and a fast disk may be done before the answer.
+/// Number of tries. Probing the page cache starts a read, which a fast disk may finish before the probe
+/// returns.
 const ATTEMPTS: usize = 1000;
 
-/// Drops the file from memory until `is_cold` says that it is gone.
+/// Evicts the file from the page cache repeatedly. Returns whether `is_cold` ever detects that.
 fn is_found_cold(path: &Path, is_cold: impl Fn(&File) -> bool) -> bool {
     let file = File::open(path).unwrap();
     (0..ATTEMPTS).any(|_| {
-        // Waits for a read that has begun: its page cannot be dropped.
+        // Wait for any read in progress, because its page cannot be evicted.
         std::fs::read(path).unwrap();
         fadvise(&file, 0, None, Advice::DontNeed).unwrap();
         is_cold(&file)
@@ -30,21 +32,22 @@ fn would_wait_for_disk(file: &File) -> bool {
     preadv2(file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN)
 }
 
-/// False where the file system of that folder keeps its files in memory, or does not tell.
+/// Runs the test in `folder`. Returns `false` if its file system keeps files in memory or does not support
+/// the probe.
 fn try_in(folder: &Path) -> bool {
     let Ok(dir) = tempfile::tempdir_in(folder) else { return false };
     let mut log = Log::create(dir.path(), None, Arc::new(LogConfig::default()), NOW).unwrap();
-    assert!(!log.has_cold_end(LATER), "an empty log has no last bytes");
+    assert!(!log.has_cold_end(LATER), "an empty log has no tail");
     append(&mut log, &batch(NOW, &[b"one"])).unwrap();
     log.flush().unwrap();
     let path = dir.path().join("00000000000000000000.log");
     if !is_found_cold(&path, would_wait_for_disk) {
         return false;
     }
-    assert!(!is_found_cold(&path, |_| log.has_cold_end(NOW)), "nobody looks after each append");
+    assert!(!is_found_cold(&path, |_| log.has_cold_end(NOW)), "no probe directly after an append");
     assert!(is_found_cold(&path, |_| log.has_cold_end(LATER)));
     append(&mut log, &batch(NOW, &[b"two"])).unwrap();
-    assert!(!log.has_cold_end(LATER), "the append has read it");
+    assert!(!log.has_cold_end(LATER), "the append cached the tail");
     true
 }
 
@@ -52,6 +55,6 @@ fn try_in(folder: &Path) -> bool {
 fn an_append_behind_what_has_left_memory_is_known_to_wait() {
     let folders = [env!("CARGO_TARGET_TMPDIR"), env!("CARGO_MANIFEST_DIR"), "/var/tmp"];
     if !folders.iter().any(|folder| try_in(Path::new(folder))) {
-        left_out("no folder here is on a disk whose files can be dropped from memory");
+        left_out("no directory here is on a file system that can evict files from the page cache");
     }
 }

@@ -1,4 +1,4 @@
-//! Compaction against a map: the newest record of every key stays, whatever crashes come between.
+//! Checks compaction against a map: the newest record of every key survives, even with crashes in between.
 
 use std::{
     collections::BTreeMap,
@@ -29,7 +29,7 @@ fn config() -> Arc<LogConfig> {
 
 type Value = Option<Vec<u8>>;
 
-/// All records of a log: offset, key, value.
+/// Returns the offset, key and value of every record in a log.
 fn records(log: &Log) -> Vec<(i64, Vec<u8>, Value)> {
     let bytes = read_all(log, log.log_start_offset(), 1 << 20);
     let mut all = Vec::new();
@@ -72,11 +72,11 @@ enum Op {
     },
     Roll,
     Clean,
-    /// Killed when the new segment had its name, and so many of the old ones were gone.
+    /// Crash after the new segment was renamed to `.swap` and `gone` of the old ones were removed.
     KilledInstalling {
         gone: usize,
     },
-    /// Killed before.
+    /// Crash before any new segment was installed.
     KilledCleaning,
     Open(OpenMode),
 }
@@ -132,7 +132,7 @@ impl Model {
         let Some(task) = self.log.clean_task(NOW, self.log.log_end_offset()).unwrap() else { return };
         let _ = task.run(&CleanerLimits::default(), &()).unwrap();
         let cleaned = names(&self.dir, ".log.cleaned");
-        // One segment after the other is put in place: the later ones still have the names of before.
+        // Segments are installed one at a time, so the later ones still have their `.cleaned` names.
         let Some(first) = cleaned.first() else { return };
         let base = first.file_name().unwrap().to_str().unwrap()[..20].to_owned();
         fs::rename(first, self.dir.join(format!("{base}.log.swap"))).unwrap();
@@ -241,7 +241,7 @@ fn tombstones_stay_for_readers_and_then_go() {
     let value = Some(b"value".to_vec());
     let (gone, kept, last) =
         ((b"gone".to_vec(), None), (b"kept".to_vec(), value.clone()), (b"last".to_vec(), value));
-    // Its time begins with the first cleaning, however old it is.
+    // `delete.retention.ms` counts from the first compaction, regardless of the tombstone's age.
     let first = NOW + 30 * DAY;
     assert_eq!(again(first), [gone.clone(), kept.clone(), last.clone()]);
     assert_eq!(again(first + DAY - 1), [gone, kept.clone(), last.clone()]);
@@ -258,7 +258,7 @@ fn a_log_waits_until_enough_of_it_is_new_or_for_too_long() {
         append(&mut log, &one(&[key], Some(&value), NOW)).unwrap();
     }
     log.roll(NOW).unwrap();
-    assert!(clean(&mut log, NOW), "all of it is new");
+    assert!(clean(&mut log, NOW), "the whole log is dirty");
     for key in 4..9u8 {
         log.roll(NOW).unwrap();
         let found = log.cleanable(NOW, log.log_end_offset()).unwrap().unwrap();
@@ -266,7 +266,7 @@ fn a_log_waits_until_enough_of_it_is_new_or_for_too_long() {
         append(&mut log, &one(&[key], Some(&value), NOW)).unwrap();
     }
     log.roll(NOW).unwrap();
-    assert!(clean(&mut log, NOW), "more than half is new");
+    assert!(clean(&mut log, NOW), "more than half is dirty");
 
     let hasty = LogConfig { max_compaction_lag_ms: 1_000, ..lazy };
     append(&mut log, &one(b"x", Some(&value), NOW)).unwrap();
@@ -275,7 +275,7 @@ fn a_log_waits_until_enough_of_it_is_new_or_for_too_long() {
     assert!(!clean(&mut log, NOW + 1_000));
     log.roll_for_compaction(NOW + 1_001).unwrap();
     assert_eq!(log.cleanable(NOW + 1_001, 100).unwrap().unwrap().overdue_ms, 1);
-    assert!(clean(&mut log, NOW + 1_001), "nobody appends any more, and it is cleaned");
+    assert!(clean(&mut log, NOW + 1_001), "an idle log is compacted too");
     assert_eq!(log.first_dirty_offset(), log.log_end_offset());
 }
 
@@ -322,7 +322,8 @@ fn a_log_that_is_deleted_or_stopped_meanwhile_is_left_alone() {
     assert_eq!(names(&at, ".cleaned").len(), 0);
     assert_eq!(records(&log), before);
 
-    // Room for one key of a batch: it goes on batch by batch; room for none is an error that says so.
+    // With a map too small for any key, the error names the config. With a tiny map, compaction takes several
+    // runs.
     let limits = |keys: usize| CleanerLimits { map_bytes: keys * 24, ..CleanerLimits::default() };
     let no_room = task(&log).run(&limits(1), &()).unwrap_err();
     assert!(no_room.to_string().contains("log.cleaner.dedupe.buffer.size"), "{no_room}");
@@ -386,7 +387,7 @@ fn a_log_that_is_copied_is_not_cleaned() {
     log.pause_cleaning(true);
     assert!(log.cleanable(NOW, log.log_end_offset()).unwrap().is_none());
     assert!(!clean(log, NOW));
-    // One that was under way leaves nothing.
+    // A run that was already in progress leaves nothing behind.
     let cleaned = task.run(&CleanerLimits::default(), &()).unwrap();
     cleaned.parts().for_each(|part| log.install(part).unwrap().remove().unwrap());
     assert_eq!((records(log), names(&model.dir, ".cleaned")), (all, vec![]));

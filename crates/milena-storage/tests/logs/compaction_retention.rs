@@ -1,4 +1,4 @@
-//! `cleanup.policy=compact,delete`: segments go while a cleaning is under way, and no deleted value comes back.
+//! Tests `cleanup.policy=compact,delete`: retention during a cleaner run must not bring deleted values back.
 
 use std::{collections::BTreeMap, collections::VecDeque, path::PathBuf, sync::Arc};
 
@@ -8,7 +8,7 @@ use milena_records::{BatchBuilder, Batches, Compression};
 use milena_storage::{Cleaned, CleanerLimits, Log, LogConfig, OpenMode};
 use proptest::prelude::*;
 
-/// How long tombstones stay.
+/// `delete.retention.ms` of the test log.
 const TOMBSTONES: i64 = 1_000;
 const RETENTION_MS: i64 = 4_000;
 const RETENTION_BYTES: u64 = 1_000;
@@ -26,7 +26,7 @@ enum Op {
     DeleteRecords(i64),
     /// Writes the new segments.
     Clean,
-    /// Puts the next of them in place.
+    /// Installs the next new segment.
     Install,
     Open(OpenMode),
 }
@@ -47,7 +47,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Timestamp, key and value; none is a tombstone.
+/// Timestamp, key and value of a record. A value of `None` is a tombstone.
 type Written = (i64, u8, Option<Vec<u8>>);
 
 struct Model {
@@ -57,7 +57,7 @@ struct Model {
     now_ms: i64,
     written: BTreeMap<i64, Written>,
     log_start: i64,
-    /// What a cleaning has written and nobody has installed yet.
+    /// Cleaner output that is not installed yet.
     cleaned: VecDeque<Cleaned>,
 }
 
@@ -101,7 +101,7 @@ impl Model {
             let left = self.log.size_in_bytes();
             assert!(
                 left + u64::from(SEGMENT_BYTES) * 2 > RETENTION_BYTES,
-                "{young} of {left} bytes went early"
+                "{young} records were deleted early, leaving {left} bytes"
             );
         }
         self.log_start = start;
@@ -149,7 +149,8 @@ impl Model {
         }
     }
 
-    /// A reader of all of the log finds each key as it was written last, or nothing of it where that was deleted.
+    /// Checks that reading the whole log yields the latest value of each key, or nothing if the key was
+    /// deleted.
     fn check(&self) {
         assert_eq!(self.log.log_start_offset(), self.log_start);
         assert_eq!(self.log.log_end_offset(), self.written.last_key_value().map_or(0, |(last, _)| last + 1));
@@ -170,7 +171,7 @@ impl Model {
         for (key, offset) in newest {
             let may_be_gone = self.written[&offset].2.is_none();
             match found.get(&key) {
-                None => assert!(may_be_gone, "the newest of key {key}, at {offset}, is gone"),
+                None => assert!(may_be_gone, "the newest record of key {key}, at {offset}, is missing"),
                 found => assert_eq!(found, Some(&offset), "an old value of key {key} is the newest"),
             }
         }
@@ -191,7 +192,8 @@ proptest! {
     }
 }
 
-/// A cleaning covers what is there when it begins; what goes meanwhile must not keep an old value from being cleaned.
+/// A cleaner run covers the segments that exist when it starts. Deleting one meanwhile must not let an old
+/// value escape compaction.
 #[test]
 fn retention_during_a_cleaning_brings_nothing_back() {
     let dir = scratch();

@@ -1,5 +1,5 @@
-//! Compaction of transactions, tombstones and producers, with little memory for keys, against a list of what was
-//! written.
+//! Checks compaction of transactions, tombstones and producer state against a model, using a small offset
+//! map.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,9 +14,9 @@ use milena_storage::{AbortedTransaction, CleanerLimits, Log, LogConfig, OpenMode
 use proptest::prelude::*;
 
 const RETENTION: i64 = 1_000;
-/// Bytes of a key in the cleaner's memory.
+/// Bytes per key in the offset map.
 const SLOT: usize = 24;
-/// Producers from here on write in transactions.
+/// Lowest ID of the producers that use transactions.
 const TRANSACTIONAL: i64 = 2;
 
 #[derive(Clone, Debug)]
@@ -32,7 +32,8 @@ enum Op {
     },
     Roll,
     Wait(i64),
-    /// With a high watermark so far behind the end, and room for so many keys.
+    /// Compacts with the high watermark `behind` offsets before the log end, and an offset map for `keys`
+    /// keys.
     Clean {
         behind: i64,
         keys: usize,
@@ -61,7 +62,7 @@ struct Written {
     key: u8,
     value: Value,
     timestamp: i64,
-    /// Which transaction it is part of.
+    /// Index of the record's transaction.
     transaction: Option<usize>,
 }
 
@@ -71,7 +72,7 @@ enum Outcome {
     Ended { commit: bool },
 }
 
-/// First offset and marker of a transaction that has ended.
+/// First offset and marker offset of an ended transaction.
 type Span = (i64, i64);
 
 struct Model {
@@ -84,9 +85,9 @@ struct Model {
     open: BTreeMap<i64, (usize, i64)>,
     ended: Vec<Span>,
     sequences: BTreeMap<i64, i32>,
-    /// When an offset had been cleaned at the latest.
+    /// For each offset, the time by which it had been compacted.
     cleaned_at: BTreeMap<i64, i64>,
-    /// No cleaning was allowed from here on.
+    /// First offset that no cleaner run was allowed to touch.
     touched: i64,
 }
 
@@ -175,7 +176,7 @@ impl Model {
         for part in cleaned.parts() {
             self.log.install(part).unwrap().remove().unwrap();
         }
-        // What ends above the high watermark may go on yet.
+        // A transaction whose marker is above the high watermark is still undecided.
         let ended =
             self.ended.iter().filter(|(_, marker)| *marker >= high_watermark).map(|(first, _)| *first);
         let undecided = self.open.values().map(|(_, first)| *first).chain(ended).min().unwrap_or(i64::MAX);
@@ -190,7 +191,7 @@ impl Model {
         let first_dirty = self.log.first_dirty_offset();
         let point = if mode == OpenMode::Clean { self.log.close_clean().unwrap() } else { 0 };
         if mode == OpenMode::Recover {
-            // Producers are then known by the log alone.
+            // Without snapshots, producer state must be rebuilt from the log alone.
             let files = std::fs::read_dir(&self.dir).unwrap().map(|file| file.unwrap().path());
             let snapshots = files.filter(|path| path.extension().is_some_and(|suffix| suffix == "snapshot"));
             snapshots.for_each(|path| std::fs::remove_file(path).unwrap());
@@ -216,7 +217,8 @@ impl Model {
         written.transaction.map_or(Outcome::Ended { commit: true }, |at| self.transactions[at])
     }
 
-    /// Reads the log as a consumer of committed records does: those that it sees, and all that are there.
+    /// Reads the log as a `read_committed` consumer. Returns the visible records and the offsets of all
+    /// stored records.
     fn read(&self) -> (BTreeMap<i64, Written>, BTreeSet<i64>) {
         let bytes = read_all(&self.log, self.log.log_start_offset(), 1 << 20);
         let (mut seen, mut there) = (BTreeMap::new(), BTreeSet::new());
@@ -264,20 +266,24 @@ impl Model {
             }
         }
         let open: Vec<i64> = pending.into_keys().collect();
-        assert_eq!(open, self.open.keys().copied().collect::<Vec<_>>(), "transactions without an end");
+        assert_eq!(open, self.open.keys().copied().collect::<Vec<_>>(), "transactions without a marker");
         (seen, there)
     }
 
     fn check(&self) {
         let (seen, there) = self.read();
         for record in seen.values() {
-            assert_eq!(self.outcome(record), Outcome::Ended { commit: true }, "aborted and seen: {record:?}");
+            assert_eq!(
+                self.outcome(record),
+                Outcome::Ended { commit: true },
+                "aborted but visible: {record:?}"
+            );
         }
         let young = self.now_ms - self.config.min_compaction_lag_ms;
         let mut newest: BTreeMap<u8, i64> = BTreeMap::new();
         for (offset, record) in &self.written {
             let untouched = *offset >= self.touched || record.timestamp > young;
-            assert!(!untouched || there.contains(offset), "{offset} was not to be cleaned: {record:?}");
+            assert!(!untouched || there.contains(offset), "{offset} was compacted too early: {record:?}");
             if self.outcome(record) == (Outcome::Ended { commit: true }) {
                 newest.insert(record.key, *offset);
             }
@@ -288,9 +294,15 @@ impl Model {
             if last_seen == Some(offset) {
                 continue;
             }
-            assert_eq!(self.written[&offset].value, None, "the newest of key {key}, at {offset}, is gone");
-            assert_eq!(last_seen, None, "what {offset} deleted is back");
-            assert!(self.cleaned_at[&offset] + RETENTION <= self.now_ms, "the tombstone {offset} went early");
+            assert_eq!(
+                self.written[&offset].value, None,
+                "the newest record of key {key}, at {offset}, is missing"
+            );
+            assert_eq!(last_seen, None, "a record deleted by the tombstone at {offset} reappeared");
+            assert!(
+                self.cleaned_at[&offset] + RETENTION <= self.now_ms,
+                "the tombstone at {offset} was removed early"
+            );
         }
         for producer in self.log.producers().active() {
             assert_eq!(producer.last_sequence, self.sequences[&producer.producer_id] - 1);
@@ -300,7 +312,8 @@ impl Model {
         assert_eq!(self.log.producers().len(), self.sequences.len());
     }
 
-    /// Once everything has ended and waited long enough, nothing is left but what counts.
+    /// Ends all transactions, compacts until everything has expired, and checks that only live records
+    /// remain.
     fn settle(&mut self) {
         for producer in self.open.keys().copied().collect::<Vec<_>>() {
             self.end(producer, false);
@@ -319,14 +332,14 @@ impl Model {
         assert_eq!(seen.len(), keys.len(), "superseded records are left");
         assert!(seen.values().all(|record| record.value.is_some()), "tombstones are left");
         let aborted = self.log.reader().aborted(0, self.log.log_end_offset()).unwrap();
-        // One for a batch that tells a producer's last sequence.
+        // Each producer may keep one entry, for the batch that holds its last sequence number.
         assert!(
             aborted.len() <= self.sequences.len(),
             "transactions without records are in the index: {aborted:?}"
         );
         let bytes = read_all(&self.log, 0, 1 << 20);
         let headers = Batches::new(&bytes).map(|batch| batch.unwrap().header);
-        // A marker that its producer's committed records need stays with them.
+        // A marker remains as long as committed records of its transaction do.
         let needed = seen.values().filter(|record| record.transaction.is_some()).count();
         let markers = headers.filter(|header| header.is_control() && header.record_count > 0).count();
         assert!(markers <= needed + self.sequences.len(), "{markers} markers are left for {needed} records");

@@ -1,4 +1,5 @@
-//! Damage in the middle of a log: what is broken is never served, what is before and behind it stays readable.
+//! Corruption in the middle of a log: corrupt batches are never served, and those before and after them stay
+//! readable.
 
 use std::{os::unix::fs::FileExt, path::Path, sync::Arc};
 
@@ -12,7 +13,7 @@ fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig { index_interval_bytes: 1000, ..LogConfig::default() })
 }
 
-/// A closed log of 100 batches of one record; the answer is where each begins.
+/// Writes and closes a log of 100 single-record batches. Returns their positions.
 fn written(dir: &Path) -> Vec<u64> {
     let mut log = Log::create(dir, None, config(), NOW).unwrap();
     let mut positions = Vec::new();
@@ -33,13 +34,13 @@ fn flip(dir: &Path, position: u64) {
     file.write_all_at(&[byte[0] ^ 0x55], position).unwrap();
 }
 
-/// Offsets at which a read is refused as corrupt; at every other one, exactly the batch there is found.
+/// Returns the offsets at which reads fail as corrupt. Asserts that every other offset returns its own batch.
 fn refused(reader: &LogReader) -> Vec<i64> {
     let refused = |offset: &i64| match reader.read(*offset, 1, i64::MAX, true) {
         Ok(slice) => {
             let found = last_batch(&slice.bytes).unwrap();
             assert_eq!(found.base_offset, *offset);
-            assert_eq!(slice.bytes.last(), Some(&0), "the count of headers, which ends the record");
+            assert_eq!(slice.bytes.last(), Some(&0), "the record ends with its header count");
             false
         }
         Err(StorageError::Corrupt { .. }) => true,
@@ -55,13 +56,16 @@ fn a_flipped_bit_in_records_costs_that_batch_alone() {
     let positions = written(&path);
     flip(&path, positions[50] + 90);
     for mode in [OpenMode::Clean, OpenMode::SameBoot] {
-        // Of a small log, all is in the tail that a start looks over after a kill.
+        // In a small log, the tail that recovery verifies after a process crash covers everything.
         let (log, report) = open(&path, &config(), start(mode, BATCHES, 0));
         if mode == OpenMode::Clean {
             assert_eq!(refused(&log.reader()), [50]);
-            assert_eq!(refused(&log.reader()), [50], "and again");
+            assert_eq!(refused(&log.reader()), [50], "same result on a second read");
         } else {
-            assert!(report.lost_bytes() && report.below_recovery_point, "told as damage: {report:?}");
+            assert!(
+                report.lost_bytes() && report.below_recovery_point,
+                "must be reported as corruption: {report:?}"
+            );
         }
     }
 }
@@ -69,7 +73,7 @@ fn a_flipped_bit_in_records_costs_that_batch_alone() {
 #[test]
 fn a_broken_frame_costs_what_lies_before_the_next_index_entry() {
     for field in [8, 16, 20] {
-        // Length, magic, and the CRC with the last byte of the offset delta for the rest.
+        // The positions are in the length, the magic byte and the CRC.
         let dir = scratch();
         let path = dir.path().join("sample-0");
         let positions = written(&path);
@@ -77,7 +81,7 @@ fn a_broken_frame_costs_what_lies_before_the_next_index_entry() {
         let (log, _) = open(&path, &config(), start(OpenMode::Clean, BATCHES, 0));
         let lost = refused(&log.reader());
         assert!(lost.contains(&50) && lost.len() < 10, "byte {field}: {lost:?}");
-        assert_eq!(refused(&log.reader()), lost, "byte {field}, asked again");
+        assert_eq!(refused(&log.reader()), lost, "byte {field}, second read");
         assert_eq!(log.log_end_offset(), BATCHES);
     }
 }

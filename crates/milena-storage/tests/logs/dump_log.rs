@@ -1,5 +1,5 @@
-//! The files as Kafka's own tool reads them. MILENA_KAFKA_TOOLS names a program that runs `kafka-dump-log.sh` as
-//! its verb `dump-log`; without it the test says so, and in CI it fails.
+//! Checks the files with Kafka's own `kafka-dump-log.sh`. `MILENA_KAFKA_TOOLS` must name a program that runs
+//! it as the subcommand `dump-log`. Without the variable, these tests are skipped, or fail in CI.
 
 use std::{
     env,
@@ -18,7 +18,7 @@ use milena_storage::{CleanerLimits, Log, LogConfig};
 fn tool() -> Option<PathBuf> {
     let tool = env::var_os("MILENA_KAFKA_TOOLS").map(PathBuf::from);
     if tool.is_none() {
-        left_out("MILENA_KAFKA_TOOLS names no program");
+        left_out("MILENA_KAFKA_TOOLS is not set");
     }
     tool
 }
@@ -32,7 +32,7 @@ fn dump(tool: &Path, files: &[PathBuf], arguments: &[&str]) -> String {
     text
 }
 
-/// A log of several segments, closed in order.
+/// Writes a log with several segments and closes it cleanly.
 fn written(dir: &Path) -> Log {
     let config =
         Arc::new(LogConfig { segment_bytes: 20_000, index_interval_bytes: 500, ..LogConfig::default() });
@@ -91,7 +91,7 @@ fn kafka_reads_every_file() {
         assert!(text.contains(wanted), "{wanted} is missing");
     }
 
-    // Without complaints of the tool, which compares each index with its log.
+    // The tool compares each index with its segment, and must report no mismatch.
     let indexes: Vec<PathBuf> = [files(&dir, "index"), files(&dir, "timeindex")].concat();
     assert_eq!(indexes.len(), logs.len() * 2);
     let text = dump(&tool, &indexes, &[]);
@@ -166,7 +166,7 @@ fn kafka_reads_what_compaction_left() {
     }
     log.roll(NOW).unwrap();
     let end = log.log_end_offset();
-    // The second one drops what ended in an abort, and gives markers a time to go at.
+    // The second run removes aborted records and gives markers a delete horizon.
     for _ in 0..2 {
         append_in(&mut log, &keyed(BatchBuilder::new(0), 0, Some(b"new")), 0).unwrap();
         log.roll(NOW).unwrap();

@@ -1,4 +1,4 @@
-//! Flushes in the background: threads that wait for the disk wait together, and a directory that failed stays out of service.
+//! Tests background flushes: pending flushes are combined, and a failed directory stays offline.
 
 use std::{
     io,
@@ -25,13 +25,13 @@ fn logs(dir: &LogDir, count: i32, config: LogConfig) -> Vec<Log> {
     (0..count).map(create).collect()
 }
 
-/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+/// Generous enough for the slowest machine. Only a failing test waits this long.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(1));
     }
 }
@@ -63,7 +63,7 @@ fn logs_that_wait_for_the_disk_are_synced_together() {
             wait_until("everything is on disk", || logs.iter().all(|log| log.durable_end() == round));
             assert!(logs.iter().all(|log| log.recovery_point() == round));
         }
-        wait_until("everybody is told", || told.load(Ordering::SeqCst) >= logs.len());
+        wait_until("every listener is notified", || told.load(Ordering::SeqCst) >= logs.len());
     }
 }
 
@@ -77,25 +77,25 @@ fn flush_messages_counts_and_flush_ms_waits() {
         assert_eq!((counted.durable_end(), counted.recovery_point()), (end, 0), "two may be unflushed");
     }
     append(&mut counted, &batch(NOW, &[b"one"])).unwrap();
-    wait_until("the third asks for a flush", || counted.recovery_point() == 3);
+    wait_until("the third record triggers a flush", || counted.recovery_point() == 3);
 
     let tp = TopicPartition::new("timed", 0);
     let every = |flush_ms| Arc::new(LogConfig { flush_ms, ..LogConfig::default() });
     let mut timed = dir.create_log(&tp, ids::random(), every(50), NOW).unwrap();
     append(&mut timed, &batch(NOW, &[b"one"])).unwrap();
-    assert_eq!(timed.durable_end(), 1, "flush.ms makes nobody wait");
-    wait_until("its time comes", || timed.recovery_point() == 1);
+    assert_eq!(timed.durable_end(), 1, "flush.ms does not delay acknowledgments");
+    wait_until("flush.ms elapses", || timed.recovery_point() == 1);
 
-    // An hour, and then not so long after all.
+    // Set an interval of one hour, then shorten it.
     timed.set_config(every(3_600_000));
     append(&mut timed, &batch(NOW, &[b"two"])).unwrap();
     for _ in 0..3 {
         append(&mut counted, &batch(NOW, &[b"one"])).unwrap();
     }
-    wait_until("another log has its turn", || counted.recovery_point() == 6);
-    assert_eq!(timed.recovery_point(), 1, "its time has not come");
+    wait_until("another log is flushed", || counted.recovery_point() == 6);
+    assert_eq!(timed.recovery_point(), 1, "flush.ms has not elapsed");
     timed.set_config(every(50));
-    wait_until("the shorter time comes", || timed.recovery_point() == 2);
+    wait_until("the shorter interval elapses", || timed.recovery_point() == 2);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_sealed_segment_goes_to_disk() {
     log.flush_sealed();
     log.roll(NOW).unwrap();
     log.flush_sealed();
-    wait_until("the recovery point follows", || log.recovery_point() == 1);
+    wait_until("the recovery point advances", || log.recovery_point() == 1);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_directory_that_failed_takes_nothing_any_more_and_says_why() {
     let mut logs = logs(&dir, 3, LogConfig { flush_messages: 1, ..LogConfig::default() });
     let bytes = batch(NOW, &[b"before"]);
     append(&mut logs[0], &bytes).unwrap();
-    wait_until("it is on disk", || logs[0].durable_end() == 1);
+    wait_until("the batch is on disk", || logs[0].durable_end() == 1);
     let told = Arc::new(AtomicUsize::new(0));
     let count = told.clone();
     dir.on_failure(move || {
@@ -126,10 +126,10 @@ fn a_directory_that_failed_takes_nothing_any_more_and_says_why() {
     });
 
     dir.fail(&StorageError::DiskFull { path: folder.path().to_path_buf() });
-    assert_eq!(dir.failure(), None, "a full disk is no failed one");
+    assert_eq!(dir.failure(), None, "a full disk is not a failure");
     dir.fail(&broken(folder.path()));
     dir.fail(&broken(folder.path()));
-    assert_eq!(told.load(Ordering::SeqCst), 1, "told once");
+    assert_eq!(told.load(Ordering::SeqCst), 1, "notified once");
     let why = dir.failure().unwrap();
     assert!(why.contains("cannot sync") && why.contains("os error 5"), "{why}");
     for log in &mut logs {
@@ -137,7 +137,7 @@ fn a_directory_that_failed_takes_nothing_any_more_and_says_why() {
         assert!(matches!(error, StorageError::DirOffline { .. }), "{error}");
         assert!(log.close_clean().is_err());
     }
-    assert_eq!(read_all(&logs[0], 0, 1 << 20), placed(&bytes, 0, 0), "what is there can be read");
+    assert_eq!(read_all(&logs[0], 0, 1 << 20), placed(&bytes, 0, 0), "existing records stay readable");
     assert!(dir.mark_clean_shutdown(1).is_err());
     drop((logs, dir));
     assert_ne!(LogDir::open(folder.path(), OWNER).unwrap().open_mode(), milena_storage::OpenMode::Clean);
@@ -148,7 +148,7 @@ fn what_is_reserved_is_for_the_broker_itself() {
     let folder = tempfile::tempdir().unwrap();
     let dir = LogDir::open(folder.path(), OWNER).unwrap();
     let mut log = logs(&dir, 1, LogConfig::default()).remove(0);
-    // More than other programs can free meanwhile.
+    // Reserve the whole file system, so that other programs freeing space cannot affect the test.
     dir.measure_free_space(i64::try_from(dir.space().unwrap().total).unwrap());
     let bytes = batch(NOW, &[b"one"]);
     let error = append(&mut log, &bytes).unwrap_err();
@@ -156,7 +156,7 @@ fn what_is_reserved_is_for_the_broker_itself() {
     assert!(error.to_string().contains("log.dir.reserved.bytes keeps"), "{error}");
     let parsed = milena_records::Batch::parse(&bytes).unwrap();
     log.append(&parsed, Origin::Coordinator, 0, NOW).unwrap();
-    assert_eq!((log.log_end_offset(), dir.failure()), (1, None), "a coordinator's batch is taken");
+    assert_eq!((log.log_end_offset(), dir.failure()), (1, None), "a coordinator's batch is accepted");
     dir.measure_free_space(0);
     append(&mut log, &bytes).unwrap();
 }

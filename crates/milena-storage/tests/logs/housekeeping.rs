@@ -1,4 +1,5 @@
-//! Rolling, retention and space, as topic settings call for them. A test that draws numbers prints its seed.
+//! Tests rolling, retention and preallocation under various topic configs. Randomized tests print their
+//! seeds.
 
 use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 
@@ -7,7 +8,7 @@ use milena_test_support::log::{NOW, append, append_in, batch, last_batch, open, 
 use milena_records::{BatchBuilder, Compression};
 use milena_storage::{Log, LogConfig, OpenMode, StorageError};
 
-/// Base offsets of the segments.
+/// Returns the base offsets of the segments.
 fn bases(dir: &Path) -> Vec<i64> {
     let files = std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     let mut bases: Vec<i64> =
@@ -20,7 +21,7 @@ fn create(dir: &Path, config: LogConfig) -> Log {
     Log::create(dir, None, Arc::new(config), NOW).unwrap()
 }
 
-/// Batches of one record and 162 bytes, at these times.
+/// Creates a log with one 162-byte, single-record batch for each timestamp.
 fn filled(dir: &Path, config: LogConfig, times: impl IntoIterator<Item = i64>) -> Log {
     let mut log = create(dir, config);
     for time in times {
@@ -32,7 +33,7 @@ fn filled(dir: &Path, config: LogConfig, times: impl IntoIterator<Item = i64>) -
 #[test]
 fn a_full_index_begins_a_segment() {
     let dir = scratch();
-    // Every batch gets an entry; eight bytes each, and room for one more must be left.
+    // Every batch gets an 8-byte entry, and the index must keep space for one more.
     let config = LogConfig { index_interval_bytes: 0, index_size_max_bytes: 80, ..LogConfig::default() };
     let log = filled(dir.path(), config, (0..40).map(|at| NOW + at));
     let found = bases(dir.path());
@@ -66,7 +67,7 @@ fn jitter_takes_a_part_of_the_time_off_that_stays_the_same() {
         }
     }
     assert!(lives.iter().all(|life| (6_000..=10_100).contains(life)), "{lives:?}");
-    assert!(lives.iter().any(|life| *life != lives[0]), "each segment has its own: {lives:?}");
+    assert!(lives.iter().any(|life| *life != lives[0]), "each segment has its own jitter: {lives:?}");
 }
 
 #[test]
@@ -98,10 +99,13 @@ fn retention_by_size_leaves_at_least_what_was_asked_for() {
         let before = log.size_in_bytes();
         log.retention(NOW, log.log_end_offset()).unwrap().remove().unwrap();
         let (left, limit) = (log.size_in_bytes(), u64::try_from(limit).unwrap());
-        assert!(left >= limit.min(before), "seed {seed}: {left} of {before} are left, {limit} were to be");
+        assert!(
+            left >= limit.min(before),
+            "seed {seed}: {left} of {before} are left, but the limit is {limit}"
+        );
         let next =
             std::fs::metadata(dir.path().join(format!("{:020}.log", log.log_start_offset()))).unwrap().len();
-        assert!(left < limit + next.max(1), "seed {seed}: {left} are left, of which {next} could go");
+        assert!(left < limit + next.max(1), "seed {seed}: {left} are left, of which {next} could be deleted");
         assert_eq!(bases(dir.path())[0], log.log_start_offset());
     }
 }
@@ -110,7 +114,8 @@ fn retention_by_size_leaves_at_least_what_was_asked_for() {
 fn retention_goes_by_the_largest_time_of_a_segment() {
     let dir = scratch();
     let config = LogConfig { segment_bytes: 500, retention_ms: 1_000, ..LogConfig::default() };
-    // Three batches a segment. The second segment has one young record, which also keeps the older third.
+    // Each segment has 3 batches. The second has one recent record, which also retains the older third
+    // segment.
     let old = NOW - 5_000;
     let times = [old, old, old, old, NOW, old, old, old, old, old];
     let mut log = filled(dir.path(), config.clone(), times);
@@ -118,10 +123,10 @@ fn retention_goes_by_the_largest_time_of_a_segment() {
     log.retention(NOW + 500, 10).unwrap().remove().unwrap();
     assert_eq!(bases(dir.path()), [3, 6, 9]);
     log.retention(NOW + 1_001, 10).unwrap().remove().unwrap();
-    // All is old: the active one is sealed, and goes too.
+    // Everything has expired, so the active segment is rolled and deleted too.
     assert_eq!((bases(dir.path()), log.log_start_offset()), (vec![10], 10));
 
-    // Records without a time: when their file was written.
+    // For records without timestamps, the file's modification time applies.
     let (dir, hour) = (scratch(), 3_600_000);
     let mut log = create(dir.path(), LogConfig { retention_ms: hour, ..config });
     for _ in 0..4 {
@@ -151,9 +156,10 @@ fn what_no_policy_deletes_goes_by_request_alone() {
         log.retention(NOW + 1_000_000, 10).unwrap().remove().unwrap();
         assert_eq!(bases(dir.path()), [0, 3, 6, 9]);
 
-        // DeleteRecords within a segment: what is below cannot be read, whole segments below go.
+        // DeleteRecords in the middle of a segment: lower offsets become unreadable, and earlier segments are
+        // deleted.
         assert_eq!(log.delete_records(7).unwrap(), 7);
-        assert_eq!(log.delete_records(2).unwrap(), 7, "it never goes back");
+        assert_eq!(log.delete_records(2).unwrap(), 7, "the log start offset never decreases");
         let error = log.delete_records(11).unwrap_err();
         assert!(matches!(error, StorageError::OffsetOutOfRange { offset: 11, end: 10, .. }), "{error}");
         assert!(log.reader().read(6, 100, 10, true).is_err());
@@ -192,14 +198,14 @@ fn a_segment_takes_its_space_at_once_where_it_is_to() {
     let (len, space) = taken(0);
     assert!(len < 100 && space >= 8 << 20, "{len} {space}");
     log.roll(NOW).unwrap();
-    assert!(taken(0).1 < 1 << 20, "what is not used is given back");
+    assert!(taken(0).1 < 1 << 20, "unused space is released");
     log.set_config(Arc::new(LogConfig { preallocate: false, ..config }));
     append(&mut log, &batch(NOW, &[b"second"])).unwrap();
     assert!(taken(1).1 < 1 << 20);
     assert_eq!(log.config().file_delete_delay, Duration::from_secs(60));
 }
 
-/// A batch of records with those times after NOW.
+/// Builds a batch with one record for each timestamp, given relative to `NOW`.
 fn timed(codec: Compression, times: &[i64]) -> bytes::Bytes {
     let mut builder = BatchBuilder::new(0).compression(codec);
     times.iter().for_each(|time| builder.append(NOW + time, None, Some(b"value"), &[]).unwrap());

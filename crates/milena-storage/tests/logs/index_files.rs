@@ -1,4 +1,4 @@
-//! Index files that a stop leaves beside a short segment.
+//! Tests the index files that a shutdown writes for a short segment.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -6,7 +6,7 @@ use milena_test_support::log::{NOW, append, batch, open, scratch, start};
 
 use milena_storage::{Log, LogConfig, OpenMode};
 
-/// What is in a directory.
+/// Returns the sorted file names in a directory.
 fn names(dir: &Path) -> Vec<String> {
     let all = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut found: Vec<String> = all.collect();
@@ -14,7 +14,7 @@ fn names(dir: &Path) -> Vec<String> {
     found
 }
 
-/// Both index files of the first segment.
+/// Returns the paths of the first segment's two index files.
 fn index_files(dir: &Path) -> [std::path::PathBuf; 2] {
     ["index", "timeindex"].map(|suffix| dir.join(format!("00000000000000000000.{suffix}")))
 }
@@ -55,11 +55,11 @@ fn a_clean_stop_writes_nothing_of_an_idle_log() {
         let point = log.close_clean().unwrap();
         let before = names(dir.path());
         let (mut log, _) = open(dir.path(), &config, start(OpenMode::Clean, point, 0));
-        // What is not there now would be written again.
+        // Remove the files, so that a rewrite would be visible.
         index_files(dir.path()).iter().for_each(|file| fs::remove_file(file).unwrap());
         log.close_clean().unwrap();
         assert_eq!(names(dir.path()).len(), before.len() - 2, "{records} records");
-        // The next stop makes up for what is missing.
+        // The next shutdown re-creates the missing files.
         let (mut log, _) = open(dir.path(), &config, start(OpenMode::Clean, point, 0));
         log.close_clean().unwrap();
         assert_eq!(names(dir.path()), before, "{records} records");

@@ -1,4 +1,5 @@
-//! A directory that Apache Kafka compacted and did not stop in order: its cleaner leaves gaps where segments end.
+//! Tests directories that Apache Kafka compacted and did not shut down cleanly. Its cleaner leaves offset
+//! gaps at the ends of segments.
 
 use milena_test_support::log::{NOW, batch, placed, scratch, start};
 
@@ -6,7 +7,8 @@ use milena_storage::{LogConfig, LogDir, LogDirs, OpenMode, Owner, TopicPartition
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 1 };
 
-/// Segments at 0, 10 and 20, each with a batch of two records at its base offset: the rest was compacted away.
+/// Writes segments at offsets 0, 10 and 20, each with one batch of 2 records, as if compaction had removed
+/// the rest.
 fn write_segments(partition: &std::path::Path) {
     std::fs::create_dir_all(partition).unwrap();
     for base_offset in [0, 10, 20] {
@@ -22,7 +24,7 @@ fn nothing_that_kafka_acknowledged_is_cut_where_its_cleaner_left_a_gap() {
     write_segments(&folder.path().join("compacted-0"));
     std::fs::create_dir(folder.path().join("__cluster_metadata-0")).unwrap();
     let dir = LogDir::open(folder.path(), OWNER).unwrap();
-    assert_eq!(dir.open_mode(), OpenMode::Recover, "nothing says that it was stopped in order");
+    assert_eq!(dir.open_mode(), OpenMode::Recover, "there is no clean shutdown marker");
     let config = LogConfig { cleanup_compact: true, ..LogConfig::default() };
     let (log, report) = dir.open_log(&tp, config.into(), NOW).unwrap();
     assert!(!report.lost_bytes(), "{report:?}");
@@ -33,7 +35,7 @@ fn nothing_that_kafka_acknowledged_is_cut_where_its_cleaner_left_a_gap() {
     }
 }
 
-/// Kafka's metadata are in one of a broker's directories, or in none of them.
+/// Kafka's metadata log is in at most one of a broker's directories.
 #[test]
 fn nor_in_a_directory_without_kafkas_metadata() {
     for with_metadata in [true, false] {
@@ -45,7 +47,7 @@ fn nor_in_a_directory_without_kafkas_metadata() {
         std::fs::create_dir_all(metadata).unwrap();
         let config: std::sync::Arc<LogConfig> =
             LogConfig { cleanup_compact: true, ..LogConfig::default() }.into();
-        for start in ["the first", "a later one, which knows by what the first has written down"] {
+        for start in ["first startup", "later startup, which relies on the state saved by the first"] {
             let dirs = LogDirs::open(&paths, OWNER).unwrap();
             let dir = &dirs.opened()[1];
             assert_eq!(dir.open_mode(), OpenMode::Recover);
@@ -55,7 +57,7 @@ fn nor_in_a_directory_without_kafkas_metadata() {
     }
 }
 
-/// Kafka takes a stop for an orderly one where all directories name the broker epoch that it gave.
+/// Kafka accepts a shutdown as clean only if all directories have the broker epoch that it assigned.
 #[test]
 fn kafka_finds_its_broker_epoch_in_all_directories() {
     let folder = scratch();

@@ -1,4 +1,4 @@
-//! Leader epochs in batches, which no checksum covers, after damage and after power cuts.
+//! Tests leader epochs after corruption and power loss. No checksum covers the leader epoch of a batch.
 
 use std::{
     fs,
@@ -11,16 +11,16 @@ use milena_test_support::log::{NOW, append_in, batch, open, scratch, start};
 use milena_storage::{Log, LogConfig, OpenMode};
 
 const SECTOR: usize = 512;
-/// Bytes of a batch's header.
+/// Size of a batch header in bytes.
 const HEADER: usize = 61;
-/// Where it has the leader epoch.
+/// Position of the leader epoch in the header.
 const EPOCH: usize = 12;
 
 fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig::default())
 }
 
-/// A log that was flushed, with one record in each of these leader epochs; the answer is where each begins.
+/// Writes and flushes a log with one batch for each of `epochs`. Returns the positions of the batches.
 fn written(dir: &Path, epochs: &[i32]) -> Vec<usize> {
     let mut log = Log::create(dir, None, config(), NOW).unwrap();
     let mut positions = Vec::new();
@@ -42,7 +42,7 @@ fn segment(dir: &Path) -> PathBuf {
     dir.join("00000000000000000000.log")
 }
 
-/// The log's end and what was wrong, after a start that looks at everything.
+/// Reopens the log with a recovery point of 0. Returns the log end offset and the reason for any truncation.
 fn reopened(dir: &Path, mode: OpenMode) -> (i64, Option<String>) {
     let (log, report) = open(dir, &config(), start(mode, 0, 0));
     (log.log_end_offset(), report.reason)
@@ -56,7 +56,11 @@ fn an_epoch_that_goes_back_is_cut_like_a_bad_checksum() {
         let positions = written(&path, &[0, 0, 1, 1, 1]);
         change(&path, positions[3] + EPOCH, &0_i32.to_be_bytes());
         let (end, reason) = reopened(&path, mode);
-        assert_eq!((end, reason.as_deref()), (3, Some("leader epoch 0 behind 1")), "{mode:?}");
+        assert_eq!(
+            (end, reason.as_deref()),
+            (3, Some("leader epoch 0 follows the higher epoch 1")),
+            "{mode:?}"
+        );
     }
 }
 
@@ -69,7 +73,7 @@ fn an_epoch_that_the_batch_alone_or_the_checkpoint_alone_knows_costs_nothing() {
     assert_eq!(
         reopened(&path, OpenMode::Recover),
         (5, None),
-        "damage of one batch must not take those behind it"
+        "a corrupt epoch in one batch must not remove later batches"
     );
     for checkpoint in ["0\n2\n0 0\n9 2\n", "0\n1\n9 0\n", "0\n0\n"] {
         fs::write(path.join("leader-epoch-checkpoint"), checkpoint).unwrap();
@@ -77,8 +81,8 @@ fn an_epoch_that_the_batch_alone_or_the_checkpoint_alone_knows_costs_nothing() {
     }
 }
 
-/// Of a header over the boundary of two sectors either half may be what a power cut leaves, of a batch that is the first
-/// of its epoch: then nothing but the header itself tells.
+/// If a header spans two sectors, a power loss can drop either half. For the first batch of an epoch, only
+/// the header itself can then reveal the corruption.
 #[test]
 fn no_sector_takes_a_leader_epoch_alone() {
     for before in 1..HEADER {
@@ -89,11 +93,11 @@ fn no_sector_takes_a_leader_epoch_alone() {
             let empty = batch(NOW, &[&[b'x'; 200]]).len() - 200;
             append_in(&mut log, &batch(NOW, &[&vec![b'x'; SECTOR - before - empty]]), 0).unwrap();
             let begins = usize::try_from(log.size_in_bytes()).unwrap();
-            assert_eq!(begins, SECTOR - before, "the header begins so many bytes before the boundary");
+            assert_eq!(begins, SECTOR - before, "the header must span the sector boundary");
             append_in(&mut log, &batch(NOW, &[b"value"]), 0x0101_0101).unwrap();
             let ends = usize::try_from(log.size_in_bytes()).unwrap();
             drop(log);
-            assert!(!path.join("leader-epoch-checkpoint").exists(), "nothing else tells of so short a log");
+            assert!(!path.join("leader-epoch-checkpoint").exists(), "a log this short has no checkpoint yet");
             let gone = if lost == 0 { begins..SECTOR } else { SECTOR..ends };
             let zeros = fs::read(segment(&path)).unwrap()[gone.clone()].iter().all(|byte| *byte == 0);
             change(&path, gone.start, &vec![0; gone.len()]);
@@ -119,13 +123,13 @@ fn the_checkpoint_tells_what_a_start_does_not_read() {
         log.assign_epoch(epoch).unwrap();
         append_in(&mut log, &large, epoch).unwrap();
         drop(log);
-        // Killed, each time.
+        // Simulate a process crash after each epoch.
         log = open(&path, &config(), start(OpenMode::SameBoot, 0, 0)).0;
         for known in 0..=epoch {
             assert_eq!(log.epoch_at(i64::from(known)), Some(known), "after {epoch} epochs");
         }
     }
-    // Without a start in between.
+    // Now write several epochs without a restart in between.
     for epoch in 20..40 {
         append_in(&mut log, &large, epoch).unwrap();
     }
@@ -150,7 +154,7 @@ fn the_checkpoint_does_not_grow_with_what_is_deleted() {
             } else {
                 log.delete_records(end - 1).unwrap();
             }
-            // As if it was written down.
+            // Act as if the log start offset had been checkpointed.
             log.forget_epochs_below(log.log_start_offset());
             assert_eq!(log.epoch_at(log.log_start_offset()), Some(log.log_start_offset() as i32));
         }
@@ -159,7 +163,7 @@ fn the_checkpoint_does_not_grow_with_what_is_deleted() {
     }
 }
 
-/// A process that dies before the log start offset is written down gets back what was deleted.
+/// Deleted records reappear if the process crashes before the log start offset is checkpointed.
 #[test]
 fn what_a_crash_brings_back_has_its_leader_epochs() {
     for mode in [OpenMode::SameBoot, OpenMode::Recover] {

@@ -1,4 +1,4 @@
-//! Single promises of a log, each with its own test.
+//! Tests the basic guarantees of a log, one per test.
 
 use std::{
     fs,
@@ -45,7 +45,7 @@ fn an_offset_within_a_batch_gives_the_whole_batch() {
         assert_eq!(slice.first_batch_base_offset, offset / 3 * 3);
         assert_eq!(last_batch(&slice.bytes).unwrap().last_offset(), offset / 3 * 3 + 2);
     }
-    // The high watermark lies within a batch: the batch is not shown.
+    // A batch that spans the high watermark is not returned.
     assert!(reader.read(3, 1 << 20, 5, true).unwrap().bytes.is_empty());
     assert!(reader.read(60, 1 << 20, 99, true).unwrap().bytes.is_empty());
     assert!(reader.read(0, 1, 99, false).unwrap().bytes.is_empty());
@@ -67,7 +67,7 @@ fn what_follows_an_offset_is_known_in_bytes() {
     assert_eq!((reader.bytes_from(0), reader.bytes_from(50)), (50 * length, 0));
     for (offset, left) in (0..50).zip((1..=50).rev()) {
         let (told, exact) = (reader.bytes_from(offset), left * length);
-        // Indexes know a position at least every 100 bytes, and a batch more.
+        // The index has an entry at least every 100 bytes plus one batch.
         assert!(told >= exact && told <= exact + 100 + 2 * length, "{offset}: {told} for {exact}");
     }
 }
@@ -84,7 +84,7 @@ fn a_sequence_is_not_taken_twice_after_a_kill() {
     assert!(!report.lost_bytes());
     for (bytes, before) in sent.iter().zip(&first).skip(25) {
         let again = append(&mut log, bytes).unwrap();
-        assert!(again.duplicate || before.last_offset < 29, "only the newest batch is told by a snapshot");
+        assert!(again.duplicate || before.last_offset < 29, "a snapshot has only the newest batch");
         assert_eq!(again.base_offset, before.base_offset);
     }
     let error = append(&mut log, &idempotent(9, 1, 31, NOW, &[b"gap"])).unwrap_err();
@@ -105,12 +105,12 @@ fn a_forgotten_producer_goes_on_and_what_a_crash_brings_back_takes_nothing_from_
         append(&mut log, &batch(NOW, &[b"kept"])).unwrap();
         append(&mut log, &batch(NOW, &[b"truncated"])).unwrap();
         log.delete_records(2).unwrap();
-        // A truncation reads the producers anew, from the log start offset on.
+        // Truncation rebuilds the producer state from the log start offset.
         assert_eq!(log.truncate_to(3, NOW).unwrap(), 3);
         assert!(log.producers().is_empty());
         sent[2..4].iter().for_each(|bytes| assert!(!append(&mut log, bytes).unwrap().duplicate));
         drop(log);
-        // No checkpoint tells of the deletion.
+        // The deletion was never checkpointed.
         let (mut log, report) = open(dir.path(), &config, start(mode, 0, 0));
         assert!(!report.lost_bytes() && log.log_start_offset() == 0);
         for (bytes, offset) in sent.iter().zip([0, 1, 3, 4]) {
@@ -130,7 +130,7 @@ fn what_a_power_cut_took_is_stored_when_its_producer_sends_it_again() {
         let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
         let sent: Vec<_> = (0..3).map(|sequence| idempotent(9, 1, sequence, NOW, &[b"value"])).collect();
         sent.iter().for_each(|bytes| assert!(!append(&mut log, bytes).unwrap().duplicate));
-        // A snapshot tells of all three, and survives.
+        // The snapshot covers all 3 batches and survives.
         log.close_clean().unwrap();
         assert_eq!(names(dir.path(), ".snapshot"), ["00000000000000000003.snapshot"]);
         drop(log);
@@ -155,12 +155,12 @@ fn segments_roll_by_size_and_time_as_in_kafka() {
         append(&mut log, &batch(NOW, &[&[0; 200]])).unwrap();
     }
     assert_eq!(names(dir.path(), ".log").len(), 2);
-    // Record time counts, from the first batch of the segment on.
+    // The age is measured in record timestamps, from the segment's first batch.
     append(&mut log, &batch(NOW + 60_000, &[b"in time"])).unwrap();
     assert_eq!(names(dir.path(), ".log").len(), 2);
     append(&mut log, &batch(NOW + 60_001, &[b"late"])).unwrap();
     assert_eq!(names(dir.path(), ".log").len(), 3);
-    // Each sealed segment has its indexes, each new one a snapshot at its start.
+    // Each sealed segment has its indexes, and each new segment has a snapshot at its base offset.
     assert_eq!(names(dir.path(), ".timeindex").len(), 2);
     assert_eq!(names(dir.path(), ".snapshot").len(), 2);
     let error = append(&mut log, &batch(NOW, &[&[0; 1000]])).unwrap_err();
@@ -176,7 +176,7 @@ fn what_a_coordinator_writes_may_be_larger_than_a_segment() {
     let large = batch(NOW, &[&[7; 3000]]);
     log.append(&Batch::parse(&large).unwrap(), Origin::Coordinator, 0, NOW).unwrap();
     append(&mut log, &batch(NOW, &[b"after"])).unwrap();
-    assert_eq!(names(dir.path(), ".log").len(), 3, "it has one of its own");
+    assert_eq!(names(dir.path(), ".log").len(), 3, "the large batch has its own segment");
     let all = read_all(&log, 0, 100);
     let mut follower = Log::create(copy.path(), None, config.clone(), NOW).unwrap();
     follower.append_as_follower(&all, NOW).unwrap();
@@ -241,7 +241,7 @@ fn a_wrong_index_is_noticed_and_built_anew() {
     let expected = read_all(&log, 0, 1 << 20);
     let point = log.close_clean().unwrap();
     for name in names(dir.path(), ".index") {
-        // Entries that rise, as entries should, and point at no batch.
+        // These entries increase like valid ones, but point to no batch.
         let wrong: Vec<u8> =
             (0..3u32).flat_map(|n| [n.to_be_bytes(), (n * 7 + 1).to_be_bytes()].concat()).collect();
         fs::write(dir.path().join(name), wrong).unwrap();
@@ -295,7 +295,8 @@ fn a_follower_takes_offsets_and_epochs_as_they_come() {
     assert_eq!(log.log_end_offset(), 10);
 }
 
-/// What a leader sends goes to a follower's segments as it would batch by batch, whatever is wrong behind it.
+/// Appending many replicated batches at once yields the same segments as appending them one by one, even if a
+/// corrupt batch follows.
 #[test]
 fn many_batches_at_once_are_as_many_one_by_one() {
     let old = NOW - 10_000_000;
@@ -306,7 +307,7 @@ fn many_batches_at_once_are_as_many_one_by_one() {
         index_size_max_bytes: 64,
         ..LogConfig::default()
     });
-    // Segments end because they are full, because their index is, and because of their age.
+    // Segments roll because of their size, their index size and their age.
     let batches: Vec<Vec<u8>> = (0..60)
         .map(|index: u8| {
             let value = vec![index; if index < 30 { 10 } else { usize::from(index) * 7 }];
@@ -325,7 +326,7 @@ fn many_batches_at_once_are_as_many_one_by_one() {
     *damaged.last_mut().unwrap() ^= 1;
     let sent = [batches[..59].concat(), damaged].concat();
     assert!(matches!(log.append_as_follower(&sent, NOW), Err(StorageError::Records(_))));
-    assert_eq!(log.log_end_offset(), 59, "what came before the bad one is there");
+    assert_eq!(log.log_end_offset(), 59, "the batches before the corrupt one are appended");
     log.append_as_follower(&batches[59], NOW).unwrap();
     drop(log);
     let names = |dir: &Path| names(dir, ".log");

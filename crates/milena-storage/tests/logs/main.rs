@@ -1,5 +1,5 @@
-//! Logs and data directories through all that may happen to them. One program: what is linked by itself takes long to build,
-//! and tests of one program run side by side.
+//! Integration tests for logs and data directories. They share one binary, because each extra binary is slow
+//! to link and tests within a binary run in parallel.
 #![allow(
     missing_docs,
     clippy::cast_possible_truncation,

@@ -1,5 +1,5 @@
-//! A log against a list of batches: whatever is done to it, and whatever a crash takes, it holds what the list
-//! says, byte for byte.
+//! Checks a log against a list of batches. After any sequence of operations and crashes, the log must match
+//! the list byte for byte.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -14,18 +14,18 @@ use milena_records::Batch;
 use milena_storage::{Log, LogConfig, OpenMode, Origin};
 use proptest::prelude::*;
 
-/// What happens to the last segment file in a crash.
+/// Damage that a crash does to the last segment file.
 #[derive(Clone, Debug)]
 enum Fault {
     None,
-    /// So many permille of the file stay.
+    /// The file is truncated to this fraction of its size, in permille.
     Torn(u64),
-    /// A byte changes.
+    /// One bit is flipped.
     Flip {
         permille: u64,
         bit: u8,
     },
-    /// A write that was not finished.
+    /// An incomplete write is appended.
     Garbage(Vec<u8>),
 }
 
@@ -123,7 +123,7 @@ impl Model {
         self.batches.last().map_or(0, |batch| batch.last + 1).max(self.log_start)
     }
 
-    /// Batches that are not deleted.
+    /// Returns the batches that are not deleted.
     fn live(&self) -> impl Iterator<Item = &Stored> {
         self.batches.iter().filter(|batch| batch.last >= self.log_start)
     }
@@ -140,7 +140,8 @@ impl Model {
         value
     }
 
-    /// The log must know what the list knows. It may know of deleted batches too.
+    /// Returns a producer's next sequence number, and checks that the log agrees with the model. The log may
+    /// also remember deleted batches.
     fn next_sequence(&self, producer: i64) -> i32 {
         let known = self.log.producers().active().find(|active| active.producer_id == producer);
         let known = known.map(|active| active.last_sequence);
@@ -187,7 +188,7 @@ impl Model {
             sent.extend_from_slice(&bytes);
             self.batches.push(Stored { base, last: base, producer: None, bytes });
         }
-        // A fetch answer may end within a batch.
+        // A fetch response can end in the middle of a batch.
         sent.extend_from_slice(&sent.clone()[..30]);
         self.log.append_as_follower(&sent, NOW).unwrap();
     }
@@ -200,7 +201,7 @@ impl Model {
         let offset = self.offset(permille);
         let end = self.log.truncate_to(offset, NOW).unwrap();
         self.keep_below(offset);
-        // Of a batch that contains the offset, nothing is left.
+        // A batch that contains the offset is removed entirely.
         assert!(end <= offset);
     }
 
@@ -215,7 +216,7 @@ impl Model {
             }
             expected.extend_from_slice(&batch.bytes);
         }
-        // A read ends with the segment, so it may be shorter, but neither empty nor different.
+        // A read stops at the end of a segment, so it may return only a prefix, but not an empty one.
         assert!(expected.starts_with(&slice.bytes));
         assert_eq!(slice.bytes.is_empty(), expected.is_empty());
         let located = self.log.reader().locate(offset, max_bytes, up_to, min_one).unwrap();
@@ -231,8 +232,8 @@ impl Model {
         logs.filter(|path| path.extension().is_some_and(|suffix| suffix == "log")).max().unwrap()
     }
 
-    /// Damages the last segment, but nothing below `safe`. The answer is the offset from which all is lost,
-    /// and whether the file shows it.
+    /// Damages the last segment at or after offset `safe`. Returns the first lost offset, and whether the
+    /// damage is detectable in the file.
     fn damage(&self, fault: &Fault, safe: i64) -> Option<(i64, bool)> {
         let path = self.last_segment();
         let base: i64 = path.file_stem().unwrap().to_str().unwrap().parse().unwrap();
@@ -262,7 +263,8 @@ impl Model {
             Fault::Flip { permille, bit } => {
                 let position = size * permille / 1000;
                 let (base, within) = at(position).filter(|(base, _)| *base >= safe)?;
-                // No checksum covers base offset and leader epoch, nor the format, where a higher number stands for a newer release.
+                // No checksum covers the base offset, the leader epoch or the magic byte. A higher magic byte
+                // would look like a newer format.
                 if within < 8 || (12..17).contains(&within) {
                     return None;
                 }

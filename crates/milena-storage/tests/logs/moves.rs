@@ -1,4 +1,4 @@
-//! A log that moves between directories, cut short at any step.
+//! Tests moving a log between data directories, with interruptions at each step.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -15,7 +15,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// Two directories, and a log in the first.
+    /// Creates two directories, with a log in the first.
     fn new() -> (Scene, LogDirs, Log) {
         let folder = milena_test_support::log::scratch();
         let tp = TopicPartition::new("sample", 0);
@@ -56,7 +56,7 @@ fn a_log_moves_with_all_that_it_has() {
     assert_eq!(to.moved_from(&scene.tp).unwrap(), None);
     append(&mut moved, &batch(NOW, &[b"four"])).unwrap();
     drop((log, future, moved, dirs, rest));
-    // Killed: what is left is found where it is.
+    // After a crash, the log is found only in the new directory.
     let dirs = scene.open();
     let holding = dirs.holding(&scene.tp);
     assert_eq!(holding.len(), 1);
@@ -80,7 +80,7 @@ fn a_copy_that_was_not_finished_is_found_by_the_next_start() {
     drop((future, log, dirs));
     let dirs = scene.open();
     assert!(!nobodys.exists());
-    assert!(persons.iter().all(|path| path.join("notes").exists()), "what a person calls like that stays");
+    assert!(persons.iter().all(|path| path.join("notes").exists()), "user directories are kept");
     let [found] = &dirs.opened()[1].futures().unwrap()[..] else { panic!("one copy") };
     assert_eq!((&found.topic_partition, found.topic_id, &found.path), (&scene.tp, id, &path));
     assert_eq!(dirs.holding(&scene.tp)[0].path(), dirs.opened()[0].path());

@@ -1,5 +1,5 @@
-//! Every decoder of what lies in a data directory, fed with files that are nearly right: none panics, none takes
-//! memory or time for what is not there, and no read gives a batch whose checksum is wrong.
+//! Feeds mutated files to every decoder of a data directory. No decoder may panic or spend memory or time on
+//! a bogus length, and no read may return a batch with an invalid checksum.
 
 use std::{
     fs,
@@ -23,7 +23,7 @@ fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig { segment_bytes: 700, index_interval_bytes: 0, ..LogConfig::default() })
 }
 
-/// A directory that was stopped in order, with everything in it that there can be.
+/// Returns the files of a cleanly closed directory that has every kind of file.
 fn sample() -> Vec<(PathBuf, Vec<u8>)> {
     let scratch = scratch();
     let root = scratch.path();
@@ -66,7 +66,7 @@ fn collect(root: &Path, dir: &Path, files: &mut Vec<(PathBuf, Vec<u8>)>) {
     files.sort();
 }
 
-/// Opens the directory and reads all of it, in whatever mode the files call for.
+/// Opens the directory in the mode that its files require, then reads, appends and truncates.
 fn use_it(root: &Path) -> Result<(), StorageError> {
     let dir = LogDir::open(root, OWNER)?;
     let (mut log, _) = dir.open_log(&tp(), config(), NOW)?;
@@ -107,7 +107,7 @@ fn files_that_are_nearly_right() {
         let in_order = random.below(3) > 0;
         for (at, (path, content)) in files.iter().enumerate() {
             let content = if at == damaged { mutate(random, content) } else { content.clone() };
-            // Some files lie there under a name that calls for other work.
+            // Occasionally rename a file to trigger other recovery paths.
             let path = match random.below(200) {
                 0 => path.with_extension("log.swap"),
                 1 => path.with_extension("log.cleaned"),

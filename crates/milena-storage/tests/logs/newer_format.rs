@@ -1,4 +1,4 @@
-//! Records of a release that came later, as a downgrade finds them: they are not damage.
+//! Tests that records written by a newer release, as found after a downgrade, are not treated as corruption.
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 
@@ -44,13 +44,13 @@ fn a_log_with_them_is_refused_and_stays_as_it_is() {
                 bytes[number * len + MAGIC_AT] = 3;
             }
             fs::write(&last, bytes).unwrap();
-            fs::write(dir.join("00000000000000000000.log.deleted"), "on its way out").unwrap();
+            fs::write(dir.join("00000000000000000000.log.deleted"), "pending deletion").unwrap();
             let before = content(&dir);
             let refused = Log::open(&dir, config(), start(mode, 0, 0), NOW).unwrap_err();
             assert!(matches!(refused, StorageError::NewerFormat { format: 3, .. }), "{mode:?}: {refused}");
             let text = refused.to_string();
             assert!(text.contains(last.to_str().unwrap()) && text.contains("format 3"), "{text}");
-            assert!(content(&dir) == before, "{mode:?}, {segments} segments: something was changed");
+            assert!(content(&dir) == before, "{mode:?}, {segments} segments: files were modified");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Logs that Kafka began before it had record batches (0.11, 2017): it reads their messages to this day, and so does this.
+//! Tests logs with legacy messages from before Kafka 0.11 (2017) introduced record batches. Kafka still reads
+//! them, so Milena must too.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -10,14 +11,14 @@ use milena_storage::{CleanerLimits, Log, LogConfig, OpenMode, StorageError};
 const MODES: [OpenMode; 3] = [OpenMode::Clean, OpenMode::SameBoot, OpenMode::Recover];
 const CODECS: [Compression; 4] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4];
-/// Records of a segment.
+/// Number of records per segment.
 const SEGMENT: i64 = 40;
 
 fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig { index_interval_bytes: 200, ..LogConfig::default() })
 }
 
-/// A segment of each format, with records of one second each and all codecs. The answer is all bytes.
+/// Writes one segment per format, each using all codecs, with records 1 ms apart. Returns all bytes written.
 fn written(dir: &Path, formats: &[Option<MessageFormat>]) -> Vec<u8> {
     fs::create_dir_all(dir).unwrap();
     let (mut offset, mut all) = (0, Vec::new());
@@ -41,7 +42,7 @@ fn written(dir: &Path, formats: &[Option<MessageFormat>]) -> Vec<u8> {
 const V0: Option<MessageFormat> = Some(MessageFormat::V0);
 const V1: Option<MessageFormat> = Some(MessageFormat::V1);
 
-/// Offset, timestamp and value of each record.
+/// Returns the offset, timestamp and value of each record.
 fn records(bytes: &[u8]) -> Vec<(i64, i64, String)> {
     let batches = Batches::new(bytes).map(Result::unwrap);
     let records = batches.flat_map(|batch: Batch<'_>| {
@@ -88,7 +89,7 @@ fn a_start_after_an_orderly_stop_verifies_nothing() {
     assert_eq!(report.verified_bytes, 0);
 }
 
-/// Some clients take the format of the first record for that of all.
+/// Some clients assume that a whole response has the format of its first entry.
 #[test]
 fn one_answer_has_messages_or_batches() {
     let folder = scratch();
@@ -114,7 +115,7 @@ fn times_and_deletions_count_as_in_other_logs() {
     let found = |log: &Log, time| {
         log.reader().offset_for_timestamp(time).unwrap().map(|found| (found.offset, found.timestamp))
     };
-    assert_eq!(found(&log, 0), Some((40, NOW + 40)), "the oldest ones have no time");
+    assert_eq!(found(&log, 0), Some((40, NOW + 40)), "magic 0 has no timestamps");
     assert_eq!(found(&log, NOW + 57), Some((57, NOW + 57)), "within a compressed message");
     assert_eq!(found(&log, NOW + 80), None);
     assert_eq!(log.reader().max_timestamp().unwrap().map(|found| found.offset), Some(79));
@@ -124,7 +125,7 @@ fn times_and_deletions_count_as_in_other_logs() {
     assert_eq!(log.log_start_offset(), 45);
     assert!(matches!(log.reader().read(44, 1, 80, true), Err(StorageError::OffsetOutOfRange { .. })));
     let week = 7 * 24 * 3_600_000;
-    assert_eq!(log.retention(NOW + week, 80).unwrap().segments(), 0, "not while one of them is young");
+    assert_eq!(log.retention(NOW + week, 80).unwrap().segments(), 0, "a recent record retains the segment");
 }
 
 #[test]
@@ -135,9 +136,9 @@ fn a_log_is_cut_between_messages() {
             let dir = folder.path().join("sample-0");
             let all = written(&dir, &[format]);
             let (mut log, _) = open(&dir, &config(), start(OpenMode::Clean, 40, 0));
-            // The first ten are not compressed.
+            // The first 10 messages are not compressed.
             let end = if offset < 10 { offset } else { offset / 10 * 10 };
-            assert_eq!(log.truncate_to(offset, NOW).unwrap(), end, "cut at {offset}");
+            assert_eq!(log.truncate_to(offset, NOW).unwrap(), end, "truncated to {offset}");
             let left = read_all(&log, 0, 1 << 20);
             assert!(all.starts_with(&left) && records(&left).len() == usize::try_from(end).unwrap());
         }
@@ -159,7 +160,7 @@ fn a_follower_gets_them_as_they_are() {
     assert_eq!(read_all(&follower, 0, 1 << 20), all);
     let ends = |log: &Log| [0, 2, 3, 4].map(|epoch| log.epoch_end_offset(epoch));
     assert_eq!(ends(&follower), ends(&leader));
-    assert_eq!(leader.epoch_end_offset(2).map(|end| end.end_offset), Some(80), "before all that is known");
+    assert_eq!(leader.epoch_end_offset(2).map(|end| end.end_offset), Some(80), "older than all epochs");
     assert_eq!((leader.epoch_at(79), leader.epoch_at(80)), (None, Some(3)));
 }
 
@@ -210,9 +211,9 @@ fn compaction_keeps_the_newest_of_a_key_and_makes_batches_of_what_it_changes() {
         assert_eq!(
             clean(NOW),
             [b.clone(), a.clone(), d.clone(), e.clone(), c],
-            "{format:?}: what deletes c stays"
+            "{format:?}: the tombstone of c is retained"
         );
-        assert_eq!(clean(NOW + 2000), [b, a, d, e], "{format:?}: until all could see it");
+        assert_eq!(clean(NOW + 2000), [b, a, d, e], "{format:?}: the expired tombstone is removed");
         let (again, report) = open(&dir, &config, start(OpenMode::Recover, 0, 0));
         assert!(!report.lost_bytes(), "{report:?}");
         assert_eq!(again.log_end_offset(), 9);

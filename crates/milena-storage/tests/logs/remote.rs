@@ -1,4 +1,4 @@
-//! A segment that is no file is read as one that is.
+//! Tests that a remote segment is read like a local one.
 
 use std::{io, path::Path, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! What a start cuts from a log's end stays beside the log, until somebody had the time to look at it.
+//! Tests that data truncated during recovery is kept in `.cut` files long enough for an administrator to
+//! inspect it.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -13,7 +14,8 @@ fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig::default())
 }
 
-/// A log of so many batches of one record, the last of them in a segment of their own. The answer is the bytes of a batch.
+/// Writes a log of `batches` single-record batches, with the last `in_last` in their own segment. Returns the
+/// batch size in bytes.
 fn written(dir: &Path, batches: i64, in_last: i64) -> usize {
     let mut log = Log::create(dir, None, config(), NOW).unwrap();
     for number in 0..batches {
@@ -33,7 +35,7 @@ fn change(dir: &Path, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> 
     bytes
 }
 
-/// Names and content of what was set aside.
+/// Returns the names and contents of the `.cut` files.
 fn kept(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<String> = names.filter(|name| name.ends_with(".cut")).collect();
@@ -53,7 +55,7 @@ fn what_lies_behind_damage_is_kept_whole() {
         assert_eq!(kept(&dir), [(format!("{:020}.{NOW}.cut", 3), all[3 * len..].to_vec())], "{mode:?}");
         assert_eq!(report.set_aside, [dir.join(format!("{:020}.{NOW}.cut", 3))]);
         assert_eq!(log.reader().set_aside_bytes(), u64::try_from(7 * len).unwrap());
-        // Nothing of it is read, or in the way.
+        // The saved data is not served and does not affect the next startup.
         drop(log);
         let (log, report) = open(&dir, &config(), start(mode, 0, 0));
         assert!(!report.lost_bytes() && report.set_aside.is_empty(), "{report:?}");
@@ -61,7 +63,7 @@ fn what_lies_behind_damage_is_kept_whole() {
         assert_eq!(
             log.reader().set_aside_bytes(),
             u64::try_from(7 * len).unwrap(),
-            "known after a start, too"
+            "still counted after a restart"
         );
     }
 }
@@ -83,14 +85,14 @@ fn so_are_the_segments_behind_it() {
 fn an_interrupted_write_is_not_kept() {
     type Harm = fn(&mut Vec<u8>, usize);
     let cases: [(&str, Harm, i64, bool); 8] = [
-        ("a batch that the end cuts short", |bytes, len| bytes.truncate(9 * len + 40), 9, false),
-        ("a part of its header", |bytes, len| bytes.truncate(9 * len + 9), 9, false),
-        ("space that was taken ahead", |bytes, _| bytes.extend([0; 5000]), 10, false),
-        ("a length that is wrong, and batches behind it", |bytes, len| bytes[7 * len + 9] = 1, 7, true),
-        ("the same with one behind it", |bytes, len| bytes[8 * len + 9] = 1, 8, true),
-        ("something else at the end", |bytes, _| bytes.extend([7; 50]), 10, true),
-        ("a batch of which the disk has a part", |bytes, len| bytes[9 * len + 60..].fill(0), 9, true),
-        ("the last one, damaged", |bytes, len| bytes[9 * len + 70] ^= 1, 9, true),
+        ("a partial batch", |bytes, len| bytes.truncate(9 * len + 40), 9, false),
+        ("a partial header", |bytes, len| bytes.truncate(9 * len + 9), 9, false),
+        ("preallocated space", |bytes, _| bytes.extend([0; 5000]), 10, false),
+        ("a corrupt length followed by batches", |bytes, len| bytes[7 * len + 9] = 1, 7, true),
+        ("a corrupt length followed by one batch", |bytes, len| bytes[8 * len + 9] = 1, 8, true),
+        ("trailing garbage", |bytes, _| bytes.extend([7; 50]), 10, true),
+        ("a batch with a zeroed tail", |bytes, len| bytes[9 * len + 60..].fill(0), 9, true),
+        ("a corrupt last batch", |bytes, len| bytes[9 * len + 70] ^= 1, 9, true),
     ];
     for (what, harm, end, is_kept) in cases {
         let folder = scratch();
@@ -105,7 +107,7 @@ fn an_interrupted_write_is_not_kept() {
     }
 }
 
-/// No write was under way.
+/// A clean shutdown interrupts no write, so even a partial batch is corruption.
 #[test]
 fn after_a_stop_in_order_everything_is_kept() {
     let folder = scratch();
@@ -130,7 +132,7 @@ fn it_goes_after_a_week_and_there_is_never_much_of_it() {
     }
     let names: Vec<String> = kept(&dir).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names.len(), 16, "{names:?}");
-    assert!(names.last().is_some_and(|name| name.contains(&(NOW + 29).to_string())), "the newest stay");
+    assert!(names.last().is_some_and(|name| name.contains(&(NOW + 29).to_string())), "the newest are kept");
     let (mut log, _) = open(&dir, &config(), start(OpenMode::SameBoot, 0, 0));
     for (days, left) in [(6, 16), (8, 0)] {
         log.retention(NOW + days * DAY, 0).unwrap().remove().unwrap();

@@ -1,4 +1,4 @@
-//! Transactions in a log: the last stable offset, and the index of those that were aborted.
+//! Tests the last stable offset and the index of aborted transactions.
 
 use std::{path::Path, sync::Arc};
 
@@ -14,13 +14,14 @@ fn create(dir: &Path) -> Log {
     Log::create(dir, None, config(), NOW).unwrap()
 }
 
-/// First offsets of aborted transactions within a range.
+/// Returns the first offsets of the aborted transactions in `from..to`.
 fn aborted(log: &Log, from: i64, to: i64) -> Vec<i64> {
     let found = log.reader().aborted(from, to).unwrap();
     found.iter().map(|aborted| aborted.first_offset).collect()
 }
 
-/// Twenty transactions of three records and a marker each, over several segments; every second one is aborted.
+/// Appends 20 transactions of 3 records and a marker each, across several segments. Every second one is
+/// aborted.
 fn twenty(log: &mut Log) {
     for number in 0..20i32 {
         append(log, &in_transaction(7, number * 3, &[b"a", b"b", &[b'c'; 100]])).unwrap();
@@ -37,11 +38,11 @@ fn what_is_undecided_is_not_stable() {
     assert_eq!(reader.last_stable_offset(1), 1);
     append(&mut log, &in_transaction(1, 0, &[b"a"])).unwrap();
     append(&mut log, &in_transaction(2, 0, &[b"b"])).unwrap();
-    assert_eq!(reader.last_stable_offset(3), 1, "the older one is open");
+    assert_eq!(reader.last_stable_offset(3), 1, "the older transaction is open");
     append(&mut log, &abort(1)).unwrap();
-    assert_eq!(reader.last_stable_offset(4), 2, "the younger one is");
+    assert_eq!(reader.last_stable_offset(4), 2, "the newer transaction is open");
     append(&mut log, &commit(2)).unwrap();
-    assert_eq!(reader.last_stable_offset(4), 2, "its end may still be lost");
+    assert_eq!(reader.last_stable_offset(4), 2, "its marker is not replicated yet");
     assert_eq!(reader.last_stable_offset(5), 5);
     assert_eq!(aborted(&log, 0, 5), [1]);
     let entry = reader.aborted(0, 5).unwrap()[0];
@@ -60,7 +61,7 @@ fn aborted_transactions_are_found_over_segments_and_restarts() {
     assert_eq!(aborted(&log, 8, 12), Vec::<i64>::new());
     assert_eq!(aborted(&log, 70, 80), [68, 76]);
     let near = log.reader().aborted_in_read(0, 500, 80).unwrap();
-    assert!((1..5).contains(&near.len()), "of what a read of 500 bytes can reach: {near:?}");
+    assert!((1..5).contains(&near.len()), "limited to the range of a 500-byte read: {near:?}");
     append(&mut log, &in_transaction(9, 0, &[b"open"])).unwrap();
     log.close_clean().unwrap();
     for mode in [OpenMode::Clean, OpenMode::SameBoot, OpenMode::Recover] {
@@ -83,7 +84,7 @@ fn entries_that_a_power_cut_took_are_found_in_the_log() {
         let file = entry.unwrap().path();
         let base = file.file_stem().unwrap().to_string_lossy().parse().unwrap_or(0);
         if file.extension().is_some_and(|kind| kind == "txnindex") && base > flushed {
-            // Gone, or torn.
+            // The file is missing or torn.
             if number % 2 == 0 { std::fs::remove_file(&file) } else { std::fs::write(&file, [0; 40]) }
                 .unwrap();
         }
@@ -99,7 +100,8 @@ fn a_cut_takes_the_entries_with_it() {
     let path = dir.path().join("sample-0");
     let mut log = create(&path);
     twenty(&mut log);
-    // The marker of the transaction that began at 28 goes: it is open again, and ends otherwise.
+    // Truncation removes the marker of the transaction at offset 28. It is open again, and then commits
+    // instead.
     log.truncate_to(31, NOW).unwrap();
     assert_eq!(log.reader().last_stable_offset(31), 28);
     append(&mut log, &commit(7)).unwrap();

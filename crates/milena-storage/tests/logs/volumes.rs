@@ -1,4 +1,4 @@
-//! A broker's volume, on a real file system that is mounted and unmounted.
+//! Tests a broker's volume on real file systems that are mounted and unmounted.
 
 use std::{
     fs::{self, File},
@@ -9,11 +9,11 @@ use std::{
 use milena_storage::{LogDir, LogDirs, OpenMode, Owner, TopicPartition, Whereabouts, ids};
 use milena_test_support::log::{NOW, append, batch, left_out};
 
-/// A file system that is mounted until it is dropped.
+/// A file system that stays mounted until this is dropped.
 struct Mounted(PathBuf);
 
 impl Mounted {
-    /// None where this process may not mount one.
+    /// Mounts a file system. Returns `None` if this process is not permitted to.
     fn new(arguments: &[&str], what: &Path, at: &Path) -> Option<Mounted> {
         fs::create_dir_all(at).unwrap();
         run("mount", arguments, &[what, at]).then(|| Mounted(at.to_owned()))
@@ -22,7 +22,7 @@ impl Mounted {
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // At once: a thread of the broker may end a moment later.
+        // Unmount lazily, because a background thread may exit slightly later.
         assert!(run("umount", &["-l"], &[&self.0]));
     }
 }
@@ -32,7 +32,8 @@ fn run(program: &str, arguments: &[&str], paths: &[&Path]) -> bool {
     command.args(arguments).args(paths).status().is_ok_and(|status| status.success())
 }
 
-/// A broker's life, which ends without a word: it appends a batch, once it has counted those that are there.
+/// Simulates a broker run that appends one batch and crashes. Returns the unclean start count, the open mode
+/// and the log end offset at startup.
 fn live(volume: &Path) -> (u32, OpenMode, i64) {
     let dir = LogDir::open(&volume.join("data"), Owner { cluster_id: None, node_id: 0 }).unwrap();
     let tp = TopicPartition::new("sample", 0);
@@ -54,7 +55,7 @@ fn a_volume_that_comes_back_without_its_last_records_is_of_another_generation() 
     File::create(&image).unwrap().set_len(32 << 20).unwrap();
     let made = run("mkfs.ext4", &["-q"], &[&image]);
     let Some(mounted) = made.then(|| Mounted::new(&["-o", "loop"], &image, &volume)).flatten() else {
-        return left_out("a file system cannot be made and mounted");
+        return left_out("cannot create and mount a file system");
     };
     assert_eq!(live(&volume), (0, OpenMode::Recover, 0));
     rustix::fs::syncfs(File::open(&volume).unwrap()).unwrap();
@@ -64,7 +65,7 @@ fn a_volume_that_comes_back_without_its_last_records_is_of_another_generation() 
     assert_eq!(live(&container), (0, OpenMode::SameBoot, 2), "another container with the same volume");
     drop((bound, mounted));
 
-    // Detached before it was synced again, and attached anew.
+    // Simulate a volume that is detached before its next sync and then reattached.
     let _mounted = Mounted::new(&["-o", "loop"], &synced, &volume).unwrap();
     assert_eq!(live(&volume), (1, OpenMode::Recover, 1));
     assert_eq!(live(&volume), (1, OpenMode::SameBoot, 2));
@@ -77,10 +78,10 @@ fn a_volume_on_the_node_leaves_the_kubelet_its_room() {
         Mounted::new(&["-t", "tmpfs", "-o", size], Path::new("tmpfs"), &scratch.path().join(name))
     };
     let (Some(node), Some(other)) = (mount("node", "size=20m"), mount("other", "size=10m")) else {
-        return left_out("a file system cannot be mounted");
+        return left_out("cannot mount a file system");
     };
     let dir = LogDir::open(&node.0.join("data"), Owner { cluster_id: None, node_id: 0 }).unwrap();
-    assert_eq!(dir.leave_room_for_kubelet(&other.0, &other.0), None, "a volume of its own");
+    assert_eq!(dir.leave_room_for_kubelet(&other.0, &other.0), None, "a dedicated volume");
     assert_eq!(dir.leave_room_for_kubelet(&node.0, &other.0), Some(10));
     assert_eq!(dir.leave_room_for_kubelet(&node.0, &node.0), Some(15));
     dir.measure_free_space(-1);
@@ -103,7 +104,7 @@ fn a_start_tells_its_own_volume_from_a_snapshot_of_its_blocks_and_from_a_copy() 
     File::create(&image).unwrap().set_len(32 << 20).unwrap();
     let made = run("mkfs.ext4", &["-q"], &[&image]);
     let Some(mounted) = made.then(|| Mounted::new(&["-o", "loop"], &image, &volume)).flatten() else {
-        return left_out("a file system cannot be made and mounted");
+        return left_out("cannot create and mount a file system");
     };
     let live = |name: &str| {
         let dirs = LogDirs::open(&[volume.join(name)], Owner { cluster_id: None, node_id: 0 }).unwrap();

@@ -1,4 +1,5 @@
-//! Batches as an older release has stored them: compressed, with the greatest timestamp that the producer wrote.
+//! Tests batches stored by older releases: compressed, with whatever maximum timestamp the producer put in
+//! the header.
 
 use std::{path::Path, sync::Arc};
 
@@ -12,18 +13,18 @@ const CODECS: [Compression; 4] =
     [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 const MODES: [OpenMode; 3] = [OpenMode::Clean, OpenMode::SameBoot, OpenMode::Recover];
 
-/// What producers write.
+/// The maximum timestamp that a producer writes in the batch header.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Says {
-    /// The greatest timestamp.
+    /// The correct value.
     Right,
-    /// None, as Sarama before 1.45.1.
+    /// No timestamp, as with Sarama before 1.45.1.
     Nothing,
-    /// That of the records that came with a time of their own, as KafkaJS.
+    /// The maximum of only the records with explicit timestamps, as with KafkaJS.
     Older,
 }
 
-/// Appends two records, of which the second is from `time`.
+/// Appends a batch of 2 records. The second has the timestamp `time`.
 fn append_saying(log: &mut Log, says: Says, codec: Compression, sequence: i32, time: i64) {
     let first = if says == Says::Older { time - 30 * DAY } else { time - 1 };
     let mut builder = BatchBuilder::new(0).compression(codec).producer(7, 0, sequence);
@@ -39,7 +40,7 @@ fn append_saying(log: &mut Log, says: Says, codec: Compression, sequence: i32, t
     append(log, &[&header.to_bytes(), &bytes[HEADER_LEN..]].concat()).unwrap();
 }
 
-/// A log of three batches a second apart, closed in order and opened as `mode` says.
+/// Writes 3 batches 1 second apart, closes the log cleanly, and reopens it in `mode`.
 fn stored(dir: &Path, codec: Compression, says: Says, mode: OpenMode) -> Log {
     let config = Arc::new(LogConfig { retention_ms: 7 * DAY, ..LogConfig::default() });
     let mut log = Log::create(dir, None, config.clone(), NOW).unwrap();

@@ -24,7 +24,7 @@ fn seen(directory_id: Uuid, stored: Option<Boot>, clean: bool) -> Seen {
 }
 
 impl Boot {
-    /// A start of a broker with this directory alone.
+    /// Simulates the startup of a broker that has only this directory.
     fn started(self, clean: bool, boot_id: String) -> Boot {
         start(vec![seen(ID, Some(self), clean)], &boot_id).boots.remove(0)
     }
@@ -46,10 +46,10 @@ fn directories_of_a_broker_have_one_generation() {
     let mut failed = two.clone();
     failed.note_failure(OTHER);
     let after = again(one.clone(), failed.clone(), (true, false), "a");
-    assert_eq!(after.boots[0].generation.unclean_starts, 1, "a failed disk may have lost something");
+    assert_eq!(after.boots[0].generation.unclean_starts, 1, "a failed disk may have lost data");
     assert!(!after.boots[1].is_recovered() && after.boots[1].failed.is_empty());
     let without = start(vec![seen(ID, Some(failed), true)], "a");
-    assert_eq!(without.boots[0].failed.len(), 1, "still to be told when it comes back");
+    assert_eq!(without.boots[0].failed.len(), 1, "the failure is remembered until the directory is back");
 }
 
 #[test]
@@ -58,13 +58,13 @@ fn a_directory_that_is_missing_is_remembered_until_it_is_back() {
     let [one, two] = both.boots.try_into().unwrap();
     let alone = start(vec![seen(ID, Some(one.clone()), true)], "a");
     assert_eq!(alone.lost, [OTHER].into());
-    assert_eq!(alone.boots[0].generation, one.generation, "what is here lost nothing");
+    assert_eq!(alone.boots[0].generation, one.generation, "the remaining directory lost nothing");
     let replaced =
         start(vec![seen(ID, Some(alone.boots[0].clone()), true), seen(Uuid::max(), None, false)], "a");
-    assert_eq!(replaced.lost, [OTHER].into(), "an empty one in its place is not it");
+    assert_eq!(replaced.lost, [OTHER].into(), "an empty replacement is a different directory");
     let back = start(vec![seen(ID, Some(one), true), seen(OTHER, Some(two), true)], "a");
     assert!(back.lost.is_empty());
-    // All are new: another disk.
+    // If all directories are new, the disk ID is new too.
     let new = start(vec![seen(Uuid::max(), None, false)], "a");
     assert_ne!(new.boots[0].generation.disk_id, back.boots[0].generation.disk_id);
 }
@@ -76,7 +76,7 @@ fn only_an_unclean_start_on_another_boot_counts() {
         (true, "b", 3),
         (false, "a", 3),
         (false, "b", 4),
-        // A machine that does not tell its boots apart cannot promise anything.
+        // Without a boot ID, a reboot cannot be ruled out.
         (false, "", 4),
     ] {
         let started = stored("a", "a").started(clean, boot.to_owned());

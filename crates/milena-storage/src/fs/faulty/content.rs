@@ -1,21 +1,22 @@
-//! What of a file's content, and of a directory's entries, a power cut leaves.
+//! Models which file content and directory entries survive a power loss.
 
 use std::{collections::BTreeMap, ffi::OsString, fs::File, os::unix::fs::FileExt};
 
 use rand::{Rng, rngs::StdRng};
 
-/// How a power cut deals with what was not synced.
+/// How a simulated power loss treats unsynced changes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PowerCut {
-    /// How likely each page and each change of a length survives.
+    /// Probability that each page and each length change survives.
     survival: f64,
-    /// Bytes that survive, or not, together.
+    /// Size in bytes of the units that survive or are lost together.
     page: usize,
 }
 
-/// A real disk loses no less than a sector of 512 bytes. Files are small here, so that they are torn more finely, but
-/// not so finely that of a batch's header the leader epoch alone goes, which no checksum covers: eight bytes over any
-/// part of it take of the length before it or of the magic behind it.
+/// Page sizes in bytes. A real disk loses at least a 512-byte sector, but the test files are small, so
+/// smaller units are used too. The minimum is 8, so that the leader epoch of a batch, which no checksum
+/// covers, is never lost alone: any 8 bytes that overlap it also overlap the length before it or the magic
+/// byte after it.
 const PAGES: [usize; 4] = [8, 64, 512, 4096];
 
 impl PowerCut {
@@ -27,24 +28,25 @@ impl PowerCut {
     }
 }
 
-/// A change of a file that is not known to be durable.
+/// A change to a file that is not known to be durable.
 #[derive(Clone, Debug)]
 enum Change {
     Write {
         at: usize,
         bytes: Vec<u8>,
-        /// A sync has failed on it: the kernel takes it for clean, and it never gets to the disk.
+        /// Whether a sync of this write failed. The kernel then considers the pages clean and never writes
+        /// them.
         lost: bool,
     },
     SetLen(usize),
 }
 
-/// A file on the disk.
+/// The durable content and the pending changes of a file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     durable: Vec<u8>,
     pending: Vec<Change>,
-    /// A sync has failed.
+    /// Whether a sync of this file has failed.
     lost: bool,
 }
 
@@ -61,20 +63,20 @@ impl Content {
         self.pending.push(Change::SetLen(len));
     }
 
-    /// A sync that succeeds.
+    /// Simulates a successful sync.
     pub(super) fn sync(&mut self) {
         self.durable = self.survivors(|_| true, usize::MAX);
         self.pending.clear();
     }
 
-    /// This disk has missed nothing: what is durable now is what the file has.
+    /// Asserts that the model has missed no write: its durable content must equal the real file.
     pub(super) fn assert_is(&self, file: &File) {
         let mut held = vec![0; usize::try_from(file.metadata().unwrap().len()).unwrap()];
         file.read_exact_at(&mut held, 0).unwrap();
-        assert!(self.durable == held || self.lost, "the disk is not what was written to it");
+        assert!(self.durable == held || self.lost, "the simulated disk differs from the real file");
     }
 
-    /// A sync that fails: some pages are clean now and not on the disk.
+    /// Simulates a failed sync: some pages become clean without reaching the disk.
     pub(super) fn fail_sync(&mut self, rng: &mut StdRng) {
         self.lost = true;
         for change in &mut self.pending {
@@ -84,12 +86,12 @@ impl Content {
         }
     }
 
-    /// What is read once memory has forgotten what never got to the disk.
+    /// Returns the content that reads see after the page cache has dropped the lost writes.
     pub(super) fn without_lost(&self) -> Vec<u8> {
         self.survivors(|_| true, usize::MAX)
     }
 
-    /// The content after a power cut.
+    /// Returns the content after a power loss.
     pub(super) fn after(&self, cut: PowerCut, rng: &mut StdRng) -> Vec<u8> {
         self.survivors(|_| rng.random_bool(cut.survival), cut.page)
     }
@@ -106,7 +108,7 @@ impl Content {
                 Change::SetLen(_) => {}
                 Change::Write { at, bytes, lost } => {
                     let end = at + bytes.len();
-                    // A length may be durable before the bytes are: there are zeros then.
+                    // The length can become durable before the data, which leaves zeros.
                     if end > len && survives(change) {
                         len = end;
                     }
@@ -127,10 +129,10 @@ impl Content {
     }
 }
 
-/// A file or directory, whatever its name.
+/// Identifies a file or directory independently of its name.
 pub(super) type Id = u64;
 
-/// A change of a directory that is not known to be durable.
+/// A change to a directory that is not known to be durable.
 #[derive(Clone, Debug)]
 pub(super) enum EntryChange {
     Add(OsString, Id),
@@ -138,7 +140,7 @@ pub(super) enum EntryChange {
     Move { from: OsString, to: OsString, id: Id },
 }
 
-/// A directory on the disk.
+/// The durable entries and the pending changes of a directory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Entries {
     durable: BTreeMap<OsString, Id>,
@@ -159,7 +161,8 @@ impl Entries {
         self.durable = self.with(all.iter());
     }
 
-    /// The entries after a power cut: the changes up to some moment, as the journals of ext4, XFS and btrfs have them.
+    /// Returns the entries after a power loss. A prefix of the pending changes survives, as with the journals
+    /// of ext4, XFS and btrfs.
     pub(super) fn after(&self, cut: PowerCut, rng: &mut StdRng) -> BTreeMap<OsString, Id> {
         let up_to = match cut.survival {
             0.0 => 0,

@@ -1,4 +1,4 @@
-//! The disk: what it is to refuse, and what is durable on it.
+//! The simulated disk: its fault plan and its durable state.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,29 +14,29 @@ use rustix::io::Errno;
 
 use super::content::{Content, Entries, EntryChange, Id, PowerCut};
 
-/// A call of the operating system.
+/// A kind of system call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Op {
-    /// Opening what is there, or listing it.
+    /// Opening an existing file, or listing a directory.
     Open,
-    /// Making a file or directory.
+    /// Creating a file or directory.
     Create,
     Read,
-    /// Writing over what is there.
+    /// Overwriting existing bytes.
     Write,
-    /// Writing beyond the end.
+    /// Writing past the end of a file.
     Extend,
     SetLen,
     Allocate,
     Sync,
     Rename,
     Remove,
-    /// Sending pages to the disk ahead of any sync.
+    /// Writing pages back without a sync.
     WriteBack,
 }
 
 impl Op {
-    /// But for write-back, which is another thread's.
+    /// All operations except write-back, which runs on another thread.
     pub(crate) const ALL: [Op; 10] = [
         Op::Open,
         Op::Create,
@@ -51,56 +51,56 @@ impl Op {
     ];
 }
 
-/// One call that fails.
+/// A single injected failure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Failure {
     pub(crate) op: Op,
-    /// So many calls of the kind succeed before.
+    /// Number of `op` calls that succeed first.
     pub(crate) after: u32,
     pub(crate) errno: Errno,
 }
 
-/// What the disk is to refuse.
+/// The faults to inject.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Plan {
-    /// After so many calls the process is gone: none has an effect any more.
+    /// Number of calls after which the process counts as crashed. Later calls have no effect.
     pub(crate) dies_after: Option<u64>,
     pub(crate) failure: Option<Failure>,
-    /// There is no room.
+    /// Whether the disk is full.
     pub(crate) full: bool,
-    /// Reads and writes are interrupted and cut short now and then.
+    /// Whether reads and writes are occasionally interrupted or short.
     pub(crate) hiccups: bool,
 }
 
 impl Plan {
-    /// Whether anything is refused for good.
+    /// Returns whether the plan includes faults that a retry of the call does not hide.
     pub(crate) fn is_harmful(&self) -> bool {
         self.dies_after.is_some() || self.failure.is_some() || self.full
     }
 }
 
-/// What becomes of a call.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Pass,
-    /// A part of the bytes is read or written.
+    /// Only some of the bytes are read or written.
     Short,
     Fail(Errno),
 }
 
 const ROOT: Id = 0;
 
-/// A disk that is mounted on a directory.
+/// A simulated disk mounted on a directory.
 pub(crate) struct Disk {
     root: PathBuf,
     rng: StdRng,
     plan: Plan,
     dead: bool,
-    /// Failures that came about.
+    /// Failures injected so far.
     failed: Vec<(Op, Errno)>,
     files: HashMap<Id, Content>,
     dirs: HashMap<Id, Entries>,
-    /// By inode. A number that is used again is another file.
+    /// IDs by inode number. A reused inode number gets a new ID.
     ids: HashMap<u64, Id>,
     next_id: Id,
     boots: u32,
@@ -126,18 +126,18 @@ impl Disk {
         disk
     }
 
-    /// Refuses this from now on.
+    /// Replaces the fault plan.
     pub(crate) fn plan(&mut self, plan: Plan) {
         self.plan = plan;
         self.failed.clear();
     }
 
-    /// Whether the process died.
+    /// Returns whether the simulated process has crashed.
     pub(crate) fn is_dead(&self) -> bool {
         self.dead
     }
 
-    /// The failures that came about under this plan.
+    /// Returns the failures injected under the current plan.
     pub(crate) fn failed(&self) -> &[(Op, Errno)] {
         &self.failed
     }
@@ -189,20 +189,20 @@ impl Disk {
         Verdict::Pass
     }
 
-    /// The process is gone; all that it wrote is there.
+    /// Simulates a process crash. Everything that it wrote survives.
     pub(crate) fn process_death(&mut self) {
         self.dead = false;
         self.plan = Plan::default();
     }
 
-    /// The machine is gone, and comes back: of what was not synced, anything may be there.
+    /// Simulates a power loss and reboot. Any subset of the unsynced changes may survive.
     pub(crate) fn power_cut(&mut self) {
         self.boots += 1;
         self.mount_again();
     }
 
-    /// The volume was taken away while the process ran, and is mounted again: what was not synced is gone as after a power
-    /// cut.
+    /// Simulates detaching the volume from a running process and remounting it. Unsynced changes are lost as
+    /// in a power loss.
     pub(crate) fn mount_again(&mut self) {
         self.process_death();
         self.mounts += 1;
@@ -216,7 +216,7 @@ impl Disk {
         self.take_as_durable(&root);
     }
 
-    /// Files that were there keep their inodes.
+    /// Rewrites a directory tree to its state after a power loss. Surviving files keep their inodes.
     fn restore(&mut self, dir: Id, path: &Path, cut: PowerCut) {
         let entries = self.dirs[&dir].after(cut, &mut self.rng);
         for found in fs::read_dir(path).unwrap().map(Result::unwrap) {
@@ -236,7 +236,7 @@ impl Disk {
         }
     }
 
-    /// What lies at `path` is all there is, and durable.
+    /// Registers everything at `path` as durable.
     fn take_as_durable(&mut self, path: &Path) -> Id {
         let id = self.known_as(&fs::metadata(path).unwrap());
         if path.is_file() {
@@ -268,7 +268,7 @@ impl Disk {
         self.files.get_mut(&id).unwrap()
     }
 
-    /// The directory that a path is in, and its name there.
+    /// Returns the entries of `path`'s parent directory, and its file name.
     fn place(&mut self, path: &Path) -> (&mut Entries, OsString) {
         let id = self.id(fs::metadata(path.parent().unwrap()));
         (self.dirs.get_mut(&id).unwrap(), path.file_name().unwrap().to_owned())
@@ -297,7 +297,11 @@ impl Disk {
     }
 
     pub(super) fn renamed(&mut self, from: &Path, to: &Path) {
-        assert_eq!(from.parent(), to.parent(), "this disk has no renames between directories");
+        assert_eq!(
+            from.parent(),
+            to.parent(),
+            "the simulated disk does not support renames between directories"
+        );
         let id = self.id(fs::metadata(to));
         let (entries, name) = self.place(to);
         let from = from.file_name().unwrap().to_owned();
@@ -327,7 +331,7 @@ impl Disk {
         }
     }
 
-    /// Makes nothing durable. What it cannot write is lost, as by a failed sync.
+    /// Simulates write-back, which makes nothing durable. A failure loses data like a failed sync.
     pub(super) fn write_back(&mut self, file: &File) -> io::Result<()> {
         let Verdict::Fail(errno) = self.judge(Op::WriteBack) else { return Ok(()) };
         let id = self.id(file.metadata());

@@ -12,7 +12,7 @@ fn entry(n: u32) -> OffsetEntry {
     OffsetEntry { relative: i32::try_from(n * 10).unwrap(), position: n * 100 }
 }
 
-/// Most entries in the file, the rest in memory.
+/// Creates a table with `in_file` entries in the file and `pending` entries in memory.
 fn table(dir: &Path, in_file: u32, pending: u32) -> IndexTable<OffsetEntry> {
     let mut table = IndexTable::new();
     (0..in_file).for_each(|n| table.push(entry(n)));
@@ -49,9 +49,9 @@ fn who_reads_at_the_end_needs_no_file() {
     };
     assert_eq!(found(&table, 699), Some(entry(699)));
     assert_eq!(found(&table, 684), Some(entry(684)));
-    assert_eq!(found(&table, 683), None, "that many are not kept");
+    assert_eq!(found(&table, 683), None, "older entries are not kept in memory");
     table.truncate(dir.path(), BASE, |entry| entry.position < 690 * 100).unwrap();
-    assert_eq!(found(&table, 699), None, "what was cut is not found");
+    assert_eq!(found(&table, 699), None, "truncated entries are not found");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_cut_is_in_the_file_too() {
     }
 }
 
-/// What a full disk let through of entries is not in the file once they are truncated.
+/// Entries that were partially written to a full disk must not remain in the file after truncation.
 #[test]
 fn a_write_that_is_refused_leaves_nothing() {
     for seed in 0..50 {

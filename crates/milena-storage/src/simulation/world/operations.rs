@@ -1,4 +1,4 @@
-//! What a broker does to its log, and what is expected of it.
+//! The simulated operations on the log, and their expected effects.
 
 use super::*;
 
@@ -7,7 +7,7 @@ impl World {
         self.life.as_ref().unwrap().log.log_end_offset()
     }
 
-    /// An offset of the log, its end included.
+    /// Returns a random offset between the log start and end offsets, inclusive.
     pub(super) fn offset(&mut self) -> i64 {
         self.rng.random_range(self.expect.start..=self.expect.end())
     }
@@ -24,7 +24,7 @@ impl World {
         (0..count).map(|_| record()).collect()
     }
 
-    /// What a producer sends next: data, or a transaction's end.
+    /// Returns a random next batch: data or a transaction marker.
     pub(super) fn next_batch(&mut self) -> Vec<u8> {
         self.clock += self.rng.random_range(-5..20);
         let records = self.records();
@@ -47,16 +47,16 @@ impl World {
         build(Some(Producer { id, epoch, sequence, transactional }), self.clock, &records)
     }
 
-    /// Epoch and sequence of what a producer sends next. One that the log has forgotten goes on where it was, or takes a
-    /// new epoch (KIP-360), and never begins its epoch again: a crash may bring back what was deleted before, and then
-    /// the log knows those sequences.
+    /// Returns the epoch and sequence number of a producer's next batch. A producer that the log has
+    /// forgotten continues its sequence or bumps its epoch (KIP-360). It never restarts at 0 in the same
+    /// epoch, because a crash can bring back deleted records with those sequence numbers.
     fn next_sequence(&mut self, id: i64, known: Option<ActiveProducer>) -> (i16, i32) {
         let open = known.is_some_and(|known| known.current_txn_first_offset.is_some());
         let newer = !open && self.rng.random_bool(0.1);
         let own = self.sequences.get(&id).copied().unwrap_or((0, 0));
         let (epoch, next) = match known {
             None => own,
-            // Of a marker alone the log has no sequence, and would take none but 0.
+            // If the log has only a marker, it has no sequence number and accepts only 0.
             Some(known) if known.last_sequence < 0 => return (known.producer_epoch.max(own.0) + 1, 0),
             Some(known) => (known.producer_epoch, known.last_sequence + 1),
         };
@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// A producer that heard nothing sends again.
+    /// Simulates a producer that retries after a lost response.
     pub(super) fn resend(&mut self, bytes: &[u8]) {
         let sent = self.expect.batches.last().unwrap().header;
         if !sent.has_producer_id() {
@@ -118,10 +118,10 @@ impl World {
             sent.push(batch);
         }
         let mut bytes: Vec<u8> = sent.iter().flat_map(|batch| batch.bytes.clone()).collect();
-        // A fetch answer may end within a batch.
+        // A fetch response can end in the middle of a batch.
         bytes.extend_from_within(..30);
         let outcome = self.attempt(|life| life.log.append_as_follower(&bytes, NOW));
-        // What the log shows, the leader may take for replicated.
+        // The leader may consider everything below the follower's log end offset replicated.
         let shown = self.log_end();
         let (done, doubtful): (Vec<Sent>, Vec<Sent>) =
             sent.into_iter().partition(|batch| batch.end() <= shown);
@@ -146,7 +146,7 @@ impl World {
         }
     }
 
-    /// The rest of an operation that changes nothing that can be read.
+    /// Handles the outcome of an operation that does not change the readable records.
     pub(super) fn unchanged<T>(&mut self, outcome: Outcome<T>) -> Option<T> {
         match outcome {
             Outcome::Done(done) => return Some(done),
@@ -173,7 +173,7 @@ impl World {
         let failed = matches!(outcome, Outcome::Refused(_));
         if failed {
             let writable = self.life.as_ref().unwrap().log.shared.check_writable();
-            assert!(writable.is_err(), "a failed sync, and the log goes on");
+            assert!(writable.is_err(), "the log is still writable after a failed sync");
         }
         if let Some(point) = self.unchanged(outcome) {
             assert_eq!(point, self.expect.end());
@@ -186,7 +186,8 @@ impl World {
         match self.attempt(|life| life.log.truncate_to(offset, NOW)) {
             Outcome::Done(end) => {
                 self.expect.truncated(offset);
-                // Of a batch across the start nothing is left: the log begins there anew.
+                // A batch that spans the log start offset is removed entirely, and the log restarts at that
+                // offset.
                 if end > self.expect.end() {
                     assert_eq!(end, self.expect.start);
                     self.expect.restarted(end);
@@ -198,7 +199,7 @@ impl World {
                 self.expect.may_be_truncated(offset);
                 self.expect.given_up = self.expect.floor < self.expect.start;
                 if self.life.as_ref().unwrap().log.shared.check_writable().is_ok() {
-                    assert_eq!(self.log_end(), self.expect.end(), "half done: {error}");
+                    assert_eq!(self.log_end(), self.expect.end(), "partially truncated: {error}");
                     self.expect.floor = self.expect.end();
                 }
                 self.refused(&error);
@@ -232,7 +233,7 @@ impl World {
     pub(super) fn delete_records(&mut self) {
         let offset = self.offset().min(self.high_watermark).max(self.expect.start);
         let outcome = self.attempt(|life| life.log.delete_records(offset));
-        // A process that died had told nobody, but it may have been so.
+        // The deletion may have taken effect even if the process crashed before acknowledging it.
         self.expect.start = self.expect.start.max(offset);
         self.unchanged(outcome);
     }
@@ -274,7 +275,7 @@ impl World {
         self.unchanged(outcome);
     }
 
-    /// A stop in order.
+    /// Shuts down cleanly and restarts.
     pub(super) fn close(&mut self) {
         let (tp, high_watermark) = (self.tp.clone(), self.high_watermark);
         let outcome = self.attempt(|life| {

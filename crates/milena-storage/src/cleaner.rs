@@ -15,7 +15,7 @@
 //! removes them.
 
 mod candidate;
-mod elsewhere;
+mod external;
 mod filter;
 mod install;
 mod offset_map;
@@ -39,7 +39,7 @@ use crate::{
 };
 
 pub use candidate::Cleanable;
-pub use elsewhere::Compaction;
+pub use external::Compaction;
 pub use task::CleanTask;
 pub use throttle::Throttle;
 
@@ -90,7 +90,7 @@ pub struct Cleaned {
     truncations: u64,
     stats: CleanStats,
     /// Guard that suspends retention while this result exists.
-    under_way: Arc<()>,
+    retention_guard: Arc<()>,
 }
 
 impl Cleaned {
@@ -102,10 +102,10 @@ impl Cleaned {
     /// Splits the result into parts, oldest first, which must be installed in order. An append then waits for
     /// the installation of at most one part.
     pub fn parts(self) -> impl Iterator<Item = Cleaned> {
-        let Cleaned { groups, first_dirty, shared, truncations, stats, under_way } = self;
+        let Cleaned { groups, first_dirty, shared, truncations, stats, retention_guard } = self;
         let part = move |groups, first_dirty| {
-            let (shared, under_way) = (shared.clone(), under_way.clone());
-            Cleaned { groups, first_dirty, shared, truncations, stats, under_way }
+            let (shared, retention_guard) = (shared.clone(), retention_guard.clone());
+            Cleaned { groups, first_dirty, shared, truncations, stats, retention_guard }
         };
         let last = part(Vec::new(), first_dirty);
         groups.into_iter().map(move |group| part(vec![group], None)).chain([last])
@@ -146,24 +146,24 @@ impl Group {
 const INDEXES: [&str; 2] = [TimeEntry::SUFFIX, OffsetEntry::SUFFIX];
 
 /// Returns the temporary path of a new segment's file. Startup removes files with such names.
-fn beside(dir: &Path, base_offset: i64, suffix: &str) -> PathBuf {
+fn cleaned_path(dir: &Path, base_offset: i64, suffix: &str) -> PathBuf {
     dir.join(file_name(base_offset, suffix) + ".cleaned")
 }
 
 /// Removes the temporary files of a new segment.
 fn discard(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
-    ["log"].iter().chain(&INDEXES).try_for_each(|suffix| fs::remove(&beside(dir, base_offset, suffix)))
+    ["log"].iter().chain(&INDEXES).try_for_each(|suffix| fs::remove(&cleaned_path(dir, base_offset, suffix)))
 }
 
 /// Counts the bytes that a cleaner run reads and writes, and throttles it.
-struct Meter<'a> {
+struct IoMeter<'a> {
     shared: &'a crate::log::Shared,
     pace: &'a dyn Pace,
     stats: CleanStats,
     uncharged: u64,
 }
 
-impl Meter<'_> {
+impl IoMeter<'_> {
     /// Number of bytes that accumulate before they are charged to [`Pace`].
     const STEP: u64 = 64 << 10;
 

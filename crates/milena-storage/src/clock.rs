@@ -1,7 +1,7 @@
 //! Protects time-based deletion from a wrong system clock. If the clock were days ahead, retention would
 //! delete everything, and followers would delete whatever their leader had deleted.
 //!
-//! The state is global to the process, because the machine has one clock. The clock is trusted until [`look`]
+//! The state is global to the process, because the machine has one clock. The clock is trusted until [`observe`]
 //! is first called.
 
 mod jumps;
@@ -29,7 +29,7 @@ pub fn resume(dirs: &LogDirs, now_ms: i64) {
     });
     let mut jumps = JUMPS.lock();
     noted.into_iter().for_each(|noted| jumps.resume(noted));
-    if let Some(ms) = jumps.look(now_ms).filter(|ms| *ms > 0) {
+    if let Some(ms) = jumps.observe(now_ms).filter(|ms| *ms > 0) {
         info!(
             minutes = ms / 60_000,
             "the broker was down for a while or its clock is wrong; retention ignores this interval for the next 24 hours"
@@ -38,8 +38,8 @@ pub fn resume(dirs: &LogDirs, now_ms: i64) {
 }
 
 /// Records a clock reading and returns whether the clock has jumped. Call this every few seconds.
-pub fn look(now_ms: i64) -> bool {
-    let jumped = JUMPS.lock().look(now_ms);
+pub fn observe(now_ms: i64) -> bool {
+    let jumped = JUMPS.lock().observe(now_ms);
     match jumped.map(|ms| ms / 60_000) {
         Some(minutes @ 0..) => warn!(
             minutes,
@@ -67,7 +67,7 @@ pub fn compare(own_ms: i64, other_ms: i64) {
 
 /// Saves the state for the next broker run. If that run finds an outdated file, it only trusts the clock
 /// less.
-pub fn note(dirs: &LogDirs) {
+pub fn persist(dirs: &LogDirs) {
     let text = JUMPS.lock().text();
     for dir in dirs.in_service() {
         // The write is synced, because a power loss is when clocks tend to go wrong.
@@ -79,8 +79,8 @@ pub fn note(dirs: &LogDirs) {
 }
 
 /// Returns a lower bound of the real time for the clock reading `now_ms`.
-pub fn believed(now_ms: i64) -> i64 {
-    JUMPS.lock().believed(now_ms)
+pub fn trusted_now_ms(now_ms: i64) -> i64 {
+    JUMPS.lock().trusted_now_ms(now_ms)
 }
 
 /// Returns the milliseconds by which the clock is ahead of the API server's, or 0 if that is small or
@@ -92,4 +92,22 @@ pub fn lead_ms() -> i64 {
 /// Returns the clock reading from `age_ms` before `now_ms`, not counting untrusted jumps toward the age.
 pub(crate) fn before(now_ms: i64, age_ms: i64) -> i64 {
     JUMPS.lock().before(now_ms, age_ms)
+}
+
+/// Renamed to [`observe`].
+#[deprecated(note = "renamed to `observe`")]
+pub fn look(now_ms: i64) -> bool {
+    observe(now_ms)
+}
+
+/// Renamed to [`persist`].
+#[deprecated(note = "renamed to `persist`")]
+pub fn note(dirs: &LogDirs) {
+    persist(dirs);
+}
+
+/// Renamed to [`trusted_now_ms`].
+#[deprecated(note = "renamed to `trusted_now_ms`")]
+pub fn believed(now_ms: i64) -> i64 {
+    trusted_now_ms(now_ms)
 }

@@ -1,35 +1,35 @@
 //! Data directories (`log.dirs`): their ownership, the state left by the previous broker run, and their
 //! partitions.
 
-mod away;
 mod broker_epoch;
 mod checkpoints;
 mod clean_shutdown;
 mod disk;
+mod free_space;
 mod generation;
-mod home;
 mod kafka;
 mod kubelet;
 mod lock;
-mod mark;
+mod log_dirs;
+mod log_mark;
 mod meta;
+mod parent_dir;
 mod partitions;
 mod properties;
-mod room;
-mod set;
 mod short_logs;
+mod soft_deleted;
 mod sync_failed;
 
 pub(crate) use disk::Disk;
-pub(crate) use home::Home;
+pub(crate) use parent_dir::ParentDir;
 
-pub use away::Bounds;
+pub use free_space::Space;
 pub use generation::Generation;
 pub use kafka::node_id;
-pub use mark::{LastLife, Whereabouts};
+pub use log_dirs::{LogDirs, SnapshotRestore};
+pub use log_mark::{LastIncarnation, VolumeContinuity};
 pub use partitions::{PartitionDir, TopicPartition};
-pub use room::Space;
-pub use set::{LogDirs, PutBack};
+pub use soft_deleted::CheckpointedOffsets;
 
 use std::{
     io,
@@ -44,9 +44,9 @@ use uuid::Uuid;
 
 use crate::{error::StorageError, fs, log::OpenMode};
 use checkpoints::Checkpoints;
-use generation::{Boot, Seen};
+use generation::{DirAtStartup, GenerationFile};
 use lock::DirLock;
-use mark::Mark;
+use log_mark::LogMark;
 use meta::Meta;
 
 /// The broker that a data directory must belong to.
@@ -64,15 +64,15 @@ pub struct Owner<'a> {
 pub struct LogDir {
     path: PathBuf,
     meta: Meta,
-    boot: Mutex<Boot>,
+    boot: Mutex<GenerationFile>,
     /// Broker epoch in which the directory was last used before this startup, or 0 if unknown.
     last_epoch: i32,
-    mark: Mark,
+    mark: LogMark,
     ignores_case: bool,
     mode: OpenMode,
     checkpoints: Arc<Checkpoints>,
     /// Paths of the `put-away` files of soft-deleted logs that have been reopened.
-    returned: Mutex<Vec<PathBuf>>,
+    reopened: Mutex<Vec<PathBuf>>,
     disk: Arc<Disk>,
     _lock: DirLock,
 }
@@ -80,7 +80,7 @@ pub struct LogDir {
 /// A data directory that is locked but not open yet. Nothing in it has changed, except that a missing
 /// `meta.properties` was created.
 #[derive(Debug)]
-struct Claimed {
+struct LockedDir {
     path: PathBuf,
     meta: Meta,
     clean: bool,
@@ -89,25 +89,26 @@ struct Claimed {
     lock: DirLock,
 }
 
-impl Claimed {
-    fn claim(path: &Path, owner: Owner<'_>) -> Result<Claimed, StorageError> {
+impl LockedDir {
+    fn claim(path: &Path, owner: Owner<'_>) -> Result<LockedDir, StorageError> {
         fs::create_dir_all(path)
             .map_err(|source| StorageError::DirNotWritable { path: path.to_path_buf(), source })?;
         let lock = DirLock::acquire(path)?;
         let disk = Disk::open(path)?;
         let meta = Meta::load_or_create(path, owner)?;
-        let clean = clean_shutdown::exists(path) && !sync_failed::is_noted(path);
+        let clean = clean_shutdown::exists(path) && !sync_failed::exists(path);
         let checkpoints = Checkpoints::load(path)?;
-        Ok(Claimed { path: path.to_path_buf(), meta, clean, checkpoints, disk, lock })
+        Ok(LockedDir { path: path.to_path_buf(), meta, clean, checkpoints, disk, lock })
     }
 
-    fn seen(&self) -> Result<Seen, StorageError> {
+    fn startup_state(&self) -> Result<DirAtStartup, StorageError> {
         let mount_id = self.disk.mount_id();
-        let stored = Boot::read(&self.path)?.map(|boot| match self.may_lack_something(&boot, &mount_id) {
-            true => boot.forgotten(),
-            false => boot,
-        });
-        Ok(Seen {
+        let stored =
+            GenerationFile::read(&self.path)?.map(|boot| match self.may_have_lost_data(&boot, &mount_id) {
+                true => boot.without_boot_ids(),
+                false => boot,
+            });
+        Ok(DirAtStartup {
             directory_id: self.meta.directory_id,
             mount_id,
             clean: self.clean,
@@ -119,22 +120,22 @@ impl Claimed {
     }
 
     /// Returns whether data from the previous run may be missing even though the machine did not reboot.
-    fn may_lack_something(&self, last: &Boot, mount_id: &str) -> bool {
-        if sync_failed::is_noted(&self.path) || last.is_copied() {
+    fn may_have_lost_data(&self, last: &GenerationFile, mount_id: &str) -> bool {
+        if sync_failed::exists(&self.path) || last.is_copied() {
             return true;
         }
         if self.clean {
             return false;
         }
         let directory = self.path.display();
-        if last.is_of_other_mount(mount_id) {
+        if last.was_remounted(mount_id) {
             tracing::warn!(%directory, "the volume was remounted after an unclean shutdown; unsynced records may be lost");
             return true;
         }
-        if !last.is_of_boot(&fs::boot_id()) || !last.is_recovered() {
+        if !last.is_same_boot(&fs::boot_id()) || !last.is_recovered() {
             return false;
         }
-        let noted = self.checkpoints.noted_ends();
+        let noted = self.checkpoints.checkpointed_ends();
         let short = short_logs::find(&self.path, &noted);
         if let Some((partition, noted)) = short {
             tracing::error!(%directory, %partition, checkpointed_offset = noted, "DATA LOSS: the log ends before its checkpointed offset; check the disk");
@@ -142,10 +143,10 @@ impl Claimed {
         short.is_some()
     }
 
-    fn open(self, boot: Boot) -> Result<LogDir, StorageError> {
-        let Claimed { path, meta, clean, checkpoints, disk, lock } = self;
+    fn open(self, boot: GenerationFile) -> Result<LogDir, StorageError> {
+        let LockedDir { path, meta, clean, checkpoints, disk, lock } = self;
         let last_epoch = broker_epoch::read(&path)?;
-        let (mark, ignores_case) = (Mark::read(&path, &disk, boot.boot_id())?, lock::ignores_case(&path));
+        let (mark, ignores_case) = (LogMark::read(&path, &disk, boot.boot_id())?, lock::ignores_case(&path));
         let mode = match (clean, boot.is_recovered()) {
             (true, _) => OpenMode::Clean,
             (false, true) => OpenMode::SameBoot,
@@ -162,7 +163,7 @@ impl Claimed {
             // records at those offsets.
             checkpoints.forget_high_watermarks()?;
         }
-        let (boot, returned) = (Mutex::new(boot), Mutex::default());
+        let (boot, reopened) = (Mutex::new(boot), Mutex::default());
         Ok(LogDir {
             path,
             meta,
@@ -172,7 +173,7 @@ impl Claimed {
             ignores_case,
             mode,
             checkpoints,
-            returned,
+            reopened,
             disk,
             _lock: lock,
         })
@@ -186,8 +187,8 @@ impl LogDir {
     /// [`StorageError::DirInUse`], [`StorageError::DirNotWritable`], [`StorageError::WrongOwner`], or a file
     /// in the directory cannot be read.
     pub fn open(path: &Path, owner: Owner<'_>) -> Result<LogDir, StorageError> {
-        let claimed = Claimed::claim(path, owner)?;
-        let mut started = generation::start(vec![claimed.seen()?], &fs::boot_id());
+        let claimed = LockedDir::claim(path, owner)?;
+        let mut started = generation::start(vec![claimed.startup_state()?], &fs::boot_id());
         match started.boots.pop() {
             Some(boot) => claimed.open(boot),
             None => Err(StorageError::BadFile {
@@ -233,7 +234,7 @@ impl LogDir {
     /// The file cannot be written.
     pub fn note_broker_epoch(&self, epoch: i32) -> Result<(), StorageError> {
         broker_epoch::write(&self.path, epoch)?;
-        self.keep_mark()
+        self.start_maintaining_mark()
     }
 
     /// Returns how much of each log must be verified during this startup.
@@ -305,8 +306,8 @@ impl LogDir {
 
     /// Returns whether free space is close to the reserve. Expendable data should then be deleted before
     /// produce requests are rejected.
-    pub fn is_short_of_room(&self) -> bool {
-        self.disk.is_short_of_room()
+    pub fn is_low_on_space(&self) -> bool {
+        self.disk.is_low_on_space()
     }
 
     /// Returns the reason if the directory is offline after an I/O failure. It stays offline until the broker
@@ -357,8 +358,8 @@ impl Drop for LogDir {
 }
 
 #[cfg(test)]
-mod failures;
+mod failure_tests;
 #[cfg(test)]
-mod restarts;
+mod restart_tests;
 #[cfg(test)]
 mod tests;

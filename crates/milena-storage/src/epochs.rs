@@ -41,7 +41,7 @@ pub(crate) struct LeaderEpochs {
     /// Whether the checkpoint file is written but not synced.
     unsynced: bool,
     /// Whether the file's entries are a prefix of `entries`.
-    begun: bool,
+    file_is_prefix: bool,
 }
 
 /// A pending write to the checkpoint file.
@@ -73,7 +73,7 @@ impl LeaderEpochs {
             Ok(lines) => {
                 let mut epochs = LeaderEpochs::default();
                 lines.into_iter().for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
-                epochs.begun = bytes == content(&epochs);
+                epochs.file_is_prefix = bytes == content(&epochs);
                 (epochs.dirty, epochs.unsynced) = (false, !synced);
                 Ok(Some(epochs))
             }
@@ -95,7 +95,7 @@ impl LeaderEpochs {
             .is_some_and(|last| !known(last) && (last.epoch >= epoch || last.start_offset >= start_offset))
         {
             self.entries.pop();
-            (self.dirty, self.begun) = (true, false);
+            (self.dirty, self.file_is_prefix) = (true, false);
         }
         if self.latest().is_some_and(known) {
             return;
@@ -135,7 +135,7 @@ impl LeaderEpochs {
     pub(crate) fn truncate_from_end(&mut self, end_offset: i64) {
         let keep = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         if keep < self.entries.len() {
-            (self.dirty, self.begun) = (true, false);
+            (self.dirty, self.file_is_prefix) = (true, false);
         }
         self.entries.truncate(keep);
     }
@@ -146,10 +146,10 @@ impl LeaderEpochs {
     pub(crate) fn truncate_from_start(&mut self, start_offset: i64) {
         let covered = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(first) = covered.checked_sub(1) else { return };
-        self.begun &= first == 0;
+        self.file_is_prefix &= first == 0;
         if let Some(entry) = self.entries.get_mut(first).filter(|entry| entry.start_offset < start_offset) {
             entry.start_offset = start_offset;
-            self.begun = false;
+            self.file_is_prefix = false;
         }
         self.entries.drain(..first);
     }
@@ -157,7 +157,7 @@ impl LeaderEpochs {
     /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.dirty |= !self.entries.is_empty();
-        self.begun = false;
+        self.file_is_prefix = false;
         self.entries.clear();
     }
 
@@ -170,7 +170,10 @@ impl LeaderEpochs {
     pub(crate) fn take_changes(&mut self) -> Option<Changes> {
         self.unsynced |= self.dirty;
         let dirty = std::mem::take(&mut self.dirty);
-        dirty.then(|| Changes { content: content(self), adds: std::mem::replace(&mut self.begun, true) })
+        dirty.then(|| Changes {
+            content: content(self),
+            adds: std::mem::replace(&mut self.file_is_prefix, true),
+        })
     }
 
     /// Returns the file content if it is not known to be durable.
@@ -187,7 +190,7 @@ impl LeaderEpochs {
 
     /// Forces the checkpoint file to be written again.
     pub(crate) fn mark_dirty(&mut self) {
-        (self.dirty, self.begun) = (true, false);
+        (self.dirty, self.file_is_prefix) = (true, false);
     }
 }
 
@@ -208,7 +211,7 @@ pub(crate) fn store_changes(
     durability: Durability,
 ) -> Result<(), StorageError> {
     let over = changes.adds && durability == Durability::Process && changes.content.len() <= SECTOR;
-    if over && fs::write_over(&dir.join(FILE_NAME), &changes.content)? {
+    if over && fs::overwrite(&dir.join(FILE_NAME), &changes.content)? {
         return Ok(());
     }
     store(dir, &changes.content, durability)

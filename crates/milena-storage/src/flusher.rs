@@ -17,10 +17,10 @@ use crate::{
     error::StorageError,
     log::{FlushTask, Shared},
 };
-use costs::{Costs, Way};
+use costs::{SyncCosts, SyncMethod};
 
 /// Idle time after which the thread exits. The next request starts a new one.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The flush queue of one data directory.
 #[derive(Default)]
@@ -38,24 +38,24 @@ struct Queue {
     /// Logs whose sealed segments need a sync. No request waits for these.
     sealed: Vec<Arc<Shared>>,
     /// Logs waiting for their `flush.ms` deadline.
-    later: BinaryHeap<Reverse<Timed>>,
+    later: BinaryHeap<Reverse<ScheduledFlush>>,
     /// Whether the thread is running.
     running: bool,
     stopped: bool,
-    costs: Costs,
+    costs: SyncCosts,
 }
 
 /// A unit of work for the thread.
 enum Round {
     /// Syncs the logs whose flush is due.
-    Due(Vec<Arc<Shared>>, Costs),
+    Due(Vec<Arc<Shared>>, SyncCosts),
     /// Syncs the sealed segments of one log. This never uses `syncfs`, which would also sync active segments
     /// and stall appends.
     Sealed(Arc<Shared>),
 }
 
 /// A flush scheduled for a later time.
-struct Timed {
+struct ScheduledFlush {
     at: Instant,
     log: Arc<Shared>,
 }
@@ -63,7 +63,7 @@ struct Timed {
 impl Flusher {
     /// Queues a log for the next round.
     pub(crate) fn flush(&self, disk: &Arc<Disk>, log: &Arc<Shared>) {
-        if log.flush.asked() {
+        if log.flush.mark_queued() {
             return;
         }
         let mut queue = self.queue.lock();
@@ -73,7 +73,7 @@ impl Flusher {
 
     /// Queues a sync of a log's sealed segments, which runs when no other flush is due.
     pub(crate) fn flush_sealed(&self, disk: &Arc<Disk>, log: &Arc<Shared>) {
-        if log.flush.asked_for_sealed() {
+        if log.flush.mark_sealed_queued() {
             return;
         }
         let mut queue = self.queue.lock();
@@ -85,7 +85,7 @@ impl Flusher {
     pub(crate) fn flush_at(&self, disk: &Arc<Disk>, log: &Arc<Shared>, at: Instant) {
         let mut queue = self.queue.lock();
         let first = queue.later.peek().is_none_or(|Reverse(next)| at < next.at);
-        queue.later.push(Reverse(Timed { at, log: log.clone() }));
+        queue.later.push(Reverse(ScheduledFlush { at, log: log.clone() }));
         if first {
             self.wake_thread(&mut queue, disk);
         }
@@ -133,7 +133,8 @@ impl Flusher {
                 return Some(Round::Sealed(log));
             }
             let until = queue.later.peek().map(|Reverse(next)| next.at);
-            let timeout = self.wake.wait_until(&mut queue, until.unwrap_or_else(|| Instant::now() + IDLE));
+            let timeout =
+                self.wake.wait_until(&mut queue, until.unwrap_or_else(|| Instant::now() + IDLE_TIMEOUT));
             let idle = timeout.timed_out()
                 && queue.due.is_empty()
                 && queue.sealed.is_empty()
@@ -149,9 +150,9 @@ impl Flusher {
 impl Queue {
     fn move_due(&mut self, now: Instant) {
         while self.later.peek().is_some_and(|Reverse(next)| next.at <= now) {
-            let Some(Reverse(Timed { log, .. })) = self.later.pop() else { return };
-            log.flush.time_is_up();
-            if !log.flush.asked() {
+            let Some(Reverse(ScheduledFlush { log, .. })) = self.later.pop() else { return };
+            log.flush.clear_deadline();
+            if !log.flush.mark_queued() {
                 self.due.push(log);
             }
         }
@@ -164,9 +165,9 @@ fn work(disk: &Arc<Disk>) {
         match round {
             Round::Due(logs, costs) => sync(disk, &logs, costs),
             Round::Sealed(log) => {
-                log.flush.sealed_taken();
-                each_file(FlushTask::of_sealed(&log));
-                log.flush.announce_end();
+                log.flush.clear_sealed_queued();
+                sync_each_file(FlushTask::of_sealed(&log));
+                log.flush.notify_round_ended();
             }
         }
         if let Some(listener) = disk.flusher().listener.get() {
@@ -175,32 +176,32 @@ fn work(disk: &Arc<Disk>) {
     }
 }
 
-fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: Costs) {
+fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: SyncCosts) {
     // Appends after this point must request another flush, because this round may miss them.
-    logs.iter().for_each(|log| log.flush.taken());
+    logs.iter().for_each(|log| log.flush.clear_queued());
     let tasks: Vec<FlushTask> = logs.iter().filter_map(FlushTask::of).collect();
     let files = tasks.iter().map(FlushTask::files).sum();
-    let way = costs.way(files, disk.syncs_as_a_whole());
+    let method = costs.method(files, disk.supports_syncfs());
     let begun = Instant::now();
-    match way {
-        Way::EachFile => each_file(tasks),
-        Way::WholeFileSystem => whole_file_system(disk, tasks),
+    match method {
+        SyncMethod::EachFile => sync_each_file(tasks),
+        SyncMethod::WholeFileSystem => sync_file_system(disk, tasks),
     }
-    disk.flusher().queue.lock().costs.note(way, files, begun.elapsed());
+    disk.flusher().queue.lock().costs.note(method, files, begun.elapsed());
     // Notify in reverse order. A request waits for its logs in the order in which it wrote them, and should
     // find all of them done when it wakes up.
-    logs.iter().rev().for_each(|log| log.flush.announce_end());
+    logs.iter().rev().for_each(|log| log.flush.notify_round_ended());
 }
 
 /// Syncs each file separately. Errors are ignored here, because the log records them and reports them to
 /// waiters.
-fn each_file(tasks: impl IntoIterator<Item = FlushTask>) {
+fn sync_each_file(tasks: impl IntoIterator<Item = FlushTask>) {
     for task in tasks {
         let _ = task.run();
     }
 }
 
-fn whole_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
+fn sync_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
     let prepared: Vec<(FlushTask, Result<(), StorageError>)> = tasks
         .into_iter()
         .map(|task| {
@@ -215,26 +216,26 @@ fn whole_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
         Err(error) => return disk.fail(&error.to_string()),
     }
     for (task, prepared) in prepared {
-        let _ = task.settle(prepared);
+        let _ = task.finish(prepared);
     }
 }
 
-impl PartialEq for Timed {
-    fn eq(&self, other: &Timed) -> bool {
+impl PartialEq for ScheduledFlush {
+    fn eq(&self, other: &ScheduledFlush) -> bool {
         self.at == other.at
     }
 }
 
-impl Eq for Timed {}
+impl Eq for ScheduledFlush {}
 
-impl PartialOrd for Timed {
-    fn partial_cmp(&self, other: &Timed) -> Option<std::cmp::Ordering> {
+impl PartialOrd for ScheduledFlush {
+    fn partial_cmp(&self, other: &ScheduledFlush) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Timed {
-    fn cmp(&self, other: &Timed) -> std::cmp::Ordering {
+impl Ord for ScheduledFlush {
+    fn cmp(&self, other: &ScheduledFlush) -> std::cmp::Ordering {
         self.at.cmp(&other.at)
     }
 }
@@ -252,7 +253,7 @@ mod tests {
 
     /// The lost write may belong to another log, and the kernel reports the error only once.
     #[test]
-    fn a_file_system_that_finds_no_room_while_it_syncs_is_out_of_service() {
+    fn full_disk_during_syncfs_takes_the_directory_offline() {
         let folder = tempfile::tempdir().unwrap();
         let mounted = mount(folder.path(), 1);
         let dir = LogDir::open(folder.path(), Owner { cluster_id: None, node_id: 1 }).unwrap();
@@ -260,7 +261,7 @@ mod tests {
             dir.create_log(&TopicPartition::new("sample", 0), ids::random(), Default::default(), 0).unwrap();
         let failure = Some(Failure { op: Op::Sync, after: 0, errno: Errno::NOSPC });
         mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
-        whole_file_system(log.shared.disk.get().unwrap(), Vec::new());
+        sync_file_system(log.shared.disk.get().unwrap(), Vec::new());
         assert!(dir.failure().is_some());
     }
 }

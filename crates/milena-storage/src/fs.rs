@@ -3,7 +3,7 @@
 #[cfg(test)]
 #[allow(clippy::indexing_slicing)]
 pub(crate) mod faulty;
-mod space;
+mod slow_allocation;
 mod sys;
 
 use std::{
@@ -105,7 +105,7 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Overwrites the beginning of a small file. Returns `false` if the file does not exist. A write within one
 /// page is atomic if the process crashes.
-pub(crate) fn write_over(path: &Path, bytes: &[u8]) -> Result<bool, StorageError> {
+pub(crate) fn overwrite(path: &Path, bytes: &[u8]) -> Result<bool, StorageError> {
     match os::open(path, Access::Write) {
         Ok(file) => write_at(&file, 0, bytes, &[]).map(|()| true).map_err(failed("write", path)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -115,11 +115,11 @@ pub(crate) fn write_over(path: &Path, bytes: &[u8]) -> Result<bool, StorageError
 
 /// Replaces a file atomically: a reader sees either the old or the new content.
 pub(crate) fn write_atomic(path: &Path, bytes: &[u8], durability: Durability) -> Result<(), StorageError> {
-    write_atomic_knowing(path, |_| bytes, durability)
+    write_atomic_with_inode(path, |_| bytes, durability)
 }
 
 /// Like [`write_atomic`], but passes the new file's inode number to `content`.
-pub(crate) fn write_atomic_knowing<B: AsRef<[u8]>>(
+pub(crate) fn write_atomic_with_inode<B: AsRef<[u8]>>(
     path: &Path,
     content: impl FnOnce(u64) -> B,
     durability: Durability,
@@ -275,12 +275,12 @@ pub(crate) fn set_len(file: &File, len: u64) -> io::Result<()> {
 
 /// Allocates disk space for a range of a file without changing its length.
 pub(crate) fn allocate(file: &File, position: u64, len: u64) -> io::Result<()> {
-    space::timed(|| os::allocate(file, position, len)).map_err(io::Error::from)
+    slow_allocation::timed(|| os::allocate(file, position, len)).map_err(io::Error::from)
 }
 
 /// Returns whether a recent allocation was slow. Optional preallocation should then be skipped.
-pub(crate) fn is_slow_with_space() -> bool {
-    os::is_slow_with_space()
+pub(crate) fn is_allocation_slow() -> bool {
+    os::is_allocation_slow()
 }
 
 /// Starts write-back of the dirty pages in a range of a file, without waiting for it.

@@ -80,7 +80,7 @@ impl Garbage {
     }
 
     /// Retires a segment and tracks its open file, so that the file is not shrunk while it is being read.
-    pub(crate) fn spare_readers(&mut self, segment: &Segment) {
+    pub(crate) fn track_readers(&mut self, segment: &Segment) {
         self.open.extend(segment.retire());
     }
 
@@ -144,12 +144,12 @@ mod tests {
     fn garbage(dir: &Path, segment: &Segment) -> Garbage {
         let mut garbage = Garbage::default();
         garbage.take(dir, 0, false).unwrap();
-        garbage.spare_readers(segment);
+        garbage.track_readers(segment);
         garbage
     }
 
     #[test]
-    fn what_is_read_stays_whole() {
+    fn file_with_readers_is_not_shrunk() {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
         let reader = segment.file().unwrap();
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_reads_is_freed_in_steps() {
+    fn file_without_readers_is_freed_in_steps() {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
         // The segment does not know about this descriptor. It shows the file's size after removal.
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_goes_with_all_in_it() {
+    fn directory_is_removed_with_its_content() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("topic-0.delete");
         std::fs::create_dir(&log).unwrap();

@@ -152,16 +152,20 @@ impl SegmentIndex {
         position: u32,
     ) -> Result<(), StorageError> {
         self.forget(dir, base_offset, relative, position)?;
-        self.cut_excess(dir, base_offset)
+        self.truncate_stale_entries(dir, base_offset)
     }
 
     /// Truncates the files after their last valid entries.
-    pub(crate) fn cut_excess(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
-        self.offsets.cut_excess(dir, base_offset)?;
-        self.times.cut_excess(dir, base_offset)
+    pub(crate) fn truncate_stale_entries(
+        &mut self,
+        dir: &Path,
+        base_offset: i64,
+    ) -> Result<(), StorageError> {
+        self.offsets.truncate_stale_entries(dir, base_offset)?;
+        self.times.truncate_stale_entries(dir, base_offset)
     }
 
-    /// Like [`SegmentIndex::truncate`], but leaves the files unchanged until [`SegmentIndex::cut_excess`].
+    /// Like [`SegmentIndex::truncate`], but leaves the files unchanged until [`SegmentIndex::truncate_stale_entries`].
     pub(crate) fn forget(
         &mut self,
         dir: &Path,

@@ -22,6 +22,7 @@ mod checkpoint;
 mod cleaner;
 pub mod clock;
 mod config;
+mod deprecated;
 mod dir;
 mod epochs;
 mod error;
@@ -43,9 +44,11 @@ mod writeback;
 
 pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Compaction, Pace, Throttle};
 pub use config::{LogConfig, TierConfig};
+#[allow(deprecated)]
+pub use deprecated::{Bounds, LastLife, PutBack, Whereabouts};
 pub use dir::{
-    Bounds, Generation, LastLife, LogDir, LogDirs, Owner, PartitionDir, PutBack, Space, TopicPartition,
-    Whereabouts, node_id,
+    CheckpointedOffsets, Generation, LastIncarnation, LogDir, LogDirs, Owner, PartitionDir, SnapshotRestore,
+    Space, TopicPartition, VolumeContinuity, node_id,
 };
 pub use epochs::{EpochEnd, EpochEntry};
 pub use error::StorageError;

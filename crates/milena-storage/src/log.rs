@@ -1,20 +1,20 @@
 //! The write side of a partition's log.
 
 mod append;
+mod cut_files;
 mod end;
 mod flush;
+mod flush_state;
 mod open;
 mod preallocation;
 mod recover;
 mod replay;
 mod retention;
 mod roll;
-mod set_aside;
 mod shared;
 mod snapshots;
 mod tiers;
 mod truncate;
-mod turn;
 mod wipe;
 
 pub(crate) use end::reaches;
@@ -40,9 +40,9 @@ use crate::{
     segment::Segment,
 };
 
+use cut_files::CutFiles;
 use preallocation::Preallocation;
 use roll::RollClock;
-use set_aside::SetAside;
 use snapshots::Snapshots;
 
 /// The log of one partition. Appending requires `&mut`. Readers from [`Log::reader`] never wait for the
@@ -58,7 +58,7 @@ pub struct Log {
     pub(crate) first_dirty: i64,
     snapshots: Snapshots,
     /// The `.cut` files, which hold data that recovery truncated.
-    set_aside: SetAside,
+    set_aside: CutFiles,
     clock: RollClock,
     preallocation: Preallocation,
     /// Position in the active segment at which pending leader epochs must be written to the checkpoint.
@@ -104,7 +104,7 @@ impl Log {
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.config = config;
         if self.unflushed_records() > 0 {
-            self.ask_for_flush();
+            self.request_flush();
         }
     }
 
@@ -135,7 +135,7 @@ impl Log {
 
     /// Drops the state of idle producers (`producer.id.expiration.ms`).
     pub fn expire_producers(&mut self, now_ms: i64) {
-        self.producers.expire(crate::clock::believed(now_ms), self.config.producer_id_expiration_ms);
+        self.producers.expire(crate::clock::trusted_now_ms(now_ms), self.config.producer_id_expiration_ms);
     }
 
     /// Returns the latest leader epoch of the log.

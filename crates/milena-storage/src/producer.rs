@@ -173,7 +173,7 @@ impl ProducerState {
         if origin == Origin::Client
             && let Some(found) = entry.find(batch)
         {
-            if !entry.is_repeated(batch, found) {
+            if !entry.is_retry_of(batch, found) {
                 let (producer_id, got) = (batch.producer_id, batch.base_sequence);
                 return Err(ProducerError::UnknownProducerId { producer_id, got });
             }

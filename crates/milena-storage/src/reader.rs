@@ -5,7 +5,7 @@ mod read;
 mod remote;
 mod timestamp;
 
-use lookup::Place;
+use lookup::BatchLocation;
 pub use read::{FileSlice, ReadSlice};
 pub use remote::RemoteSegment;
 pub use timestamp::TimestampOffset;
@@ -84,7 +84,7 @@ impl LogReader {
     /// # Errors
     /// A transaction index cannot be read.
     pub fn aborted(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
-        self.attempt(None, || {
+        self.with_retry(None, || {
             let segments = self.shared.segments();
             let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
             let mut found: Vec<AbortedTransaction> = Vec::new();
@@ -120,11 +120,11 @@ impl LogReader {
         if later.len() == 1 && first.aborted()?.is_empty() {
             return Ok(Vec::new());
         }
-        let Some(Place { segment, batch, .. }) = self.find(from)? else { return Ok(Vec::new()) };
+        let Some(BatchLocation { segment, batch, .. }) = self.find(from)? else { return Ok(Vec::new()) };
         let end = batch.position.saturating_add(to_u64(len));
         let next = later.iter().find(|later| later.base_offset > segment.base_offset);
         let to = next.map_or(to, |next| next.base_offset.min(to));
-        self.aborted(from, segment.offset_behind(end)?.map_or(to, |offset| offset.min(to)))
+        self.aborted(from, segment.offset_after(end)?.map_or(to, |offset| offset.min(to)))
     }
 
     /// Returns the total size in bytes of the `.cut` files, which hold data that recovery truncated from the

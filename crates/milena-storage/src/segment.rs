@@ -4,16 +4,16 @@ mod aborted;
 mod handle;
 mod names;
 mod rebuild;
+mod record_timestamps;
 mod scan;
 mod source;
-mod times;
 
 pub(crate) use names::{SegmentFile, file_name, parse_file_name};
 pub(crate) use rebuild::{IndexBuilder, clear_index_files, indexed_batch, rebuild_index};
-use scan::Name;
+use record_timestamps::ScannedTimestamps;
+use scan::ScanPath;
 pub(crate) use scan::{Scan, ScanEnd, Scanned};
 pub use source::SegmentSource;
-use times::LookedAt;
 
 use std::{
     fs::File,
@@ -33,7 +33,7 @@ use crate::{
     error::StorageError,
     fs::{self, Access, failed},
     index::{IndexEntry, IndexTable, IndexedTimestamp, Lookup, OffsetEntry, SegmentIndex, TimeEntry},
-    writeback::WriteBackTurn,
+    writeback::WriteBackState,
 };
 
 /// A segment, shared between the log and its readers.
@@ -64,9 +64,9 @@ pub(crate) struct Segment {
     index: Mutex<Option<SegmentIndex>>,
     /// The transaction index, loaded on first use.
     aborted: Mutex<Option<AbortedTable>>,
-    looked_at: Mutex<LookedAt>,
+    scanned_timestamps: Mutex<ScannedTimestamps>,
     /// Write-back progress.
-    pub(crate) write_back: WriteBackTurn,
+    pub(crate) write_back: WriteBackState,
 }
 
 impl Segment {
@@ -117,8 +117,8 @@ impl Segment {
             repaired: AtomicBool::new(false),
             index: Mutex::new(index),
             aborted: Mutex::new(None),
-            looked_at: Mutex::new(LookedAt::NOTHING),
-            write_back: WriteBackTurn::after(size),
+            scanned_timestamps: Mutex::new(ScannedTimestamps::NOTHING),
+            write_back: WriteBackState::after(size),
         }
     }
 
@@ -170,7 +170,7 @@ impl Segment {
         self.note_complete_index(false);
         if size < old {
             self.verified.fetch_min(size, Ordering::AcqRel);
-            *self.looked_at.lock() = LookedAt::NOTHING;
+            *self.scanned_timestamps.lock() = ScannedTimestamps::NOTHING;
         } else if self.verified() == old {
             self.verified.store(size, Ordering::Release);
         }
@@ -303,7 +303,7 @@ impl Segment {
     }
 
     /// Returns the closest indexed offset that is greater than those of all records before `position`.
-    pub(crate) fn offset_behind(&self, position: u64) -> Result<Option<i64>, StorageError> {
+    pub(crate) fn offset_after(&self, position: u64) -> Result<Option<i64>, StorageError> {
         let before = |entry: &OffsetEntry| u64::from(entry.position) < position;
         let entry =
             self.with_index(|index| index.offsets.first_where_not(&self.dir, self.base_offset, before))?;
@@ -414,12 +414,12 @@ impl Segment {
     /// Starts a scan of a segment file that is not part of a log yet.
     pub(crate) fn scan_file(path: &Path, base_offset: i64, size: u64) -> Result<Scan, StorageError> {
         let file = fs::open(path, Access::Read).map_err(failed("open", path))?;
-        Ok(Scan::new(Arc::new(file), Name::Path(path.to_path_buf()), base_offset, 0, size))
+        Ok(Scan::new(Arc::new(file), ScanPath::Path(path.to_path_buf()), base_offset, 0, size))
     }
 
     /// Starts a scan of the batches in the byte range `from..to`.
     pub(crate) fn scan(&self, from: u64, to: u64) -> Result<Scan, StorageError> {
-        let name = Name::Segment { dir: self.dir.clone(), base_offset: self.base_offset };
+        let name = ScanPath::Segment { dir: self.dir.clone(), base_offset: self.base_offset };
         Ok(Scan::new(self.source()?, name, self.base_offset, from, to))
     }
 }

@@ -9,17 +9,17 @@
 
 mod batches;
 mod check;
-mod expect;
 mod faults;
+mod model;
 mod world;
 
 use world::World;
 
 /// Number of fixed seeds and of random seeds per run.
-const FIXED: u64 = 100;
-const FRESH: u64 = 100;
+const FIXED_SEEDS: u64 = 100;
+const RANDOM_SEEDS: u64 = 100;
 /// Regression seeds, with the bugs that they found.
-const FOUND: [u64; 8] = [
+const REGRESSION_SEEDS: [u64; 8] = [
     // A batch rejected because of a full disk reappeared after a power loss.
     9_692_046_896_646,
     // Index entries partially written to a full disk stayed in the file after truncation.
@@ -41,9 +41,9 @@ const FOUND: [u64; 8] = [
 const STEPS: usize = 80;
 
 /// Prints the seed if the test case panics.
-struct Told(u64);
+struct SeedReporter(u64);
 
-impl Drop for Told {
+impl Drop for SeedReporter {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("failed; reproduce with MILENA_FAULT_SEED={}", self.0);
@@ -57,24 +57,24 @@ fn number(variable: &str) -> Option<u64> {
 
 /// Runs `case` with each seed.
 fn with_seeds(case: impl Fn(u64)) {
-    let told = |seed| {
-        let _told = Told(seed);
+    let run = |seed| {
+        let _reporter = SeedReporter(seed);
         case(seed);
     };
     if let Some(seed) = number("MILENA_FAULT_SEED") {
-        return told(seed);
+        return run(seed);
     }
     let cases = number("MILENA_FAULT_CASES");
     if cases.is_none() {
-        (0..FIXED).chain(FOUND).for_each(told);
+        (0..FIXED_SEEDS).chain(REGRESSION_SEEDS).for_each(run);
     }
-    for _ in 0..cases.unwrap_or(FRESH) {
-        told(rand::random::<u64>() >> 20);
+    for _ in 0..cases.unwrap_or(RANDOM_SEEDS) {
+        run(rand::random::<u64>() >> 20);
     }
 }
 
 #[test]
-fn what_was_acknowledged_survives_every_fault() {
+fn acknowledged_records_survive_every_fault() {
     with_seeds(|seed| {
         let mut world = World::new(seed);
         for _ in 0..STEPS {

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_kafkas() {
+    fn entries_use_kafkas_format() {
         let dir = tempfile::tempdir().unwrap();
         let entry = aborted(0x0102, 6, 11, 12);
         write(dir.path(), 0, 0, &[entry]).unwrap();
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_entry_is_none_and_is_replaced() {
+    fn torn_entry_is_ignored_and_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let (one, two) = (aborted(1, 0, 5, 6), aborted(2, 6, 9, 10));
         write(dir.path(), 0, 0, &[one, two]).unwrap();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_overlaps_is_found() {
+    fn only_overlapping_transactions_are_found() {
         let entries = [aborted(1, 0, 5, 3), aborted(2, 3, 9, 10), aborted(1, 12, 20, 21)];
         let found = |from, to| {
             let mut found = Vec::new();
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_counts_once_the_high_watermark_has_passed_it() {
+    fn transaction_is_decided_once_the_high_watermark_passes_its_marker() {
         let mut undecided = Undecided::default();
         undecided.end(2, 7);
         undecided.end(5, 9);

@@ -8,7 +8,7 @@
 //! itself, as with uncached writes, waits for the device queue. Each `fdatasync` commits the journal. Direct
 //! I/O waits for the disk.
 
-mod turn;
+mod state;
 
 use std::{
     collections::VecDeque,
@@ -25,19 +25,19 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::{dir::Disk, error::StorageError, fs, log::Shared, segment::Segment};
 
-pub(crate) use turn::WriteBackTurn;
+pub(crate) use state::WriteBackState;
 
 /// Interval between checks of growing segments.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Idle time after which the thread exits. The next append starts a new one.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes at the end of a segment that are skipped, because the next append writes to the same pages. The
 /// kernel eventually writes them itself.
 const LAG: u64 = 256 << 10;
 /// Minimum size of a write-back request in bytes.
-const LEAST: u64 = 256 << 10;
+const MIN_REQUEST_BYTES: u64 = 256 << 10;
 /// Maximum size of a write-back request in bytes.
-const MOST: u64 = 1 << 20;
+const MAX_REQUEST_BYTES: u64 = 1 << 20;
 /// Alignment of write-back requests in bytes. Pages are 4 KiB, or up to 64 KiB on arm64.
 const PAGE: u64 = 64 << 10;
 /// Limit on bytes in flight until the broker applies its config. The file system journal waits for writes in
@@ -55,14 +55,14 @@ pub(crate) struct WriteBack {
 #[derive(Default)]
 struct Queue {
     /// Segments that have grown and are not in the thread's list yet.
-    grown: Vec<Growing>,
+    grown: Vec<GrowingSegment>,
     /// Whether the thread is running.
     running: bool,
     stopped: bool,
 }
 
 /// A segment that is receiving appends.
-struct Growing {
+struct GrowingSegment {
     log: Arc<Shared>,
     segment: Arc<Segment>,
     /// Its size in bytes at the last check.
@@ -70,7 +70,7 @@ struct Growing {
 }
 
 /// A file range whose write-back has been started.
-struct Started {
+struct StartedRange {
     log: Arc<Shared>,
     segment: Arc<Segment>,
     file: Arc<File>,
@@ -93,14 +93,14 @@ impl WriteBack {
 
     /// Queues a segment that has grown. If it is already queued, as for most appends, this only reads a flag.
     pub(crate) fn grown(&self, disk: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>) {
-        if self.in_flight.load(Ordering::Relaxed) == 0 || segment.write_back.queued() {
+        if self.in_flight.load(Ordering::Relaxed) == 0 || segment.write_back.mark_queued() {
             return;
         }
         let mut queue = self.queue.lock();
         if queue.stopped {
             return;
         }
-        queue.grown.push(Growing { log: log.clone(), segment: segment.clone(), seen: 0 });
+        queue.grown.push(GrowingSegment { log: log.clone(), segment: segment.clone(), seen: 0 });
         if queue.running {
             self.wake.notify_one();
             return;
@@ -125,13 +125,13 @@ impl WriteBack {
 
     /// Waits for the next interval, or for work if `growing` is empty, and adds newly queued segments to it.
     /// Returns `false` when the thread should exit.
-    fn next(&self, growing: &mut Vec<Growing>) -> bool {
+    fn next(&self, growing: &mut Vec<GrowingSegment>) -> bool {
         if !growing.is_empty() {
             std::thread::sleep(INTERVAL);
         }
         let mut queue = self.queue.lock();
         if growing.is_empty() && queue.grown.is_empty() && !queue.stopped {
-            self.wake.wait_for(&mut queue, IDLE);
+            self.wake.wait_for(&mut queue, IDLE_TIMEOUT);
         }
         growing.append(&mut queue.grown);
         if queue.stopped || growing.is_empty() {
@@ -146,57 +146,57 @@ fn work(disk: &Disk) {
     let (mut growing, mut started) = (Vec::new(), InFlight::default());
     while disk.write_back().next(&mut growing) {
         let limit = disk.write_back().in_flight.load(Ordering::Relaxed);
-        growing.retain_mut(|entry| entry.send_due_pages(&mut started, limit) && !entry.is_left());
+        growing.retain_mut(|entry| entry.send_due_pages(&mut started, limit) && !entry.dequeue_if_idle());
         if growing.is_empty() {
             started.wait_until_below(0);
         }
     }
 }
 
-impl Growing {
+impl GrowingSegment {
     /// Starts write-back of the pages that are due. Returns `false` if write-back of this segment must stop.
     fn send_due_pages(&mut self, started: &mut InFlight, limit: u64) -> bool {
         let size = self.segment.size();
-        let turn = &self.segment.write_back;
+        let state = &self.segment.write_back;
         if limit == 0 {
-            turn.leave();
+            state.clear_queued();
             return false;
         }
-        let mut from = turn.up_to().min(size);
+        let mut from = state.up_to().min(size);
         let goal = size.saturating_sub(LAG) / PAGE * PAGE;
-        while goal.saturating_sub(from) >= LEAST {
-            let len = goal.saturating_sub(from).min(MOST);
+        while goal.saturating_sub(from) >= MIN_REQUEST_BYTES {
+            let len = goal.saturating_sub(from).min(MAX_REQUEST_BYTES);
             match started.start(&self.log, &self.segment, from, len) {
                 Ok(()) => from = from.saturating_add(len),
                 Err(error) => {
-                    failed(&self.log, &error);
-                    turn.leave();
+                    handle_error(&self.log, &error);
+                    state.clear_queued();
                     return false;
                 }
             }
             started.wait_until_below(limit);
         }
-        turn.set_up_to(from);
+        state.set_up_to(from);
         true
     }
 
     /// Dequeues the segment if it has not grown since the last check. Returns whether to drop it from the
     /// list.
-    fn is_left(&mut self) -> bool {
+    fn dequeue_if_idle(&mut self) -> bool {
         let size = self.segment.size();
         if size != std::mem::replace(&mut self.seen, size) {
             return false;
         }
-        self.segment.write_back.leave();
+        self.segment.write_back.clear_queued();
         // A concurrent append may have grown the segment while it still appeared to be queued.
-        self.segment.size() == size || self.segment.write_back.queued()
+        self.segment.size() == size || self.segment.write_back.mark_queued()
     }
 }
 
 /// The write-back requests in flight, oldest first.
 #[derive(Default)]
 struct InFlight {
-    started: VecDeque<Started>,
+    started: VecDeque<StartedRange>,
     bytes: u64,
 }
 
@@ -213,7 +213,13 @@ impl InFlight {
         fs::start_write_back(&file, position, len)
             .map_err(|error| StorageError::not_synced("write back", path(), error))?;
         self.bytes = self.bytes.saturating_add(len);
-        self.started.push_back(Started { log: log.clone(), segment: segment.clone(), file, position, len });
+        self.started.push_back(StartedRange {
+            log: log.clone(),
+            segment: segment.clone(),
+            file,
+            position,
+            len,
+        });
         Ok(())
     }
 
@@ -223,7 +229,10 @@ impl InFlight {
             let Some(range) = self.started.pop_front() else { return };
             self.bytes = self.bytes.saturating_sub(range.len);
             if let Err(error) = fs::wait_for_write_back(&range.file, range.position, range.len) {
-                failed(&range.log, &StorageError::not_synced("write back", range.segment.path(), error));
+                handle_error(
+                    &range.log,
+                    &StorageError::not_synced("write back", range.segment.path(), error),
+                );
             }
         }
     }
@@ -231,7 +240,7 @@ impl InFlight {
 
 /// Handles a write-back error. It counts as a failed sync, even on a full disk, because the kernel may have
 /// dropped the pages. An unsupported system call or a lack of file descriptors is not a failure.
-fn failed(log: &Shared, error: &StorageError) {
+fn handle_error(log: &Shared, error: &StorageError) {
     match error {
         StorageError::Deleted { .. } | StorageError::DirOffline { .. } => {}
         StorageError::Io { source, .. } if is_unsupported(source) => {

@@ -9,7 +9,7 @@ use milena_storage::{AppendInfo, Log, LogConfig, LogStart, OpenMode, Origin, Rec
 pub const NOW: i64 = 1_700_000_000_000;
 
 /// Reports that a test is skipped, bypassing output capture. Fails in CI, where every test must run.
-pub fn left_out(why: &str) {
+pub fn report_skipped(why: &str) {
     assert!(std::env::var_os("CI").is_none(), "{why}");
     let test = std::thread::current();
     let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));

@@ -5,7 +5,7 @@ fn number(line: &str) -> Option<u32> {
 }
 
 #[test]
-fn what_is_written_is_read() {
+fn entries_round_trip() {
     let bytes = format([7, 8].iter().map(u32::to_string));
     assert_eq!(bytes, b"0\n2\n7\n8\n");
     assert_eq!(parse(&bytes, number), Ok(vec![7, 8]));

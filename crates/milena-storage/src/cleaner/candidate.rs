@@ -41,7 +41,7 @@ impl Cleanable {
     }
 
     /// Compares two logs by dirty ratio. The greater one needs compaction more.
-    pub fn by_need(&self, other: &Cleanable) -> cmp::Ordering {
+    pub fn cmp_by_dirty_ratio(&self, other: &Cleanable) -> cmp::Ordering {
         self.dirty_millionths().cmp(&other.dirty_millionths())
     }
 }
@@ -67,7 +67,7 @@ impl Log {
             return Ok(None);
         }
         let sources = self.clean_sources(now_ms, high_watermark)?;
-        self.judge(&sources, now_ms).map(Some)
+        self.backlog(&sources, now_ms).map(Some)
     }
 
     /// Returns a task that compacts all eligible segments, or `None` if compaction is not due.
@@ -83,7 +83,7 @@ impl Log {
             return Ok(None);
         }
         let sources = self.clean_sources(now_ms, high_watermark)?;
-        if !self.judge(&sources, now_ms)?.is_due() {
+        if !self.backlog(&sources, now_ms)?.is_due() {
             return Ok(None);
         }
         Ok(Some(CleanTask {
@@ -97,7 +97,7 @@ impl Log {
             delete_retention_ms: Some(self.config.delete_retention_ms),
             now_ms,
             truncations: self.shared.truncations(),
-            under_way: self.shared.cleaning.clone(),
+            retention_guard: self.shared.cleaning.clone(),
         }))
     }
 
@@ -131,7 +131,7 @@ impl Log {
     /// Same as [`Log::roll`].
     pub fn roll_for_compaction(&mut self, now_ms: i64) -> Result<(), StorageError> {
         let lag_ms = self.config.max_compaction_lag_ms;
-        if self.config.cleanup_compact && lag_ms < i64::MAX && self.active_waits_since(now_ms)? > lag_ms {
+        if self.config.cleanup_compact && lag_ms < i64::MAX && self.active_segment_age_ms(now_ms)? > lag_ms {
             return self.roll(now_ms);
         }
         Ok(())
@@ -141,7 +141,7 @@ impl Log {
         let first_dirty = self.first_dirty_offset();
         let bound = self.shared.last_stable_offset(high_watermark);
         let lag_ms = self.config.min_compaction_lag_ms;
-        let youngest = crate::clock::believed(now_ms).saturating_sub(lag_ms);
+        let youngest = crate::clock::trusted_now_ms(now_ms).saturating_sub(lag_ms);
         let segments = self.shared.segments();
         let mut sources =
             Sources { segments: Vec::new(), end: first_dirty, clean_bytes: 0, dirty_bytes: 0, first_dirty };
@@ -159,7 +159,7 @@ impl Log {
         Ok(sources)
     }
 
-    fn judge(&self, sources: &Sources, now_ms: i64) -> Result<Cleanable, StorageError> {
+    fn backlog(&self, sources: &Sources, now_ms: i64) -> Result<Cleanable, StorageError> {
         Ok(Cleanable {
             clean_bytes: sources.clean_bytes,
             dirty_bytes: sources.dirty_bytes,

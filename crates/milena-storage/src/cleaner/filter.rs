@@ -7,7 +7,7 @@ use milena_records::{Batch, BatchBuilder, BatchHeader, Header, Record, RecordsEr
 
 use super::{
     offset_map::{Full, OffsetMap},
-    transactions::{Aborted, Met},
+    transactions::{AbortedRanges, SeenTransactions},
 };
 use crate::{log::marker_of, producer::LastRecord};
 
@@ -16,7 +16,7 @@ const MAX_DECOMPRESSED: usize = 256 << 20;
 
 /// The result of filtering a batch.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Kept {
+pub(super) enum Retained {
     /// The batch is retained unchanged.
     All,
     /// These bytes replace the batch.
@@ -26,10 +26,10 @@ pub(super) enum Kept {
 }
 
 /// Adds the keys of a batch's records at or after offset `from` to `map`.
-pub(super) fn note_keys(
+pub(super) fn collect_batch_keys(
     bytes: &[u8],
     from: i64,
-    aborted: Option<&Aborted>,
+    aborted: Option<&AbortedRanges>,
     map: &mut OffsetMap,
 ) -> Result<(), Full> {
     let Ok(batch) = Batch::parse(bytes) else { return Ok(()) };
@@ -56,95 +56,95 @@ pub(super) struct Filter<'a> {
     pub(super) upper_bound: i64,
     pub(super) now_ms: i64,
     /// Lower bound of the current time, because the system clock may be ahead.
-    pub(super) believed_ms: i64,
+    pub(super) trusted_now_ms: i64,
     /// `delete.retention.ms`. `None` retains all tombstones and markers, because they may apply to records in
     /// object storage.
     pub(super) delete_retention_ms: Option<i64>,
     /// Aborted transactions. `None` until the first transactional batch is seen.
-    pub(super) aborted: Option<Aborted>,
+    pub(super) aborted: Option<AbortedRanges>,
     /// Last record of each producer. Its batch header is retained so that producer state can be rebuilt.
     pub(super) last_records: &'a HashMap<i64, LastRecord>,
     /// Last offset of each producer's newest batch in the cleaned range. That batch restores the producer's
     /// state if later batches are lost.
-    pub(super) settled: &'a HashMap<i64, i64>,
-    pub(super) met: Met,
+    pub(super) last_batches: &'a HashMap<i64, i64>,
+    pub(super) seen_transactions: SeenTransactions,
     /// Offsets of the markers of transactions whose data this pass has seen.
-    pub(super) ends: Vec<i64>,
+    pub(super) needed_markers: Vec<i64>,
     /// For each record of the current batch, whether it is retained. A field so that the allocation is
     /// reused.
-    pub(super) stay: Vec<bool>,
+    pub(super) retained: Vec<bool>,
 }
 
 impl Filter<'_> {
     /// Filters a batch whose checksum has been verified. Batches must come in log order.
-    pub(super) fn batch(&mut self, bytes: &[u8]) -> Result<Kept, RecordsError> {
+    pub(super) fn batch(&mut self, bytes: &[u8]) -> Result<Retained, RecordsError> {
         let batch = Batch::parse(bytes)?;
         if batch.header.is_control() { self.control(&batch) } else { self.data(&batch) }
     }
 
     /// Filters a control batch. A marker is needed until its transaction's data is removed. Like a tombstone,
     /// it then remains for `delete.retention.ms` so that consumers can see it.
-    fn control(&mut self, batch: &Batch<'_>) -> Result<Kept, RecordsError> {
+    fn control(&mut self, batch: &Batch<'_>) -> Result<Retained, RecordsError> {
         let header = &batch.header;
         let is_marker = marker_of(batch.bytes).is_some();
         let was_emptied = header.record_count == 0;
-        let is_needed = is_marker && self.met.marker(header);
+        let is_needed = is_marker && self.seen_transactions.marker(header);
         if is_needed {
-            self.ends.push(header.base_offset);
+            self.needed_markers.push(header.base_offset);
         }
         if was_emptied || (is_marker && !is_needed) {
             if was_emptied || self.horizon_has_passed(header) {
-                return Ok(self.nothing_left(header));
+                return Ok(self.filter_emptied_batch(header));
             }
             if self.lacks_horizon(header) {
                 return self.with_horizon(batch);
             }
         }
-        Ok(Kept::All)
+        Ok(Retained::All)
     }
 
-    fn data(&mut self, batch: &Batch<'_>) -> Result<Kept, RecordsError> {
+    fn data(&mut self, batch: &Batch<'_>) -> Result<Retained, RecordsError> {
         let header = &batch.header;
-        self.met.data(header);
+        self.seen_transactions.data(header);
         if self.aborted.as_ref().is_some_and(|aborted| aborted.contains(header)) {
-            return Ok(self.nothing_left(header));
+            return Ok(self.filter_emptied_batch(header));
         }
         let records = match batch.records(MAX_DECOMPRESSED) {
             Ok(records) => records,
             // Skipping the batch would let its records outlive their tombstones.
             Err(error @ RecordsError::BeyondMemory { .. }) => return Err(error),
-            Err(_) => return Ok(Kept::All),
+            Err(_) => return Ok(Retained::All),
         };
         let horizon_has_passed = self.horizon_has_passed(header);
-        self.stay.clear();
+        self.retained.clear();
         let mut tombstones = false;
         for record in records.iter() {
-            let Ok(record) = record else { return Ok(Kept::All) };
-            let stays = self.stays(&record, horizon_has_passed);
+            let Ok(record) = record else { return Ok(Retained::All) };
+            let stays = self.should_retain(&record, horizon_has_passed);
             tombstones |= stays && record.value.is_none();
-            self.stay.push(stays);
+            self.retained.push(stays);
         }
-        let left = self.stay.iter().filter(|stays| **stays).count();
+        let left = self.retained.iter().filter(|stays| **stays).count();
         let begins_horizon = tombstones && self.lacks_horizon(header) && header.last_offset() < self.end;
         if left == 0 {
-            return Ok(self.nothing_left(header));
+            return Ok(self.filter_emptied_batch(header));
         }
-        if left == self.stay.len() && !begins_horizon {
-            return Ok(Kept::All);
+        if left == self.retained.len() && !begins_horizon {
+            return Ok(Retained::All);
         }
         let mut builder = BatchBuilder::rest_of(header)?;
         if begins_horizon {
             builder = builder.delete_horizon(self.new_horizon());
         }
-        for (record, stays) in records.iter().zip(&self.stay) {
+        for (record, stays) in records.iter().zip(&self.retained) {
             if *stays {
                 append(&mut builder, &record?)?;
             }
         }
-        Ok(Kept::Some(builder.build()?.into()))
+        Ok(Retained::Some(builder.build()?.into()))
     }
 
-    fn stays(&self, record: &Record<'_>, horizon_has_passed: bool) -> bool {
+    fn should_retain(&self, record: &Record<'_>, horizon_has_passed: bool) -> bool {
         if record.offset >= self.end {
             return true;
         }
@@ -158,7 +158,7 @@ impl Filter<'_> {
 
     fn horizon_has_passed(&self, header: &BatchHeader) -> bool {
         self.delete_retention_ms.is_some()
-            && header.delete_horizon().is_some_and(|horizon| horizon <= self.believed_ms)
+            && header.delete_horizon().is_some_and(|horizon| horizon <= self.trusted_now_ms)
     }
 
     fn lacks_horizon(&self, header: &BatchHeader) -> bool {
@@ -170,32 +170,32 @@ impl Filter<'_> {
     }
 
     /// Returns the same control record in a batch that has a delete horizon.
-    fn with_horizon(&self, batch: &Batch<'_>) -> Result<Kept, RecordsError> {
+    fn with_horizon(&self, batch: &Batch<'_>) -> Result<Retained, RecordsError> {
         let mut builder = BatchBuilder::rest_of(&batch.header)?.delete_horizon(self.new_horizon());
         for record in &batch.records(MAX_DECOMPRESSED)? {
             append(&mut builder, &record?)?;
         }
-        Ok(Kept::Some(builder.build()?.into()))
+        Ok(Retained::Some(builder.build()?.into()))
     }
 
     /// Handles a batch with no retained records. Its header is kept if it holds a producer's last sequence or
     /// epoch, or if it is the last batch of its segment. The latter lets consumers advance past the gap and
     /// shows recovery that no data is missing.
-    fn nothing_left(&self, header: &BatchHeader) -> Kept {
-        let tells_producer = header.has_producer_id()
+    fn filter_emptied_batch(&self, header: &BatchHeader) -> Retained {
+        let holds_producer_state = header.has_producer_id()
             && self.last_records.get(&header.producer_id).is_some_and(|last| match last.last_data_offset {
                 Some(offset) => header.last_offset() == offset,
                 None => header.is_control() && header.producer_epoch == last.epoch,
             });
-        let tells_producer =
-            tells_producer || self.settled.get(&header.producer_id) == Some(&header.last_offset());
-        if !tells_producer && header.next_offset() != self.upper_bound {
-            return Kept::None;
+        let holds_producer_state =
+            holds_producer_state || self.last_batches.get(&header.producer_id) == Some(&header.last_offset());
+        if !holds_producer_state && header.next_offset() != self.upper_bound {
+            return Retained::None;
         }
         if header.record_count == 0 {
-            return Kept::All;
+            return Retained::All;
         }
-        Kept::Some(header.emptied().to_bytes().to_vec())
+        Retained::Some(header.emptied().to_bytes().to_vec())
     }
 }
 

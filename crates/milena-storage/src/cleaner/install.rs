@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use super::{Cleaned, Group, INDEXES, beside, discard};
+use super::{Cleaned, Group, INDEXES, cleaned_path, discard};
 use crate::{
     error::StorageError,
     fs,
@@ -56,7 +56,7 @@ impl Log {
                 // sync is needed, because directory operations reach the disk in order.
                 let dir = &self.shared.dir;
                 let swap = dir.join(file_name(group.base(), "log.swap"));
-                fs::rename(&beside(dir, group.base(), "log"), &swap)?;
+                fs::rename(&cleaned_path(dir, group.base(), "log"), &swap)?;
             }
             let shared = self.shared.clone();
             shared.guard_all(self.replace(group, at, &mut garbage))?;
@@ -76,7 +76,7 @@ impl Log {
         let path = |suffix| dir.join(file_name(base, suffix));
         // Oldest first, because a tombstone must not be removed before the record that it deletes.
         for source in &group.sources {
-            garbage.spare_readers(source);
+            garbage.track_readers(source);
             let stays = group.replacement.is_some() && source.base_offset == base;
             garbage.take(&dir, source.base_offset, stays)?;
         }
@@ -85,7 +85,7 @@ impl Log {
             Some((size, index)) => {
                 fs::rename(&path("log.swap"), &path("log"))?;
                 for suffix in INDEXES {
-                    fs::rename(&beside(&dir, base, suffix), &path(suffix))?;
+                    fs::rename(&cleaned_path(&dir, base, suffix), &path(suffix))?;
                 }
                 Some(Arc::new(Segment::adopt(&dir, base, size, index)))
             }

@@ -82,7 +82,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn is_a_map_until_it_is_full(
+        fn behaves_like_a_hash_map_until_full(
             slots in 0_usize..40,
             load in 0_usize..=100,
             puts in prop::collection::vec((0_u16..60, 0_i64..1000), 0..200),

@@ -3,13 +3,13 @@
 use std::{collections::HashMap, sync::Arc};
 
 use super::{
-    Cleaned, CleanerLimits, Group, Meter, Pace,
+    Cleaned, CleanerLimits, Group, IoMeter, Pace,
     candidate::index_bytes,
     discard,
-    filter::{Filter, Kept, note_keys},
+    filter::{Filter, Retained, collect_batch_keys},
     offset_map::OffsetMap,
     stopped,
-    transactions::{Aborted, Met},
+    transactions::{AbortedRanges, SeenTransactions},
     writer::Writer,
 };
 use crate::{
@@ -40,17 +40,17 @@ pub struct CleanTask {
     pub(super) delete_retention_ms: Option<i64>,
     pub(super) now_ms: i64,
     pub(super) truncations: u64,
-    pub(super) under_way: Arc<()>,
+    pub(super) retention_guard: Arc<()>,
 }
 
 /// The result of the first pass.
-struct Learned {
+struct FirstPass {
     map: OffsetMap,
     /// First offset whose key is not in `map`.
     end: i64,
-    aborted: Option<Aborted>,
+    aborted: Option<AbortedRanges>,
     /// The last offset of each producer's newest batch up to `end`.
-    settled: HashMap<i64, i64>,
+    last_batches: HashMap<i64, i64>,
 }
 
 impl CleanTask {
@@ -84,8 +84,8 @@ impl CleanTask {
             }
         }
         let (first_dirty, stats) = done?;
-        let CleanTask { shared, truncations, under_way, .. } = self;
-        Ok(Cleaned { groups, first_dirty: Some(first_dirty), shared, truncations, stats, under_way })
+        let CleanTask { shared, truncations, retention_guard, .. } = self;
+        Ok(Cleaned { groups, first_dirty: Some(first_dirty), shared, truncations, stats, retention_guard })
     }
 
     fn clean(
@@ -95,9 +95,9 @@ impl CleanTask {
         groups: &mut Vec<Group>,
     ) -> Result<(i64, super::CleanStats), StorageError> {
         self.sync_sources()?;
-        let mut meter = Meter { shared: &self.shared, pace, stats: Default::default(), uncharged: 0 };
-        let Learned { map, end, aborted, mut settled } = self.learn(limits, &mut meter)?;
-        self.settle_others(&mut settled)?;
+        let mut meter = IoMeter { shared: &self.shared, pace, stats: Default::default(), uncharged: 0 };
+        let FirstPass { map, end, aborted, mut last_batches } = self.collect_keys(limits, &mut meter)?;
+        self.add_clean_last_batches(&mut last_batches)?;
         if end == self.first_dirty {
             return Err(stopped(
                 &self.shared,
@@ -112,14 +112,14 @@ impl CleanTask {
             end,
             upper_bound: self.sources_end,
             now_ms: self.now_ms,
-            believed_ms: crate::clock::believed(self.now_ms),
+            trusted_now_ms: crate::clock::trusted_now_ms(self.now_ms),
             delete_retention_ms: self.delete_retention_ms,
             aborted,
             last_records: &self.last_records,
-            settled: &settled,
-            met: Met::default(),
-            ends: Vec::new(),
-            stay: Vec::new(),
+            last_batches: &last_batches,
+            seen_transactions: SeenTransactions::default(),
+            needed_markers: Vec::new(),
+            retained: Vec::new(),
         };
         for sources in self.grouped(end) {
             groups.extend(self.clean_group(sources, &mut filter, limits, &mut meter)?);
@@ -145,15 +145,15 @@ impl CleanTask {
         Ok(())
     }
 
-    /// Extends `settled` with producers that have a batch after the source segments but none in their dirty
+    /// Extends `last_batches` with producers that have a batch after the source segments but none in their dirty
     /// part. Truncation or a power loss can remove the later batch. The producer's state must then be
     /// recoverable from its newest batch in the clean part.
-    fn settle_others(&self, settled: &mut HashMap<i64, i64>) -> Result<(), StorageError> {
+    fn add_clean_last_batches(&self, last_batches: &mut HashMap<i64, i64>) -> Result<(), StorageError> {
         let behind = |last: &LastRecord| last.last_data_offset.is_some_and(|at| at >= self.sources_end);
         let mut others: HashMap<i64, i64> = self
             .last_records
             .iter()
-            .filter(|(id, last)| behind(last) && !settled.contains_key(id))
+            .filter(|(id, last)| behind(last) && !last_batches.contains_key(id))
             .map(|(id, _)| (*id, -1))
             .collect();
         if others.is_empty() {
@@ -169,15 +169,20 @@ impl CleanTask {
                 }
             }
         }
-        settled.extend(others);
+        last_batches.extend(others);
         Ok(())
     }
 
     /// First pass: collects the newest offset of each key, from the first dirty offset until the map is full.
-    fn learn(&self, limits: &CleanerLimits, meter: &mut Meter<'_>) -> Result<Learned, StorageError> {
+    fn collect_keys(
+        &self,
+        limits: &CleanerLimits,
+        meter: &mut IoMeter<'_>,
+    ) -> Result<FirstPass, StorageError> {
         let records = usize::try_from(self.sources_end.saturating_sub(self.first_dirty)).unwrap_or(0);
         let map = OffsetMap::new(limits.map_bytes, limits.map_load_percent, records);
-        let mut learned = Learned { map, end: self.first_dirty, aborted: None, settled: HashMap::new() };
+        let mut learned =
+            FirstPass { map, end: self.first_dirty, aborted: None, last_batches: HashMap::new() };
         let ends = self.sources.iter().skip(1).map(|next| next.base_offset).chain([self.sources_end]);
         for (segment, end) in self.sources.iter().zip(ends).filter(|(_, end)| *end > self.first_dirty) {
             let mut scan = self.scan(segment, segment.position_before(self.first_dirty)?, limits)?;
@@ -189,13 +194,15 @@ impl CleanTask {
                 if learned.aborted.is_none() && scanned.header.is_transactional() {
                     learned.aborted = Some(self.aborted(meter)?);
                 }
-                if note_keys(bytes, self.first_dirty, learned.aborted.as_ref(), &mut learned.map).is_err() {
+                if collect_batch_keys(bytes, self.first_dirty, learned.aborted.as_ref(), &mut learned.map)
+                    .is_err()
+                {
                     // The map is full. The run compacts only the records before this batch.
                     return Ok(learned);
                 }
                 learned.end = scanned.header.next_offset();
                 if scanned.header.has_producer_id() && !scanned.header.is_control() {
-                    learned.settled.insert(scanned.header.producer_id, scanned.header.last_offset());
+                    learned.last_batches.insert(scanned.header.producer_id, scanned.header.last_offset());
                 }
             }
             scan.finish()?;
@@ -211,8 +218,8 @@ impl CleanTask {
 
     /// Collects the aborted transactions of the whole log, because a marker can lie after the cleaned range.
     /// Markers that are not replicated yet are ignored, because they may still be truncated.
-    fn aborted(&self, meter: &mut Meter<'_>) -> Result<Aborted, StorageError> {
-        let mut aborted = Aborted::default();
+    fn aborted(&self, meter: &mut IoMeter<'_>) -> Result<AbortedRanges, StorageError> {
+        let mut aborted = AbortedRanges::default();
         for segment in self.shared.segments().iter() {
             let size = segment.size();
             let mut scan = segment.scan(0, size)?;
@@ -271,12 +278,12 @@ impl CleanTask {
         sources: Vec<Arc<Segment>>,
         filter: &mut Filter<'_>,
         limits: &CleanerLimits,
-        meter: &mut Meter<'_>,
+        meter: &mut IoMeter<'_>,
     ) -> Result<Option<Group>, StorageError> {
         let (Some(first), Some(last)) = (sources.first(), sources.last()) else { return Ok(None) };
         let base_offset = first.base_offset;
         let interval = self.config.index_interval_bytes;
-        filter.ends.clear();
+        filter.needed_markers.clear();
         let next = self.sources.iter().find(|segment| segment.base_offset > last.base_offset);
         filter.upper_bound = next.map_or(self.sources_end, |segment| segment.base_offset);
         let create = || Writer::create(&self.shared, base_offset, interval, limits.io_bytes);
@@ -294,16 +301,16 @@ impl CleanTask {
                     milena_records::RecordsError::BeyondMemory { .. } => StorageError::Records(error),
                     _ => segment.corrupt(scanned.position, error.to_string()),
                 })?;
-                if writer.is_none() && kept != Kept::All {
+                if writer.is_none() && kept != Retained::All {
                     let mut begun = create()?;
                     self.copy(segment, scanned.position, &mut begun, limits, meter)?;
                     writer = Some(begun);
                 }
                 let Some(writer) = &mut writer else { continue };
                 match kept {
-                    Kept::All => writer.put(bytes, meter)?,
-                    Kept::Some(batch) => writer.put(&batch, meter)?,
-                    Kept::None => {}
+                    Retained::All => writer.put(bytes, meter)?,
+                    Retained::Some(batch) => writer.put(&batch, meter)?,
+                    Retained::None => {}
                 }
             }
             scan.finish()?;
@@ -317,7 +324,11 @@ impl CleanTask {
         if replacement.is_none() {
             discard(&self.shared.dir, base_offset)?;
         }
-        Ok(Some(Group { aborted: aborted_by(&sources, &filter.ends)?, sources, replacement }))
+        Ok(Some(Group {
+            aborted: aborted_at_markers(&sources, &filter.needed_markers)?,
+            sources,
+            replacement,
+        }))
     }
 
     /// Copies the unchanged batches before position `to`, where the segment's first change is.
@@ -327,7 +338,7 @@ impl CleanTask {
         to: u64,
         writer: &mut Writer,
         limits: &CleanerLimits,
-        meter: &mut Meter<'_>,
+        meter: &mut IoMeter<'_>,
     ) -> Result<(), StorageError> {
         let mut scan = self.scan(segment, 0, limits)?;
         while let Some((scanned, bytes)) = scan.next_verified()? {
@@ -343,7 +354,10 @@ impl CleanTask {
 
 /// Returns the aborted transactions that end at `markers`. Readers that are still in the old segments need
 /// them. All other aborted transactions have no data left.
-fn aborted_by(sources: &[Arc<Segment>], markers: &[i64]) -> Result<Vec<AbortedTransaction>, StorageError> {
+fn aborted_at_markers(
+    sources: &[Arc<Segment>],
+    markers: &[i64],
+) -> Result<Vec<AbortedTransaction>, StorageError> {
     let mut needed = Vec::new();
     for source in sources {
         let entries = source.aborted()?;

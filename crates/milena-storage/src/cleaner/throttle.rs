@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn two_share_one_rate() {
+    fn concurrent_charges_share_one_rate() {
         let mut throttle = Throttle::new(Some(1000));
         assert_eq!(throttle.charge(Duration::ZERO, 1000), Duration::from_secs(1));
         assert_eq!(throttle.charge(Duration::ZERO, 1000), Duration::from_secs(2));

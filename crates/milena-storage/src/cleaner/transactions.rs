@@ -9,16 +9,16 @@ use crate::transactions::AbortedTransaction;
 
 /// Aborted transactions by producer ID, as ordered offset ranges from the first data batch to the marker.
 #[derive(Debug, Default)]
-pub(super) struct Aborted {
+pub(super) struct AbortedRanges {
     spans: HashMap<i64, Vec<(i64, i64)>>,
     /// First offset of each open transaction, by producer ID.
     open: HashMap<i64, i64>,
 }
 
-impl Aborted {
+impl AbortedRanges {
     /// Builds the ranges from transaction index entries, which are ordered by marker offset.
-    pub(super) fn of(entries: &[AbortedTransaction]) -> Aborted {
-        let mut aborted = Aborted::default();
+    pub(super) fn of(entries: &[AbortedTransaction]) -> AbortedRanges {
+        let mut aborted = AbortedRanges::default();
         for entry in entries {
             aborted.spans.entry(entry.producer_id).or_default().push((entry.first_offset, entry.last_offset));
         }
@@ -61,9 +61,9 @@ impl Aborted {
 
 /// IDs of the producers whose transactional data the current pass has seen since their last marker.
 #[derive(Debug, Default)]
-pub(super) struct Met(HashSet<i64>);
+pub(super) struct SeenTransactions(HashSet<i64>);
 
-impl Met {
+impl SeenTransactions {
     /// Records a data batch, whether it is retained or removed.
     pub(super) fn data(&mut self, header: &BatchHeader) {
         if header.is_transactional() {
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_aborted_from_its_first_record_to_its_marker() {
-        let mut aborted = Aborted::default();
+        let mut aborted = AbortedRanges::default();
         // Producer 1: aborted 0..=2, committed 3..=4, aborted 6..=8. Producer 2 is interleaved.
         for (producer, offset, commit) in [
             (1, 0, None),

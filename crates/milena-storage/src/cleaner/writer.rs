@@ -4,7 +4,7 @@ use std::{fs::File, path::PathBuf};
 
 use milena_records::Batch;
 
-use super::{Meter, beside};
+use super::{IoMeter, cleaned_path};
 use crate::{
     error::StorageError,
     fs::{self, Access, failed, write_at},
@@ -31,13 +31,13 @@ impl Writer {
         index_interval: u32,
         buffer_bytes: usize,
     ) -> Result<Writer, StorageError> {
-        let path = beside(&shared.dir, base_offset, "log");
+        let path = cleaned_path(&shared.dir, base_offset, "log");
         let file = fs::open(&path, Access::Replace).map_err(failed("create", &path))?;
         let index = IndexBuilder::new(base_offset, index_interval, SegmentIndex::new());
         Ok(Writer { file, path, base_offset, index, buffer: Vec::new(), buffer_bytes, written: 0 })
     }
 
-    pub(super) fn put(&mut self, batch: &[u8], meter: &mut Meter<'_>) -> Result<(), StorageError> {
+    pub(super) fn put(&mut self, batch: &[u8], meter: &mut IoMeter<'_>) -> Result<(), StorageError> {
         let position = self.written.saturating_add(to_u64(self.buffer.len()));
         let header = Batch::parse(batch)?.timed_header();
         if !self.index.add(&Scanned { position, header }) {
@@ -48,7 +48,7 @@ impl Writer {
         if self.buffer.len() >= self.buffer_bytes { self.write(meter) } else { Ok(()) }
     }
 
-    fn write(&mut self, meter: &mut Meter<'_>) -> Result<(), StorageError> {
+    fn write(&mut self, meter: &mut IoMeter<'_>) -> Result<(), StorageError> {
         write_at(&self.file, self.written, &self.buffer, &[]).map_err(failed("write", &self.path))?;
         self.written = self.written.saturating_add(to_u64(self.buffer.len()));
         meter.written(self.buffer.len())?;
@@ -61,7 +61,7 @@ impl Writer {
     pub(super) fn finish(
         mut self,
         modified_ms: i64,
-        meter: &mut Meter<'_>,
+        meter: &mut IoMeter<'_>,
     ) -> Result<(u64, SegmentIndex), StorageError> {
         self.write(meter)?;
         fs::set_modified(&self.file, modified_ms)
@@ -69,7 +69,7 @@ impl Writer {
         fs::sync_all(&self.file).map_err(failed("sync", &self.path))?;
         let mut index = self.index.into_index();
         if let Some(dir) = self.path.parent() {
-            index.complete_as(|suffix| beside(dir, self.base_offset, suffix))?;
+            index.complete_as(|suffix| cleaned_path(dir, self.base_offset, suffix))?;
         }
         Ok((self.written, index))
     }

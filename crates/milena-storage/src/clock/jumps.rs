@@ -8,10 +8,10 @@ use std::fmt::Write as _;
 const TOLERANCE_MS: i64 = 15 * 60_000;
 /// Uptime in milliseconds after which a jump is trusted, unless the clock was set back or another machine
 /// contradicts it.
-const DOUBTED_FOR_MS: i64 = 24 * 3_600_000;
+const TRUST_AFTER_MS: i64 = 24 * 3_600_000;
 /// Maximum number of untrusted jumps. Beyond it, the oldest is trusted. A laptop adds a jump each time it
 /// wakes up.
-const MOST: usize = 32;
+const MAX_JUMPS: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Jump {
@@ -28,13 +28,13 @@ pub(super) struct Jumps {
     /// Last clock reading.
     seen_ms: Option<i64>,
     /// Jumps that are not trusted yet, oldest first.
-    doubted: Vec<Jump>,
+    untrusted: Vec<Jump>,
     /// Milliseconds by which the clock is ahead of another machine's, or 0 if that is within the tolerance.
     lead_ms: i64,
 }
 
 impl Jumps {
-    pub(super) const NONE: Jumps = Jumps { seen_ms: None, doubted: Vec::new(), lead_ms: 0 };
+    pub(super) const NONE: Jumps = Jumps { seen_ms: None, untrusted: Vec::new(), lead_ms: 0 };
 
     /// Adopts the state of a previous broker run, unless this run has already read the clock.
     pub(super) fn resume(&mut self, noted: Jumps) {
@@ -44,17 +44,19 @@ impl Jumps {
     }
 
     /// Records a clock reading. Returns the size of the jump in milliseconds, if there was one.
-    pub(super) fn look(&mut self, now_ms: i64) -> Option<i64> {
+    pub(super) fn observe(&mut self, now_ms: i64) -> Option<i64> {
         let passed_ms = now_ms.saturating_sub(self.seen_ms.replace(now_ms)?);
         if passed_ms > TOLERANCE_MS {
-            self.doubted.push(Jump { to_ms: now_ms, size_ms: passed_ms, run_ms: 0 });
-            self.doubted.drain(..self.doubted.len().saturating_sub(MOST));
+            self.untrusted.push(Jump { to_ms: now_ms, size_ms: passed_ms, run_ms: 0 });
+            self.untrusted.drain(..self.untrusted.len().saturating_sub(MAX_JUMPS));
         } else if passed_ms < -TOLERANCE_MS {
-            self.take_back(passed_ms.saturating_neg());
+            self.undo_jumps(passed_ms.saturating_neg());
         } else {
             if self.lead_ms == 0 {
-                self.doubted.iter_mut().for_each(|jump| jump.run_ms = jump.run_ms.saturating_add(passed_ms));
-                self.doubted.retain(|jump| jump.run_ms < DOUBTED_FOR_MS);
+                self.untrusted
+                    .iter_mut()
+                    .for_each(|jump| jump.run_ms = jump.run_ms.saturating_add(passed_ms));
+                self.untrusted.retain(|jump| jump.run_ms < TRUST_AFTER_MS);
             }
             return None;
         }
@@ -62,13 +64,13 @@ impl Jumps {
     }
 
     /// Undoes the newest jumps after the clock was set back by `back_ms`.
-    fn take_back(&mut self, mut back_ms: i64) {
+    fn undo_jumps(&mut self, mut back_ms: i64) {
         while back_ms > 0
-            && let Some(jump) = self.doubted.pop()
+            && let Some(jump) = self.untrusted.pop()
         {
             let left_ms = jump.size_ms.saturating_sub(back_ms);
             if left_ms > TOLERANCE_MS {
-                self.doubted.push(Jump {
+                self.untrusted.push(Jump {
                     to_ms: jump.to_ms.saturating_sub(back_ms),
                     size_ms: left_ms,
                     ..jump
@@ -97,14 +99,14 @@ impl Jumps {
     }
 
     /// Returns a lower bound of the real time.
-    pub(super) fn believed(&self, now_ms: i64) -> i64 {
-        let jumped_ms = self.doubted.iter().fold(0, |sum: i64, jump| sum.saturating_add(jump.size_ms));
+    pub(super) fn trusted_now_ms(&self, now_ms: i64) -> i64 {
+        let jumped_ms = self.untrusted.iter().fold(0, |sum: i64, jump| sum.saturating_add(jump.size_ms));
         self.seen(now_ms).saturating_sub(jumped_ms.max(self.lead_ms))
     }
 
     /// Returns the clock reading from `age_ms` ago, not counting untrusted jumps toward the age.
     pub(super) fn before(&self, now_ms: i64, age_ms: i64) -> i64 {
-        self.doubted.iter().rev().fold(self.seen(now_ms).saturating_sub(age_ms), |then_ms, jump| {
+        self.untrusted.iter().rev().fold(self.seen(now_ms).saturating_sub(age_ms), |then_ms, jump| {
             if then_ms < jump.to_ms { then_ms.saturating_sub(jump.size_ms) } else { then_ms }
         })
     }
@@ -112,7 +114,7 @@ impl Jumps {
     /// Serializes the state: the last reading, then one line per jump.
     pub(super) fn text(&self) -> String {
         let mut text = self.seen_ms.map(|seen_ms| format!("{seen_ms}\n")).unwrap_or_default();
-        for Jump { to_ms, size_ms, run_ms } in &self.doubted {
+        for Jump { to_ms, size_ms, run_ms } in &self.untrusted {
             let _ = writeln!(text, "{to_ms} {size_ms} {run_ms}");
         }
         text
@@ -126,7 +128,7 @@ impl Jumps {
             let jump = Jump { to_ms: numbers.next()??, size_ms: numbers.next()??, run_ms: numbers.next()?? };
             (jump.size_ms > 0).then_some(jump)
         };
-        Some(Jumps { seen_ms, doubted: lines.filter_map(jump).take(MOST).collect(), lead_ms: 0 })
+        Some(Jumps { seen_ms, untrusted: lines.filter_map(jump).take(MAX_JUMPS).collect(), lead_ms: 0 })
     }
 }
 
@@ -141,60 +143,60 @@ mod tests {
 
     fn jumped_a_week() -> Jumps {
         let mut jumps = Jumps::NONE;
-        assert_eq!((jumps.look(START), jumps.look(START + 7 * DAY)), (None, Some(7 * DAY)));
+        assert_eq!((jumps.observe(START), jumps.observe(START + 7 * DAY)), (None, Some(7 * DAY)));
         jumps
     }
 
     /// Simulates `ms` of uptime and returns the final clock reading.
     fn run(jumps: &mut Jumps, ms: i64) -> i64 {
         let from = jumps.seen_ms.unwrap();
-        (1..=ms / MINUTE).for_each(|minutes| assert_eq!(jumps.look(from + minutes * MINUTE), None));
+        (1..=ms / MINUTE).for_each(|minutes| assert_eq!(jumps.observe(from + minutes * MINUTE), None));
         from + ms
     }
 
     #[test]
-    fn a_jump_is_believed_after_a_day_of_running() {
+    fn jump_is_trusted_after_a_day_of_uptime() {
         let mut jumps = jumped_a_week();
         let now = run(&mut jumps, 12 * HOUR);
-        assert_eq!(jumps.believed(now), START + 12 * HOUR);
-        let mut next_life = Jumps::NONE;
-        next_life.resume(Jumps::parse(&jumps.text()).unwrap());
-        assert_eq!(next_life, jumps, "a restart does not make the jump trusted");
-        let now = run(&mut next_life, 12 * HOUR);
-        assert_eq!(next_life.believed(now), now);
+        assert_eq!(jumps.trusted_now_ms(now), START + 12 * HOUR);
+        let mut next_run = Jumps::NONE;
+        next_run.resume(Jumps::parse(&jumps.text()).unwrap());
+        assert_eq!(next_run, jumps, "a restart does not make the jump trusted");
+        let now = run(&mut next_run, 12 * HOUR);
+        assert_eq!(next_run.trusted_now_ms(now), now);
     }
 
     #[test]
-    fn it_is_not_while_another_machine_contradicts() {
+    fn jump_stays_untrusted_while_another_machine_disagrees() {
         let mut jumps = jumped_a_week();
         jumps.compare(START + 7 * DAY, START);
         let now = run(&mut jumps, 3 * DAY);
-        assert_eq!((jumps.believed(now), jumps.before(now, 4 * DAY)), (START + 3 * DAY, START - DAY));
+        assert_eq!((jumps.trusted_now_ms(now), jumps.before(now, 4 * DAY)), (START + 3 * DAY, START - DAY));
         let mut empty_disk = Jumps::NONE;
         empty_disk.compare(START + 7 * DAY, START);
-        assert_eq!(empty_disk.believed(START + 7 * DAY), START);
+        assert_eq!(empty_disk.trusted_now_ms(START + 7 * DAY), START);
         assert_eq!(empty_disk.compare(START + MINUTE, START), 0);
         assert_eq!(empty_disk.compare(START, START + DAY), 0, "a clock that is behind deletes nothing");
     }
 
     #[test]
-    fn a_clock_that_is_set_right_is_believed_at_once() {
+    fn corrected_clock_is_trusted_immediately() {
         let mut jumps = jumped_a_week();
         let wrong = run(&mut jumps, HOUR);
-        jumps.look(START + HOUR + MINUTE);
-        assert_eq!(jumps.believed(START + 61 * MINUTE), START + 61 * MINUTE);
-        assert_eq!(jumps.believed(wrong), START + 61 * MINUTE, "read just before the correction");
+        jumps.observe(START + HOUR + MINUTE);
+        assert_eq!(jumps.trusted_now_ms(START + 61 * MINUTE), START + 61 * MINUTE);
+        assert_eq!(jumps.trusted_now_ms(wrong), START + 61 * MINUTE, "read just before the correction");
 
         let mut off_and_wrong = jumped_a_week();
-        off_and_wrong.look(START + 2 * DAY);
-        assert_eq!(off_and_wrong.believed(START + 2 * DAY), START);
+        off_and_wrong.observe(START + 2 * DAY);
+        assert_eq!(off_and_wrong.trusted_now_ms(START + 2 * DAY), START);
     }
 
     #[test]
-    fn ages_count_the_time_that_the_broker_ran() {
+    fn ages_exclude_untrusted_jumps() {
         let mut jumps = jumped_a_week();
         let now = run(&mut jumps, 2 * HOUR) + DAY;
-        jumps.look(now);
+        jumps.observe(now);
         let now = run(&mut jumps, HOUR);
         assert_eq!(jumps.before(now, MINUTE), now - MINUTE);
         assert_eq!(jumps.before(now, 2 * HOUR), START + 7 * DAY + HOUR);
@@ -202,13 +204,13 @@ mod tests {
     }
 
     #[test]
-    fn any_text_is_read_without_harm() {
+    fn malformed_state_is_parsed_safely() {
         assert_eq!((Jumps::parse(""), Jumps::parse("x")), (None, None));
         let text = format!("{0}\n{0} {1} {1}\n1 -5 1\n1 2\n", i64::MIN, i64::MAX);
         let mut jumps = Jumps::parse(&text).unwrap();
         for now in [START, i64::MIN, i64::MAX, START] {
-            jumps.look(now);
-            assert!(jumps.believed(now) <= now && jumps.before(now, i64::MAX) <= now);
+            jumps.observe(now);
+            assert!(jumps.trusted_now_ms(now) <= now && jumps.before(now, i64::MAX) <= now);
         }
     }
 }

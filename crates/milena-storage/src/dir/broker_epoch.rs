@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::{
     error::StorageError,
-    fs::{Durability, read_small, sync_existing, write_atomic, write_over},
+    fs::{Durability, overwrite, read_small, sync_existing, write_atomic},
 };
 
 const FILE_NAME: &str = "broker-epoch";
@@ -24,7 +24,7 @@ pub(super) fn write(dir: &Path, epoch: i32) -> Result<(), StorageError> {
         return Ok(());
     }
     let (path, content) = (dir.join(FILE_NAME), format!("{epoch:0WIDTH$}\n"));
-    if write_over(&path, content.as_bytes())? {
+    if overwrite(&path, content.as_bytes())? {
         return sync_existing(&path);
     }
     write_atomic(&path, content.as_bytes(), Durability::Machine)

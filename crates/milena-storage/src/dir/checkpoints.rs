@@ -7,7 +7,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{Bounds, LogDir, TopicPartition};
+use super::{CheckpointedOffsets, LogDir, TopicPartition};
 use crate::{
     checkpoint,
     error::StorageError,
@@ -37,7 +37,7 @@ impl Checkpoints {
 
     /// Returns, for each non-empty log, the offset that it is known to have reached according to the
     /// checkpoints.
-    pub(super) fn noted_ends(&self) -> Vec<(TopicPartition, i64)> {
+    pub(super) fn checkpointed_ends(&self) -> Vec<(TopicPartition, i64)> {
         let mut ends = self.recovery_points.content.lock().entries.clone();
         for (tp, offset) in &self.high_watermarks.content.lock().entries {
             let end = ends.entry(tp.clone()).or_default();
@@ -60,12 +60,12 @@ impl Checkpoints {
     }
 
     /// Adds the offsets of a reopened log in memory. They reach the files with the next write.
-    pub(super) fn take_in(&self, tp: &TopicPartition, bounds: &Bounds) {
-        let Bounds { recovery_point, log_start_offset, high_watermark, cleaned_to } = *bounds;
-        self.recovery_points.take_in(tp, recovery_point);
-        self.log_start_offsets.take_in(tp, log_start_offset);
-        self.high_watermarks.take_in(tp, high_watermark);
-        self.cleaner_offsets.take_in(tp, cleaned_to);
+    pub(super) fn insert_in_memory(&self, tp: &TopicPartition, bounds: &CheckpointedOffsets) {
+        let CheckpointedOffsets { recovery_point, log_start_offset, high_watermark, cleaned_to } = *bounds;
+        self.recovery_points.insert_in_memory(tp, recovery_point);
+        self.log_start_offsets.insert_in_memory(tp, log_start_offset);
+        self.high_watermarks.insert_in_memory(tp, high_watermark);
+        self.cleaner_offsets.insert_in_memory(tp, cleaned_to);
     }
 
     /// Lowers a log's recovery point and high watermark to `offset`, where it ends or is about to be
@@ -102,7 +102,7 @@ struct Content {
     /// Whether the file could not be parsed. It is renamed and kept before the first write.
     is_malformed: bool,
     /// Whether the file may be out of date, for example because the last write failed.
-    is_doubtful: bool,
+    may_be_stale: bool,
     /// Entries lowered since the last full write. They cap the next full write, whose offsets may have been
     /// collected before the truncation.
     lowered: BTreeMap<TopicPartition, i64>,
@@ -144,12 +144,12 @@ impl Checkpoint {
         self.change(|content| content.entries.insert(tp.clone(), offset) != Some(offset))
     }
 
-    fn take_in(&self, tp: &TopicPartition, offset: i64) {
+    fn insert_in_memory(&self, tp: &TopicPartition, offset: i64) {
         let mut content = self.content.lock();
         let known = content.entries.get(tp).copied();
         if known.is_none_or(|known| known < offset) {
             content.entries.insert(tp.clone(), offset);
-            content.is_doubtful = true;
+            content.may_be_stale = true;
         }
     }
 
@@ -168,8 +168,8 @@ impl Checkpoint {
     /// Applies `change`, and writes the file if it returns `true` or the file may be out of date.
     fn change(&self, change: impl FnOnce(&mut Content) -> bool) -> Result<(), StorageError> {
         let mut content = self.content.lock();
-        if change(&mut content) || content.is_doubtful {
-            content.is_doubtful = true;
+        if change(&mut content) || content.may_be_stale {
+            content.may_be_stale = true;
             if content.is_malformed {
                 let mut aside = self.path.as_os_str().to_owned();
                 aside.push(".malformed");
@@ -177,7 +177,7 @@ impl Checkpoint {
                 content.is_malformed = false;
             }
             self.store(&content.entries)?;
-            content.is_doubtful = false;
+            content.may_be_stale = false;
         }
         Ok(())
     }
@@ -267,7 +267,7 @@ impl LogDir {
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
     ) -> Result<(), StorageError> {
         self.checkpoints.high_watermarks.replace(collected(entries))?;
-        self.forget_returned()
+        self.remove_obsolete_offset_files()
     }
 }
 
@@ -281,7 +281,7 @@ mod tests {
     use crate::fs::faulty::{Failure, Op, Plan, mount};
 
     #[test]
-    fn a_file_that_nobody_here_understands_is_kept() {
+    fn malformed_checkpoint_is_renamed_and_kept() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("replication-offset-checkpoint");
         let of_later = "7\nsomething new\n";
@@ -299,7 +299,7 @@ mod tests {
 
     /// A retry after a failed write must not succeed while the file still has the old content.
     #[test]
-    fn what_a_full_disk_refused_is_written_the_next_time() {
+    fn write_is_retried_after_a_full_disk() {
         let tp = TopicPartition::new("sample", 0);
         type Change = fn(&Checkpoint, &TopicPartition) -> Result<(), StorageError>;
         let changes: [(Change, &str); 4] = [

@@ -13,7 +13,7 @@ use std::{
 };
 
 use super::{
-    room::{Room, Space},
+    free_space::{FreeSpace, Space},
     sync_failed,
 };
 use crate::{error::StorageError, flusher::Flusher, fs, log::Shared, segment::Segment, writeback::WriteBack};
@@ -33,8 +33,8 @@ pub(crate) struct Disk {
     listener: OnceLock<Listener>,
     flusher: Flusher,
     write_back: WriteBack,
-    room: Room,
-    syncs_as_a_whole: bool,
+    free_space: FreeSpace,
+    supports_syncfs: bool,
     /// Whether records were written since the last [`Disk::forget_written`].
     written: AtomicBool,
 }
@@ -45,7 +45,7 @@ impl Disk {
         let path = path.to_path_buf();
         Ok(Arc::new(Disk {
             path,
-            syncs_as_a_whole: milena_system::syncs_tell_of_lost_writes(&root),
+            supports_syncfs: milena_system::syncs_tell_of_lost_writes(&root),
             written: AtomicBool::new(false),
             root,
             opened: Instant::now(),
@@ -53,7 +53,7 @@ impl Disk {
             listener: OnceLock::new(),
             flusher: Flusher::default(),
             write_back: WriteBack::default(),
-            room: Room::default(),
+            free_space: FreeSpace::default(),
         }))
     }
 
@@ -109,7 +109,7 @@ impl Disk {
     pub(crate) fn flush_in(self: &Arc<Disk>, log: &Arc<Shared>, delay: Duration) {
         let due = self.opened.elapsed().saturating_add(delay);
         let due_ms = u64::try_from(due.as_millis()).unwrap_or(u64::MAX);
-        if log.flush.due_by(due_ms) {
+        if log.flush.lower_deadline(due_ms) {
             return;
         }
         if let Some(at) = self.opened.checked_add(due) {
@@ -156,12 +156,12 @@ impl Disk {
                 return;
             }
         };
-        if !self.room.update(space, reserved) {
+        if !self.free_space.update(space, reserved) {
             return;
         }
-        let (free, reserved) = self.room.numbers();
-        let (directory, for_kubelet) = (self.path.display(), self.room.for_kubelet());
-        if self.room.is_full() {
+        let (free, reserved) = self.free_space.free_and_reserved();
+        let (directory, for_kubelet) = (self.path.display(), self.free_space.for_kubelet());
+        if self.free_space.is_full() {
             tracing::error!(
                 %directory, free, reserved, for_kubelet,
                 "DISK FULL: produce requests are rejected until more than log.dir.reserved.bytes are free; delete \
@@ -173,24 +173,24 @@ impl Disk {
     }
 
     /// Returns an error if a client's batch of `bytes` would use reserved space.
-    pub(crate) fn check_room(&self, bytes: usize) -> Result<(), StorageError> {
-        if self.room.has(bytes) { Ok(()) } else { Err(self.reserved()) }
+    pub(crate) fn check_space(&self, bytes: usize) -> Result<(), StorageError> {
+        if self.free_space.fits(bytes) { Ok(()) } else { Err(self.reserved()) }
     }
 
     /// Returns an error if replicating `bytes` would bring free space too close to the kubelet's eviction
     /// threshold.
-    pub(crate) fn check_room_for_copy(&self, bytes: usize) -> Result<(), StorageError> {
-        if self.room.has_for_copy(bytes) { Ok(()) } else { Err(self.reserved()) }
+    pub(crate) fn check_space_for_follower(&self, bytes: usize) -> Result<(), StorageError> {
+        if self.free_space.fits_for_follower(bytes) { Ok(()) } else { Err(self.reserved()) }
     }
 
     fn reserved(&self) -> StorageError {
-        let (free, reserved) = self.room.numbers();
+        let (free, reserved) = self.free_space.free_and_reserved();
         StorageError::Reserved { path: self.path.clone(), free, reserved }
     }
 
     /// Subtracts written bytes from the free space estimate.
     pub(crate) fn subtract_free_space(&self, bytes: u64) {
-        self.room.subtract(bytes);
+        self.free_space.subtract(bytes);
         if !self.has_written() {
             self.written.store(true, Ordering::Relaxed);
         }
@@ -206,8 +206,8 @@ impl Disk {
     }
 
     /// Returns whether a single call can sync the file system and report lost writes.
-    pub(crate) fn syncs_as_a_whole(&self) -> bool {
-        self.syncs_as_a_whole
+    pub(crate) fn supports_syncfs(&self) -> bool {
+        self.supports_syncfs
     }
 
     /// Returns an ID that distinguishes the subvolume from its snapshots, or 0 if the file system has no
@@ -217,23 +217,23 @@ impl Disk {
     }
 
     /// Sets the percentage of free space below which the kubelet evicts pods.
-    pub(super) fn evicts_below(&self, percent: u64) {
-        self.room.evicts_below(percent);
+    pub(super) fn set_eviction_threshold(&self, percent: u64) {
+        self.free_space.set_eviction_threshold(percent);
     }
 
     /// Returns the maximum number of bytes that a log may preallocate.
-    pub(crate) fn room_ahead(&self) -> u64 {
-        self.room.ahead()
+    pub(crate) fn preallocation_limit(&self) -> u64 {
+        self.free_space.preallocation_limit()
     }
 
     /// Returns whether only the reserved space is left.
     pub(crate) fn is_full(&self) -> bool {
-        self.room.is_full()
+        self.free_space.is_full()
     }
 
     /// Returns whether the free space above the reserve is smaller than the reserve itself.
-    pub(crate) fn is_short_of_room(&self) -> bool {
-        self.room.is_short()
+    pub(crate) fn is_low_on_space(&self) -> bool {
+        self.free_space.is_low()
     }
 
     /// Makes everything in the directory durable, with a single system call if the file system supports it.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::properties;
 use crate::{
     error::StorageError,
-    fs::{Durability, read_small, write_atomic_knowing},
+    fs::{Durability, read_small, write_atomic_with_inode},
     ids,
 };
 
@@ -30,7 +30,7 @@ impl fmt::Display for Generation {
 
 /// The content of the `log-generation` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Boot {
+pub(super) struct GenerationFile {
     generation: Generation,
     /// Kernel boot ID at the time the directory was last opened. Empty if unknown.
     boot_id: String,
@@ -48,7 +48,7 @@ pub(super) struct Boot {
     failed: BTreeSet<Uuid>,
     /// Set if the data was restored from a snapshot. The next startup uses a higher `unclean_starts` than
     /// this, because incarnations after the snapshot may have reached this count.
-    put_back_above: Option<u32>,
+    restored_above: Option<u32>,
     /// Inode number of the file itself, used to detect that the directory is a copy.
     inode: Inode,
 }
@@ -57,7 +57,7 @@ pub(super) struct Boot {
 /// not written yet.
 #[derive(Clone, Copy, Debug, Default)]
 struct Inode {
-    said: u64,
+    stored: u64,
     found: u64,
 }
 
@@ -71,9 +71,9 @@ impl PartialEq for Inode {
 impl Eq for Inode {}
 
 /// The state of a directory as found at startup.
-pub(super) struct Seen {
+pub(super) struct DirAtStartup {
     pub(super) directory_id: Uuid,
-    pub(super) stored: Option<Boot>,
+    pub(super) stored: Option<GenerationFile>,
     /// Current mount ID of its file system. Empty if unknown.
     pub(super) mount_id: String,
     /// Whether it was shut down cleanly.
@@ -86,7 +86,7 @@ pub(super) struct Seen {
     pub(super) marker_epoch: Option<i64>,
 }
 
-impl Seen {
+impl DirAtStartup {
     /// Returns `Some` if Kafka has written the directory, with Kafka's broker epoch if that is known.
     fn kafka(&self) -> Option<Option<i64>> {
         let stored = self.stored.as_ref().filter(|boot| boot.by_kafka);
@@ -96,28 +96,28 @@ impl Seen {
 }
 
 /// The result of evaluating all of a broker's directories at startup.
-pub(super) struct Started {
+pub(super) struct StartupState {
     /// New `log-generation` content for each directory, in input order.
-    pub(super) boots: Vec<Boot>,
+    pub(super) boots: Vec<GenerationFile>,
     /// IDs of directories that this broker has used and that are now missing.
     pub(super) lost: BTreeSet<Uuid>,
     /// Whether the previous startup found that the data was restored from a snapshot.
-    pub(super) put_back: bool,
+    pub(super) restored: bool,
 }
 
 /// Computes the generation for this startup.
 ///
 /// All directories of a broker share one generation, because an ISR entry names only one. It increases if any
 /// directory may have lost acknowledged records. A directory that is missing entirely does not affect the
-/// others: its partitions are recognized by having no log ([`Started::lost`]).
-pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
+/// others: its partitions are recognized by having no log ([`StartupState::lost`]).
+pub(super) fn start(seen: Vec<DirAtStartup>, boot_id: &str) -> StartupState {
     let stored = || seen.iter().filter_map(|one| one.stored.as_ref());
     let disk_id = stored().next().map_or_else(ids::random, |boot| boot.generation.disk_id);
     let unclean_starts = stored().map(|boot| boot.generation.unclean_starts).max().unwrap_or(0);
     let before = Generation { disk_id, unclean_starts };
     let broker_epoch = seen.iter().map(|one| one.broker_epoch).max().unwrap_or(0);
     let failed: BTreeSet<Uuid> = stored().flat_map(|boot| &boot.failed).copied().collect();
-    let is_doubtful = |one: &Seen| {
+    let may_have_lost_data = |one: &DirAtStartup| {
         one.stored.as_ref().is_some_and(|boot| {
             let cache_is_gone = !one.clean && (boot_id.is_empty() || boot.boot_id != boot_id);
             // A different generation or broker epoch means that the directory was absent while the others
@@ -126,8 +126,8 @@ pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
             cache_is_gone || failed.contains(&one.directory_id) || differs
         })
     };
-    let doubt = u32::from(seen.iter().any(is_doubtful));
-    let above = stored().filter_map(|boot| boot.put_back_above).max();
+    let doubt = u32::from(seen.iter().any(may_have_lost_data));
+    let above = stored().filter_map(|boot| boot.restored_above).max();
     let unclean_starts = unclean_starts.max(above.unwrap_or(0)).saturating_add(doubt);
     let generation = Generation { disk_id, unclean_starts };
     let present: BTreeSet<Uuid> = seen.iter().map(|one| one.directory_id).collect();
@@ -138,12 +138,12 @@ pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
     let still_failed: BTreeSet<Uuid> = failed.difference(&present).copied().collect();
     // Kafka accepts a shutdown as clean only if all directories have the same broker epoch.
     let by_kafka = seen.iter().any(|one| one.kafka().is_some());
-    let kafka_epoch = seen.iter().filter_map(Seen::kafka).flatten().max();
+    let kafka_epoch = seen.iter().filter_map(DirAtStartup::kafka).flatten().max();
     let boots = seen
         .into_iter()
         .map(|one| {
             let trusted = one.stored.filter(|_| !failed.contains(&one.directory_id));
-            Boot {
+            GenerationFile {
                 generation,
                 boot_id: boot_id.to_owned(),
                 mount_id: one.mount_id,
@@ -152,34 +152,34 @@ pub(super) fn start(seen: Vec<Seen>, boot_id: &str) -> Started {
                 recovered_boot_id: trusted.map(|boot| boot.recovered_boot_id).unwrap_or_default(),
                 directories: directories.clone(),
                 failed: still_failed.clone(),
-                put_back_above: None,
+                restored_above: None,
                 inode: Inode::default(),
             }
         })
         .collect();
-    Started { boots, lost, put_back: above.is_some() }
+    StartupState { boots, lost, restored: above.is_some() }
 }
 
-impl Boot {
+impl GenerationFile {
     /// Returns whether the file is a copy of the one that was written. Data written after the copy was made
     /// is then missing.
     pub(super) fn is_copied(&self) -> bool {
-        self.inode.said != self.inode.found
+        self.inode.stored != self.inode.found
     }
 
     /// Returns whether the file system has been remounted. Unsynced data may then be lost without a reboot,
     /// because a failing volume can be detached and reattached.
-    pub(super) fn is_of_other_mount(&self, mount_id: &str) -> bool {
+    pub(super) fn was_remounted(&self, mount_id: &str) -> bool {
         !self.mount_id.is_empty() && !mount_id.is_empty() && self.mount_id != mount_id
     }
 
     /// Clears the boot IDs, so that the page cache is not trusted, as after a reboot.
-    pub(super) fn forgotten(self) -> Boot {
-        Boot { boot_id: String::new(), recovered_boot_id: String::new(), ..self }
+    pub(super) fn without_boot_ids(self) -> GenerationFile {
+        GenerationFile { boot_id: String::new(), recovered_boot_id: String::new(), ..self }
     }
 
     /// Reads the file in `dir`, if there is one.
-    pub(super) fn read(dir: &Path) -> Result<Option<Boot>, StorageError> {
+    pub(super) fn read(dir: &Path) -> Result<Option<GenerationFile>, StorageError> {
         let path = dir.join(FILE_NAME);
         let Some(bytes) = read_small(&path)? else { return Ok(None) };
         let text = String::from_utf8_lossy(&bytes);
@@ -194,10 +194,10 @@ impl Boot {
         if field("version")? != "1" {
             return Err(bad("version"));
         }
-        let said = properties::get(&text, "inode").and_then(|inode| inode.parse().ok());
+        let stored = properties::get(&text, "inode").and_then(|inode| inode.parse().ok());
         let found = || std::fs::metadata(&path).map_or(0, |metadata| metadata.ino());
-        Ok(Some(Boot {
-            inode: said.map_or_else(Inode::default, |said| Inode { said, found: found() }),
+        Ok(Some(GenerationFile {
+            inode: stored.map_or_else(Inode::default, |stored| Inode { stored, found: found() }),
             generation: Generation {
                 disk_id: ids::decode(field("disk.id")?).ok_or_else(|| bad("disk.id"))?,
                 unclean_starts: field("unclean.starts")?.parse().map_err(|_| bad("unclean.starts"))?,
@@ -207,7 +207,7 @@ impl Boot {
             mount_id: properties::get(&text, "mount.id").unwrap_or_default().to_owned(),
             by_kafka: properties::get(&text, "kafka").is_some_and(|kafka| kafka == "true"),
             kafka_epoch: properties::get(&text, "kafka.broker.epoch").and_then(|epoch| epoch.parse().ok()),
-            put_back_above: properties::get(&text, "put.back.above").and_then(|count| count.parse().ok()),
+            restored_above: properties::get(&text, "put.back.above").and_then(|count| count.parse().ok()),
             directories: id_set(&text, "directories").ok_or_else(|| bad("directories"))?,
             failed: id_set(&text, "failed.directories").ok_or_else(|| bad("failed.directories"))?,
         }))
@@ -216,7 +216,7 @@ impl Boot {
     /// Writes the file if its content has changed. An unchanged file is skipped so that startup works on a
     /// full disk.
     pub(super) fn store(&self, dir: &Path) -> Result<(), StorageError> {
-        let stored = Boot::read(dir)?;
+        let stored = GenerationFile::read(dir)?;
         if stored.as_ref() == Some(self) && !stored.is_some_and(|stored| stored.is_copied()) {
             return Ok(());
         }
@@ -236,7 +236,7 @@ impl Boot {
         if let Some(epoch) = self.kafka_epoch {
             content.extend(properties::format(&[("kafka.broker.epoch", &epoch.to_string())]));
         }
-        if let Some(count) = self.put_back_above {
+        if let Some(count) = self.restored_above {
             content.extend(properties::format(&[("put.back.above", &count.to_string())]));
         }
         for (name, set) in [("directories", &self.directories), ("failed.directories", &self.failed)] {
@@ -249,7 +249,7 @@ impl Boot {
             let inode = properties::format(&[("inode", &inode.to_string())]);
             [content.as_slice(), &inode].concat()
         };
-        write_atomic_knowing(&dir.join(FILE_NAME), content, Durability::Machine)
+        write_atomic_with_inode(&dir.join(FILE_NAME), content, Durability::Machine)
     }
 
     pub(super) fn generation(&self) -> Generation {
@@ -263,7 +263,7 @@ impl Boot {
     }
 
     /// Returns whether the machine has not rebooted since the file was written.
-    pub(super) fn is_of_boot(&self, boot_id: &str) -> bool {
+    pub(super) fn is_same_boot(&self, boot_id: &str) -> bool {
         self.boot_id == boot_id
     }
 
@@ -279,8 +279,8 @@ impl Boot {
 
     /// Records that the data was restored from a snapshot, and that later incarnations may have counted up to
     /// `unclean_starts`.
-    pub(super) fn note_put_back(&mut self, unclean_starts: u32) {
-        self.put_back_above = Some(unclean_starts);
+    pub(super) fn note_restored(&mut self, unclean_starts: u32) {
+        self.restored_above = Some(unclean_starts);
     }
 
     pub(super) fn boot_id(&self) -> &str {

@@ -18,7 +18,7 @@ const METADATA_DIR: &str = "__cluster_metadata-0";
 /// log, which only one of a broker's directories has, or if it has partitions although Milena has never
 /// opened it.
 pub(super) fn has_written(dir: &Path, was_here: bool) -> Result<bool, StorageError> {
-    Ok(dir.join(METADATA_DIR).is_dir() || (!was_here && partitions::are_in(dir)?))
+    Ok(dir.join(METADATA_DIR).is_dir() || (!was_here && partitions::exist_in(dir)?))
 }
 
 /// Returns whether `topic` is the cluster metadata topic.
@@ -53,7 +53,7 @@ impl LogDir {
     ///
     /// # Errors
     /// A directory cannot be read or renamed.
-    pub fn take_back(
+    pub fn restore_strays(
         &self,
         is_wanted: impl Fn(&TopicPartition, Uuid) -> bool,
     ) -> Result<Vec<TopicPartition>, StorageError> {

@@ -11,7 +11,7 @@ const NODE_PERCENT: u64 = 10;
 const IMAGES_PERCENT: u64 = 15;
 /// Number of consecutive measurements (one per second) below the threshold after which the kubelet evidently
 /// uses a different one, because it has not evicted this pod.
-const PATIENCE: u32 = 300;
+const MAX_MEASUREMENTS_BELOW: u32 = 300;
 
 /// Infers whether the kubelet enforces its default threshold. A pod cannot query this, and kind and others
 /// disable it. If the pod keeps running with less free space, the threshold is not enforced.
@@ -20,7 +20,7 @@ pub(super) struct Eviction {
     percent: u64,
     /// Whether the threshold seems to be enforced. `None` before the first measurement.
     in_force: Option<bool>,
-    looks_below: u32,
+    measurements_below: u32,
 }
 
 impl Eviction {
@@ -29,13 +29,13 @@ impl Eviction {
     }
 
     /// Records a measurement and returns the bytes to keep free in addition to the broker's own `reserve`.
-    pub(super) fn keeps_free(&mut self, space: Space, reserve: u64) -> u64 {
+    pub(super) fn extra_reserve(&mut self, space: Space, reserve: u64) -> u64 {
         let threshold = (space.total / 100).saturating_mul(self.percent);
         let is_below = space.free < threshold;
-        self.looks_below = if is_below { self.looks_below.saturating_add(1) } else { 0 };
+        self.measurements_below = if is_below { self.measurements_below.saturating_add(1) } else { 0 };
         let in_force = match self.in_force {
             None => !is_below,
-            Some(true) => self.looks_below <= PATIENCE,
+            Some(true) => self.measurements_below <= MAX_MEASUREMENTS_BELOW,
             // Hysteresis: slightly more free space must not cause rejection of writes that were accepted with
             // less.
             Some(false) => space.free >= threshold.saturating_add(reserve.saturating_mul(2)),
@@ -49,21 +49,21 @@ impl LogDir {
     /// Reserves the kubelet's eviction threshold if this directory shares a file system with `of_kubelet` (a
     /// file in the kubelet's directory) or `of_images` (a path on the image file system). Returns the
     /// threshold in percent.
-    pub fn leave_room_for_kubelet(&self, of_kubelet: &Path, of_images: &Path) -> Option<u64> {
+    pub fn reserve_space_for_kubelet(&self, of_kubelet: &Path, of_images: &Path) -> Option<u64> {
         let shares = |other: &Path| {
             let other = fs::open_dir(other).and_then(|other| fs::space(&other));
-            other.is_ok_and(|other| self.space().is_ok_and(|own| are_one(own, other)))
+            other.is_ok_and(|other| self.space().is_ok_and(|own| is_same_file_system(own, other)))
         };
         let thresholds = [(of_images, IMAGES_PERCENT), (of_kubelet, NODE_PERCENT)];
         let (_, percent) = thresholds.into_iter().find(|(path, _)| shares(path))?;
-        self.disk.evicts_below(percent);
+        self.disk.set_eviction_threshold(percent);
         Some(percent)
     }
 }
 
 /// Returns whether two measurements are of the same file system. Compares sizes, because overlays and
 /// subvolumes have their own device numbers. Allows for concurrent writes between the measurements.
-fn are_one(one: Space, other: Space) -> bool {
+fn is_same_file_system(one: Space, other: Space) -> bool {
     one.total == other.total && one.free.abs_diff(other.free) <= one.total / 200
 }
 
@@ -72,28 +72,31 @@ mod tests {
     use super::*;
 
     fn look(eviction: &mut Eviction, free: u64) -> u64 {
-        eviction.keeps_free(Space { total: 1000, free }, 10)
+        eviction.extra_reserve(Space { total: 1000, free }, 10)
     }
 
     #[test]
-    fn a_pod_that_starts_with_less_room_has_a_kubelet_that_does_not_mind() {
+    fn threshold_is_ignored_if_the_pod_starts_below_it() {
         let mut eviction = Eviction::below(15);
         assert_eq!([70, 60, 155, 170].map(|free| look(&mut eviction, free)), [0, 0, 0, 150]);
         assert_eq!(look(&mut Eviction::default(), 500), 0, "a dedicated volume");
     }
 
     #[test]
-    fn so_has_one_that_is_not_evicted() {
+    fn threshold_is_ignored_if_the_pod_is_not_evicted() {
         let mut eviction = Eviction::below(10);
         assert!((0..1000).all(|_| look(&mut eviction, 105) == 100));
-        assert!((0..PATIENCE).all(|_| look(&mut eviction, 99) == 100));
+        assert!((0..MAX_MEASUREMENTS_BELOW).all(|_| look(&mut eviction, 99) == 100));
         assert_eq!(look(&mut eviction, 99), 0);
     }
 
     #[test]
     fn a_volume_of_the_same_size_is_not_the_node() {
         let space = |total, free| Space { total, free };
-        assert!(are_one(space(1000, 700), space(1000, 698)));
-        assert!(!are_one(space(1000, 700), space(1000, 990)) && !are_one(space(1000, 700), space(999, 700)));
+        assert!(is_same_file_system(space(1000, 700), space(1000, 698)));
+        assert!(
+            !is_same_file_system(space(1000, 700), space(1000, 990))
+                && !is_same_file_system(space(1000, 700), space(999, 700))
+        );
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{Home, LogDir};
+use super::{LogDir, ParentDir};
 use crate::{
     config::LogConfig,
     error::StorageError,
@@ -83,7 +83,7 @@ pub struct PartitionDir {
 }
 
 /// Returns whether `dir` contains any partition directory.
-pub(super) fn are_in(dir: &Path) -> Result<bool, StorageError> {
+pub(super) fn exist_in(dir: &Path) -> Result<bool, StorageError> {
     Ok(!subdirectories(dir, TopicPartition::parse)?.is_empty())
 }
 
@@ -98,14 +98,14 @@ impl LogDir {
     /// # Errors
     /// The directory cannot be read.
     pub fn partitions(&self) -> Result<Vec<PartitionDir>, StorageError> {
-        self.partitions_but(|_| false)
+        self.partitions_except(|_| false)
     }
 
     /// Lists the partitions on disk, skipping those for which `is_known` is true without reading their files.
     ///
     /// # Errors
     /// The directory cannot be read.
-    pub fn partitions_but(
+    pub fn partitions_except(
         &self,
         is_known: impl Fn(&TopicPartition) -> bool,
     ) -> Result<Vec<PartitionDir>, StorageError> {
@@ -150,7 +150,7 @@ impl LogDir {
     fn with_disk(&self, tp: &TopicPartition, log: Log) -> Log {
         // This cannot fail, because a newly opened log is not attached to any directory.
         let _ = log.shared.disk.set(self.disk.clone());
-        log.shared.keep_in(self.home(tp));
+        log.shared.set_parent_dir(self.parent_dir(tp));
         log
     }
 
@@ -165,12 +165,12 @@ impl LogDir {
         now_ms: i64,
     ) -> Result<(Log, RecoveryReport), StorageError> {
         let mut start = self.log_start(tp);
-        if self.return_from_away(tp)? {
+        if self.restore_saved_offsets(tp)? {
             // This log may have missed the recovery that earlier startups ran on the other logs.
             start = LogStart { mode: OpenMode::Recover, ..self.log_start(tp) };
         }
         let (mut log, report) = Log::open(&self.partition_path(tp), config, start, now_ms)
-            .inspect_err(|error| self.home(tp).note_if_sync_failed(error))?;
+            .inspect_err(|error| self.parent_dir(tp).note_if_sync_failed(error))?;
         // Checkpoints past the log end would make new appends look synced to the next recovery, or committed.
         let noted = start.recovery_point.max(self.high_watermark(tp));
         if noted > log.log_end_offset() {
@@ -186,7 +186,7 @@ impl LogDir {
     /// # Errors
     /// The directory cannot be renamed.
     pub fn delete_partition(&self, tp: &TopicPartition) -> Result<Garbage, StorageError> {
-        self.rename_away(tp, DELETE_SUFFIX).map(Garbage::directory)
+        self.rename_with_suffix(tp, DELETE_SUFFIX).map(Garbage::directory)
     }
 
     /// Renames a partition's directory to a stray, which is kept. Returns the new path.
@@ -194,8 +194,8 @@ impl LogDir {
     /// # Errors
     /// The directory cannot be renamed.
     pub fn set_aside(&self, tp: &TopicPartition) -> Result<PathBuf, StorageError> {
-        self.put_away_unopened(tp)?;
-        let path = self.rename_away(tp, STRAY_SUFFIX)?;
+        self.mark_unopened_soft_deleted(tp)?;
+        let path = self.rename_with_suffix(tp, STRAY_SUFFIX)?;
         tracing::warn!(partition = %tp, path = %path.display(), "the partition directory belongs to no current topic; keeping it as a stray directory");
         Ok(path)
     }
@@ -212,7 +212,7 @@ impl LogDir {
         config: Arc<LogConfig>,
         now_ms: i64,
     ) -> Result<Log, StorageError> {
-        let log = Log::create(&self.path_away(tp, FUTURE_SUFFIX), Some(topic_id), config, now_ms)?;
+        let log = Log::create(&self.unique_path(tp, FUTURE_SUFFIX), Some(topic_id), config, now_ms)?;
         Ok(self.with_disk(tp, log))
     }
 
@@ -306,12 +306,12 @@ impl LogDir {
         Ok(found.and_then(|text| ids::decode(String::from_utf8_lossy(&text).trim())))
     }
 
-    fn home(&self, tp: &TopicPartition) -> Home {
-        Home { dir: self.path.clone(), checkpoints: self.checkpoints.clone(), tp: tp.clone() }
+    fn parent_dir(&self, tp: &TopicPartition) -> ParentDir {
+        ParentDir { dir: self.path.clone(), checkpoints: self.checkpoints.clone(), tp: tp.clone() }
     }
 
     /// Returns a unique path with `suffix` for a partition's directory.
-    fn path_away(&self, tp: &TopicPartition, suffix: &str) -> PathBuf {
+    fn unique_path(&self, tp: &TopicPartition, suffix: &str) -> PathBuf {
         let tail = format!(".{}{suffix}", Uuid::new_v4().simple());
         let room = MAX_NAME.saturating_sub(tail.len());
         // Kafka topic names are ASCII, so the character count equals the byte count.
@@ -319,22 +319,22 @@ impl LogDir {
         self.path.join(format!("{name}{tail}"))
     }
 
-    fn rename_away(&self, tp: &TopicPartition, suffix: &str) -> Result<PathBuf, StorageError> {
-        let to = self.path_away(tp, suffix);
+    fn rename_with_suffix(&self, tp: &TopicPartition, suffix: &str) -> Result<PathBuf, StorageError> {
+        let to = self.unique_path(tp, suffix);
         fs::rename_dir(&self.partition_path(tp), &to)?;
         Ok(to)
     }
 }
 
 /// Returns the original name of a directory called `topic-0.<32 hex digits><suffix>`.
-fn name_before<'a>(name: &'a str, suffix: &str) -> Option<&'a str> {
+fn original_name<'a>(name: &'a str, suffix: &str) -> Option<&'a str> {
     let (before, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
     (id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(before)
 }
 
 /// Parses the partition from the directory name of a future log.
 fn partition_of_future(name: &str) -> Option<TopicPartition> {
-    name_before(name, FUTURE_SUFFIX).and_then(TopicPartition::parse)
+    original_name(name, FUTURE_SUFFIX).and_then(TopicPartition::parse)
 }
 
 /// Removes directories that an earlier run marked for deletion, and future logs whose names identify no
@@ -343,7 +343,8 @@ pub(super) fn purge_deleted(dir: &Path) -> Result<(), StorageError> {
     let look = |name: &str| {
         let unknown = name.ends_with(FUTURE_SUFFIX) && partition_of_future(name).is_none();
         let goes = (name.ends_with(DELETE_SUFFIX) || unknown) && TopicPartition::parse(name).is_none();
-        let is_ours = [DELETE_SUFFIX, FUTURE_SUFFIX].iter().any(|suffix| name_before(name, suffix).is_some());
+        let is_ours =
+            [DELETE_SUFFIX, FUTURE_SUFFIX].iter().any(|suffix| original_name(name, suffix).is_some());
         goes.then_some(is_ours)
     };
     for (is_ours, path) in subdirectories(dir, look)? {

@@ -8,7 +8,7 @@ use crate::log::reaches;
 /// Maximum number of threads that check logs.
 const THREADS: usize = 8;
 /// Minimum number of logs per thread.
-const FEW: usize = 100;
+const MIN_LOGS_PER_THREAD: usize = 100;
 
 /// Returns a log that ends before its checkpointed offset, if there is one. A missing log is assumed to be
 /// deleted or moved.
@@ -20,7 +20,7 @@ pub(super) fn find<'a>(dir: &Path, noted: &'a [(TopicPartition, i64)]) -> Option
             true
         }
     };
-    let share = noted.len().div_ceil(THREADS).max(FEW);
+    let share = noted.len().div_ceil(THREADS).max(MIN_LOGS_PER_THREAD);
     if noted.len() <= share {
         return noted.iter().find(is_short);
     }

@@ -17,11 +17,11 @@ pub(super) fn note(dir: &Path) {
     }
 }
 
-pub(super) fn is_noted(dir: &Path) -> bool {
+pub(super) fn exists(dir: &Path) -> bool {
     dir.join(FILE_NAME).exists()
 }
 
 /// Removes the marker once all logs have been verified.
 pub(super) fn forget(dir: &Path) -> Result<(), StorageError> {
-    if is_noted(dir) { fs::remove(&dir.join(FILE_NAME)) } else { Ok(()) }
+    if exists(dir) { fs::remove(&dir.join(FILE_NAME)) } else { Ok(()) }
 }

@@ -55,7 +55,7 @@ fn a_directory_belongs_to_one_broker_of_one_cluster() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_made_is_one_clear_error() {
+fn uncreatable_directory_is_reported_as_not_writable() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let error = LogDir::open(&file.path().join("data"), OWNER).unwrap_err();
     assert!(matches!(error, StorageError::DirNotWritable { .. }), "{error}");
@@ -112,7 +112,7 @@ fn partitions_are_found_again_with_their_topic_ids_and_checkpoints() {
 }
 
 #[test]
-fn what_is_deleted_goes_and_what_is_set_aside_stays() {
+fn startup_removes_deleted_directories_and_keeps_strays() {
     let dir = tempfile::tempdir().unwrap();
     let config = Arc::new(LogConfig::default());
     let first = open(dir.path());
@@ -142,7 +142,7 @@ fn what_is_deleted_goes_and_what_is_set_aside_stays() {
 }
 
 #[test]
-fn a_high_watermark_counts_as_long_as_its_log_has_lost_nothing() {
+fn high_watermark_is_trusted_only_while_the_log_is_intact() {
     let dir = tempfile::tempdir().unwrap();
     let config = Arc::new(LogConfig::default());
     let tp = partition();
@@ -179,7 +179,7 @@ fn a_high_watermark_counts_as_long_as_its_log_has_lost_nothing() {
 }
 
 #[test]
-fn checkpoints_of_an_older_topic_say_nothing_about_a_new_one() {
+fn recreated_topic_ignores_old_checkpoints() {
     let dir = tempfile::tempdir().unwrap();
     let config = Arc::new(LogConfig::default());
     let tp = partition();
@@ -204,7 +204,7 @@ fn copy(from: &Path) -> tempfile::TempDir {
 }
 
 #[test]
-fn a_copy_of_a_directory_in_use_is_told_from_it() {
+fn copy_of_a_live_directory_gets_a_new_generation() {
     let dir = tempfile::tempdir().unwrap();
     let generation = open(dir.path()).generation();
     assert_eq!(open(dir.path()).generation(), generation, "killed on the same boot");
@@ -221,13 +221,13 @@ fn a_copy_of_a_directory_in_use_is_told_from_it() {
 }
 
 #[test]
-fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
+fn stale_directory_is_detected_by_its_broker_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let paths = ["a", "b"].map(|name| dir.path().join(name));
     let start = || LogDirs::open(&paths, OWNER).unwrap();
     let dirs = start();
     let generation = dirs.generation().unwrap();
-    let last_epoch = |dirs: &LogDirs| dirs.last_life().epoch;
+    let last_epoch = |dirs: &LogDirs| dirs.last_incarnation().epoch;
     assert_eq!(last_epoch(&dirs), 0);
     dirs.opened().iter().for_each(|dir| dir.note_broker_epoch(9).unwrap());
     drop(dirs);
@@ -238,7 +238,7 @@ fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
     let dirs = start();
     let next = |starts| Some(Generation { unclean_starts: generation.unclean_starts + starts, ..generation });
     assert_eq!((last_epoch(&dirs), dirs.generation()), (10, next(1)), "one directory missed a broker epoch");
-    dirs.distrust(PutBack { epoch: 12, mark: 0, unclean_starts: 0 }).unwrap();
+    dirs.mark_restored(SnapshotRestore { epoch: 12, mark: 0, unclean_starts: 0 }).unwrap();
     drop(dirs);
     let dirs = start();
     assert_eq!((last_epoch(&dirs), dirs.generation()), (12, next(2)));
@@ -251,7 +251,7 @@ fn a_directory_of_an_earlier_life_is_known_by_its_broker_epoch() {
 }
 
 #[test]
-fn a_log_that_was_put_away_comes_back_whole_under_any_name() {
+fn soft_deleted_log_is_restored_under_any_name() {
     let dir = tempfile::tempdir().unwrap();
     let config = Arc::new(LogConfig::default());
     let (tp, id) = (TopicPartition::new("x".repeat(249), 3), crate::ids::random());
@@ -259,8 +259,9 @@ fn a_log_that_was_put_away_comes_back_whole_under_any_name() {
     let mut log = first.create_log(&tp, id, config.clone(), 0).unwrap();
     fill(&mut log, 10, 0);
     let recovery_point = log.close_clean().unwrap();
-    let bounds = Bounds { recovery_point, log_start_offset: 4, high_watermark: 8, cleaned_to: 5 };
-    first.put_away(&tp, bounds).unwrap();
+    let bounds =
+        CheckpointedOffsets { recovery_point, log_start_offset: 4, high_watermark: 8, cleaned_to: 5 };
+    first.mark_soft_deleted(&tp, bounds).unwrap();
     // Checkpoints cover only open logs, and another topic takes over the name.
     first.write_high_watermarks([].into_iter()).unwrap();
     first.write_log_start_offsets([].into_iter()).unwrap();
@@ -275,22 +276,22 @@ fn a_log_that_was_put_away_comes_back_whole_under_any_name() {
     assert_eq!((found.topic_id, found.topic_partition.partition()), (Some(id), 3));
     assert!(second.size_of(found).unwrap() > 0);
     let other = TopicPartition::new("other", 3);
-    second.give_place(found, &other).unwrap();
+    second.rename_to_partition(found, &other).unwrap();
     let (log, _) = second.open_log(&other, config.clone(), 0).unwrap();
     assert_eq!((log.topic_id(), log.log_start_offset(), log.log_end_offset()), (Some(id), 4, 10));
-    assert_eq!((second.high_watermark(&other), second.has_returned(&other)), (8, true));
-    assert!(!second.has_returned(&tp));
+    assert_eq!((second.high_watermark(&other), second.was_soft_deleted(&other)), (8, true));
+    assert!(!second.was_soft_deleted(&tp));
     // From now on, the offsets come from the checkpoints again.
     second.write_log_start_offsets([(&other, 6)].into_iter()).unwrap();
     second.write_high_watermarks([(&other, 8)].into_iter()).unwrap();
     drop((log, second));
     let third = open(dir.path());
     assert_eq!(third.open_log(&other, config, 0).unwrap().0.log_start_offset(), 6);
-    assert!(!third.has_returned(&other));
+    assert!(!third.was_soft_deleted(&other));
 }
 
 #[test]
-fn what_checkpoints_say_of_a_log_goes_with_it() {
+fn checkpointed_offsets_follow_a_renamed_log() {
     let dir = tempfile::tempdir().unwrap();
     let config = Arc::new(LogConfig::default());
     let (tp, id) = (partition(), crate::ids::random());
@@ -302,11 +303,11 @@ fn what_checkpoints_say_of_a_log_goes_with_it() {
     drop((log, first));
     // The topic was deleted while the broker was down, so the log is never opened.
     let second = open(dir.path());
-    second.put_away_unopened(&tp).unwrap();
+    second.mark_unopened_soft_deleted(&tp).unwrap();
     second.write_log_start_offsets([].into_iter()).unwrap();
     let found = second.closed(|_| false).unwrap().pop().unwrap();
     let other = TopicPartition::new("other", tp.partition());
-    second.give_place(&found, &other).unwrap();
+    second.rename_to_partition(&found, &other).unwrap();
     let log = second.open_log(&other, config, 0).unwrap().0;
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (7, 10));
 }

@@ -25,7 +25,7 @@ fn an_epoch_ends_where_the_next_begins() {
 }
 
 #[test]
-fn a_contradiction_drops_what_was_known() {
+fn assign_drops_conflicting_entries() {
     let mut epochs = epochs(&[(1, 0), (2, 10), (5, 30)]);
     epochs.assign(5, 40);
     assert_eq!(pairs(&epochs), [(1, 0), (2, 10), (5, 30)]);
@@ -50,7 +50,7 @@ fn truncation_keeps_the_epoch_that_covers_the_bound() {
 }
 
 #[test]
-fn the_checkpoint_is_kafkas_text() {
+fn checkpoint_uses_kafkas_format() {
     let dir = tempfile::tempdir().unwrap();
     let mut epochs = epochs(&[(1, 0), (2, 10)]);
     let changes = epochs.take_changes().unwrap();
@@ -69,7 +69,7 @@ fn stored(dir: &Path, epochs: &mut LeaderEpochs) -> u64 {
 }
 
 #[test]
-fn what_only_adds_is_written_over() {
+fn added_epochs_overwrite_the_file_in_place() {
     let dir = tempfile::tempdir().unwrap();
     let mut epochs = epochs(&[(1, 0)]);
     let first = stored(dir.path(), &mut epochs);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// How a round is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum SyncMethod {
     /// `fdatasync` of each file.
     EachFile,
     /// One `syncfs`.
@@ -15,7 +15,7 @@ pub(super) enum Way {
 
 /// Moving averages of recent sync durations.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Costs {
+pub(super) struct SyncCosts {
     /// Duration of syncing one file.
     file: Duration,
     /// Duration of syncing the file system.
@@ -23,44 +23,44 @@ pub(super) struct Costs {
 }
 
 /// Initial estimates, measured on an SSD. Measurements at run time replace them.
-const FILE: Duration = Duration::from_micros(230);
-const WHOLE: Duration = Duration::from_micros(1700);
+const INITIAL_FILE_COST: Duration = Duration::from_micros(230);
+const INITIAL_SYNCFS_COST: Duration = Duration::from_micros(1700);
 
-impl Default for Costs {
-    fn default() -> Costs {
-        Costs { file: FILE, whole: WHOLE }
+impl Default for SyncCosts {
+    fn default() -> SyncCosts {
+        SyncCosts { file: INITIAL_FILE_COST, whole: INITIAL_SYNCFS_COST }
     }
 }
 
-impl Costs {
+impl SyncCosts {
     /// Returns the cheaper method for syncing `files` files. `whole_is_safe` says whether `syncfs` is durable
     /// and reports lost writes on this file system.
-    pub(super) fn way(&self, files: usize, whole_is_safe: bool) -> Way {
+    pub(super) fn method(&self, files: usize, whole_is_safe: bool) -> SyncMethod {
         let files = u32::try_from(files).unwrap_or(u32::MAX);
         if whole_is_safe && files > 1 && self.file.saturating_mul(files) > self.whole {
-            Way::WholeFileSystem
+            SyncMethod::WholeFileSystem
         } else {
-            Way::EachFile
+            SyncMethod::EachFile
         }
     }
 
     /// Records the duration of a round.
-    pub(super) fn note(&mut self, way: Way, files: usize, took: Duration) {
+    pub(super) fn note(&mut self, method: SyncMethod, files: usize, took: Duration) {
         let files = u32::try_from(files).unwrap_or(u32::MAX);
-        match way {
-            Way::EachFile if files == 0 => {}
-            Way::EachFile => {
-                self.file = nearer(self.file, took / files);
+        match method {
+            SyncMethod::EachFile if files == 0 => {}
+            SyncMethod::EachFile => {
+                self.file = move_toward(self.file, took / files);
                 // Decay the estimate, so that `syncfs` is eventually retried after one slow call.
-                self.whole = nearer(self.whole, WHOLE);
+                self.whole = move_toward(self.whole, INITIAL_SYNCFS_COST);
             }
-            Way::WholeFileSystem => self.whole = nearer(self.whole, took),
+            SyncMethod::WholeFileSystem => self.whole = move_toward(self.whole, took),
         }
     }
 }
 
 /// Moves `from` one eighth of the way toward `to`.
-fn nearer(from: Duration, to: Duration) -> Duration {
+fn move_toward(from: Duration, to: Duration) -> Duration {
     from.saturating_sub(from / 8).saturating_add(to / 8)
 }
 
@@ -69,22 +69,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_files_go_one_by_one_and_many_together() {
-        let costs = Costs::default();
-        assert_eq!(costs.way(1, true), Way::EachFile);
-        assert_eq!(costs.way(5, true), Way::EachFile);
-        assert_eq!(costs.way(100, true), Way::WholeFileSystem);
-        assert_eq!(costs.way(100, false), Way::EachFile);
+    fn syncfs_is_chosen_only_for_many_files() {
+        let costs = SyncCosts::default();
+        assert_eq!(costs.method(1, true), SyncMethod::EachFile);
+        assert_eq!(costs.method(5, true), SyncMethod::EachFile);
+        assert_eq!(costs.method(100, true), SyncMethod::WholeFileSystem);
+        assert_eq!(costs.method(100, false), SyncMethod::EachFile);
     }
 
     #[test]
-    fn a_file_system_with_much_to_write_is_left_alone_for_a_while() {
-        let mut costs = Costs::default();
-        costs.note(Way::WholeFileSystem, 100, Duration::from_secs(4));
-        assert_eq!(costs.way(100, true), Way::EachFile);
+    fn slow_syncfs_is_avoided_for_a_while() {
+        let mut costs = SyncCosts::default();
+        costs.note(SyncMethod::WholeFileSystem, 100, Duration::from_secs(4));
+        assert_eq!(costs.method(100, true), SyncMethod::EachFile);
         for _ in 0..50 {
-            costs.note(Way::EachFile, 100, Duration::from_millis(23));
+            costs.note(SyncMethod::EachFile, 100, Duration::from_millis(23));
         }
-        assert_eq!(costs.way(100, true), Way::WholeFileSystem);
+        assert_eq!(costs.method(100, true), SyncMethod::WholeFileSystem);
     }
 }

@@ -55,7 +55,7 @@ impl Drop for Mounted {
 
 /// Returns an error if the disk injects a failure for `op`.
 fn ask(op: Op) -> io::Result<()> {
-    match with(|disk| disk.judge(op)) {
+    match with(|disk| disk.inject_fault(op)) {
         Some(Verdict::Fail(errno)) => Err(errno.into()),
         _ => Ok(()),
     }
@@ -77,7 +77,7 @@ pub(super) fn open(path: &Path, access: Access) -> io::Result<File> {
 }
 
 pub(super) fn pread(file: &File, buffer: &mut Vec<u8>, position: u64) -> Result<usize, Errno> {
-    match with(|disk| disk.judge(Op::Read)) {
+    match with(|disk| disk.inject_fault(Op::Read)) {
         Some(Verdict::Fail(errno)) => Err(errno),
         Some(Verdict::Short) => {
             let room = buffer.spare_capacity_mut().len();
@@ -104,7 +104,7 @@ pub(super) fn pwritev(file: &File, slices: &[IoSlice<'_>], position: u64) -> Res
         with(|disk| disk.written(file, position, &part[..written]));
         Ok(written)
     };
-    match with(|disk| disk.judge(op)) {
+    match with(|disk| disk.inject_fault(op)) {
         Some(Verdict::Fail(Errno::INTR)) => Err(Errno::INTR),
         Some(Verdict::Fail(errno)) => {
             // Part of the data may have been written before the failure.
@@ -128,12 +128,12 @@ pub(super) fn set_len(file: &File, len: u64) -> io::Result<()> {
 
 /// Always returns `false`, so that the outcome for a seed does not depend on other tests or on the machine's
 /// speed.
-pub(super) fn is_slow_with_space() -> bool {
+pub(super) fn is_allocation_slow() -> bool {
     false
 }
 
 pub(super) fn allocate(file: &File, position: u64, len: u64) -> Result<(), Errno> {
-    match with(|disk| disk.judge(Op::Allocate)) {
+    match with(|disk| disk.inject_fault(Op::Allocate)) {
         Some(Verdict::Fail(errno)) => Err(errno),
         _ => sys::allocate(file, position, len),
     }

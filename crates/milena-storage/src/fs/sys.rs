@@ -49,8 +49,8 @@ pub(super) fn set_len(file: &File, len: u64) -> io::Result<()> {
 }
 
 #[cfg_attr(test, expect(dead_code))]
-pub(super) fn is_slow_with_space() -> bool {
-    super::space::is_slow()
+pub(super) fn is_allocation_slow() -> bool {
+    super::slow_allocation::is_slow()
 }
 
 pub(super) fn sync_data(file: &File) -> io::Result<()> {

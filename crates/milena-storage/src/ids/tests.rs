@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn kafkas_text_of_known_ids() {
+fn encoding_matches_kafka() {
     // org.apache.kafka.common.Uuid of (1, 2), and of its METADATA_TOPIC_ID (0, 1).
     assert_eq!(encode(Uuid::from_u64_pair(1, 2)), "AAAAAAAAAAEAAAAAAAAAAg");
     assert_eq!(encode(Uuid::from_u64_pair(0, 1)), "AAAAAAAAAAAAAAAAAAAAAQ");
@@ -9,7 +9,7 @@ fn kafkas_text_of_known_ids() {
 }
 
 #[test]
-fn ids_go_there_and_back() {
+fn ids_round_trip() {
     for _ in 0..100 {
         let id = random();
         let text = encode(id);

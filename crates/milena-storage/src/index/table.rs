@@ -246,7 +246,7 @@ impl<E: IndexEntry> IndexTable<E> {
     }
 
     /// Keeps only the leading entries that satisfy `holds`. The file is unchanged until
-    /// [`IndexTable::cut_excess`].
+    /// [`IndexTable::truncate_stale_entries`].
     pub(crate) fn forget(
         &mut self,
         dir: &Path,
@@ -269,7 +269,11 @@ impl<E: IndexEntry> IndexTable<E> {
     }
 
     /// Truncates the file after its last valid entry.
-    pub(crate) fn cut_excess(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
+    pub(crate) fn truncate_stale_entries(
+        &mut self,
+        dir: &Path,
+        base_offset: i64,
+    ) -> Result<(), StorageError> {
         if self.has_excess {
             let path = Self::path(dir, base_offset);
             let file = fs::open_or_create(&path).map_err(failed("open", &path))?;
@@ -289,7 +293,7 @@ impl<E: IndexEntry> IndexTable<E> {
         holds: impl Fn(&E) -> bool,
     ) -> Result<(), StorageError> {
         self.forget(dir, base_offset, holds)?;
-        self.cut_excess(dir, base_offset)
+        self.truncate_stale_entries(dir, base_offset)
     }
 
     /// Syncs the file if it exists.

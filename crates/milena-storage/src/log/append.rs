@@ -3,7 +3,7 @@
 
 use milena_records::{Batch, BatchHeader, Batches, HEADER_LEN, RecordsError, TimestampType};
 
-use super::{Log, preallocation::Limits, recover::SUSPECT_TAIL, replay::marker_of, wipe::wipe_behind};
+use super::{Log, preallocation::Limits, recover::SUSPECT_TAIL, replay::marker_of, wipe::wipe_after};
 use crate::{
     error::{StorageError, is_full},
     fs::{self, Durability},
@@ -21,7 +21,7 @@ const WARM_MS: i64 = 100;
 
 /// Bytes that can be appended before a new leader epoch must be checkpointed. Every startup scans at least
 /// this much of the tail and recovers the epochs from the batches.
-const TELLS_ITS_EPOCHS: u64 = SUSPECT_TAIL / 4;
+const EPOCH_CHECKPOINT_LAG_BYTES: u64 = SUSPECT_TAIL / 4;
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl Log {
             return Ok(self.info(header, base_offset, last_offset, timestamp, true));
         }
         if let Some(disk) = self.shared.disk.get().filter(|_| origin == Origin::Client) {
-            disk.check_room(batch.bytes.len())?;
+            disk.check_space(batch.bytes.len())?;
         }
         let placed = BatchHeader {
             base_offset: self.log_end_offset(),
@@ -91,9 +91,9 @@ impl Log {
         self.roll_if_needed(&placed, to_u64(batch.bytes.len()), now_ms)?;
         let rest = batch.bytes.get(HEADER_LEN..).unwrap_or_default();
         let position = self.write(&placed.to_bytes(), rest)?;
-        self.note(&placed, batch.bytes, position)?;
+        self.index_batch(&placed, batch.bytes, position)?;
         self.publish(&placed, position);
-        self.ask_for_flush();
+        self.request_flush();
         Ok(self.info(header, placed.base_offset, placed.last_offset(), header.max_timestamp, false))
     }
 
@@ -114,19 +114,19 @@ impl Log {
         self.shared.check_writable()?;
         self.busy_at_ms = now_ms;
         if let Some(disk) = self.shared.disk.get() {
-            disk.check_room_for_copy(bytes.len())?;
+            disk.check_space_for_follower(bytes.len())?;
         }
         let mut appended: Option<AppendInfo> = None;
         let mut rest = bytes;
         loop {
-            let (len, wrong) = self.good_run(rest);
+            let (len, wrong) = self.valid_prefix(rest);
             if len > 0 {
                 let taken = self.append_run(rest.get(..len).unwrap_or_default(), now_ms, &mut appended)?;
                 rest = rest.get(taken..).unwrap_or_default();
             } else if let Some(error) = wrong {
                 return Err(error);
             } else {
-                self.ask_for_flush();
+                self.request_flush();
                 return Ok(appended);
             }
         }
@@ -134,7 +134,7 @@ impl Log {
 
     /// Returns the length of the leading valid batches in `bytes` that fit into the active segment, and the
     /// error for the next batch if it is invalid. The first batch is included even if it does not fit.
-    fn good_run(&self, bytes: &[u8]) -> (usize, Option<StorageError>) {
+    fn valid_prefix(&self, bytes: &[u8]) -> (usize, Option<StorageError>) {
         let room = u64::from(self.config.segment_bytes).saturating_sub(self.active.size());
         let mut expected = self.log_end_offset();
         let mut batches = Batches::new(bytes);
@@ -182,18 +182,18 @@ impl Log {
         let first = Batch::parse(run)?;
         self.roll_if_needed(&first.header, to_u64(first.bytes.len()), now_ms)?;
         let position = self.write(run, &[])?;
-        let noted = self.note_run(run, position, now_ms, appended);
+        let noted = self.index_and_publish_run(run, position, now_ms, appended);
         let end = self.active.size();
         if end < position.saturating_add(to_u64(run.len())) {
             let file = self.shared.guard(self.active.file())?;
-            self.shared.guard_all(wipe_behind(&file, &self.active.path(), end))?;
+            self.shared.guard_all(wipe_after(&file, &self.active.path(), end))?;
         }
         noted.map(|()| usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX))
     }
 
     /// Indexes and publishes the batches written at `position`. Stops at the first batch that requires a
     /// roll.
-    fn note_run(
+    fn index_and_publish_run(
         &mut self,
         run: &[u8],
         mut position: u64,
@@ -208,7 +208,7 @@ impl Log {
             if index > 0 && self.needs_roll(header, len, now_ms)? {
                 return Ok(());
             }
-            self.note(header, batch.bytes, position)?;
+            self.index_batch(header, batch.bytes, position)?;
             self.publish(header, position);
             position = position.saturating_add(len);
             let first = appended.map_or(header.base_offset, |info| info.base_offset);
@@ -249,7 +249,7 @@ impl Log {
         let disk = self.shared.disk.get();
         let limits = Limits {
             segment: u64::from(self.config.segment_bytes),
-            room: disk.map_or(u64::MAX, |disk| disk.room_ahead()),
+            room: disk.map_or(u64::MAX, |disk| disk.preallocation_limit()),
             whole: self.config.preallocate,
         };
         let batch = position..position.saturating_add(len);
@@ -262,12 +262,12 @@ impl Log {
             self.shared.poison(&error);
         }
         // Part of the batch may have been written.
-        self.shared.guard_all(wipe_behind(&file, &self.active.path(), position))?;
+        self.shared.guard_all(wipe_after(&file, &self.active.path(), position))?;
         Err(error)
     }
 
     /// Updates the indexes, leader epochs and producer state for a written batch.
-    fn note(&mut self, header: &BatchHeader, bytes: &[u8], position: u64) -> Result<(), StorageError> {
+    fn index_batch(&mut self, header: &BatchHeader, bytes: &[u8], position: u64) -> Result<(), StorageError> {
         let segment = &self.active;
         if let Some(indexed) = indexed_batch(segment.base_offset, header, position) {
             let interval = self.config.index_interval_bytes;
@@ -299,14 +299,14 @@ impl Log {
         if header.is_control() {
             let Some(marker) = marker_of(bytes) else { return Ok(()) };
             if let Some(ended) = self.producers.end(header, marker) {
-                self.shared.show_end(&ended, &self.producers);
+                self.shared.publish_transaction_end(&ended, &self.producers);
                 return self.note_aborted(&ended);
             }
             return Ok(());
         }
         self.producers.update(header, header.base_offset);
         if header.is_transactional() {
-            self.shared.show_open(&self.producers);
+            self.shared.publish_open_transaction(&self.producers);
         }
         Ok(())
     }
@@ -342,7 +342,7 @@ impl Log {
             self.shared.epochs.write().assign(epoch, start_offset);
         }
         if !dirty {
-            self.epochs_due = position.saturating_add(TELLS_ITS_EPOCHS);
+            self.epochs_due = position.saturating_add(EPOCH_CHECKPOINT_LAG_BYTES);
         }
         let durability = self.config.epoch_durability();
         if durability == Durability::Process && position < self.epochs_due {

@@ -74,7 +74,7 @@ impl FlushTask {
     /// A sync failed. The log then rejects further writes, because the kernel may have dropped data.
     pub fn run(self) -> Result<i64, StorageError> {
         let synced = self.sync();
-        self.settle(synced)
+        self.finish(synced)
     }
 
     /// Writes state that is only in memory to its files, in preparation for syncing the whole file system.
@@ -90,7 +90,7 @@ impl FlushTask {
     }
 
     /// Applies the result of the sync and returns the recovery point.
-    pub(crate) fn settle(self, synced: Result<(), StorageError>) -> Result<i64, StorageError> {
+    pub(crate) fn finish(self, synced: Result<(), StorageError>) -> Result<i64, StorageError> {
         match synced {
             // Truncation or topic deletion removed the files, so they no longer need to be durable.
             Ok(()) | Err(StorageError::Deleted { .. }) => {}
@@ -154,7 +154,7 @@ impl Log {
 
     /// Requests a flush if `flush.messages` or `flush.ms` requires one. It runs in the background together
     /// with other logs of the directory, and then calls the [`Log::on_flush`] listener.
-    pub fn ask_for_flush(&self) {
+    pub fn request_flush(&self) {
         let (messages, ms) = (self.config.flush_messages, self.config.flush_ms);
         if (messages, ms) == (i64::MAX, i64::MAX) {
             return;
@@ -234,7 +234,7 @@ impl Log {
     pub fn delete(&mut self) -> Garbage {
         self.shared.mark_deleted();
         let mut garbage = Garbage::default();
-        self.shared.segments().iter().for_each(|segment| garbage.spare_readers(segment));
+        self.shared.segments().iter().for_each(|segment| garbage.track_readers(segment));
         garbage
     }
 }

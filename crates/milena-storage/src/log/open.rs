@@ -10,11 +10,13 @@ use uuid::Uuid;
 
 use super::{
     Log,
+    cut_files::{CutFile, CutFileWriter, CutFiles},
     preallocation::Preallocation,
-    recover::{Confirmed, Depth, SUSPECT_TAIL, has_message_before, recover_segment, refuse_newer_format},
+    recover::{
+        ConfirmedEpoch, SUSPECT_TAIL, ScanDepth, has_message_before, recover_segment, refuse_newer_format,
+    },
     replay::{Range, load_producers},
     roll::RollClock,
-    set_aside::{CutFile, Cutting, SetAside},
     shared::{Offsets, Shared},
     snapshots::Snapshots,
 };
@@ -108,16 +110,16 @@ impl Log {
         segments.iter().for_each(|segment| segment.close_file());
         let offsets = Offsets { log_start: 0, log_end: 0, recovery_point: 0 };
         let shared = Shared::new(dir, segments, offsets, LeaderEpochs::default());
-        let (snapshots, set_aside) = (Snapshots::default(), SetAside::default());
-        Log::over(shared, config, topic_id, ProducerState::default(), (snapshots, set_aside), now_ms)
+        let (snapshots, set_aside) = (Snapshots::default(), CutFiles::default());
+        Log::from_parts(shared, config, topic_id, ProducerState::default(), (snapshots, set_aside), now_ms)
     }
 
-    fn over(
+    fn from_parts(
         shared: Shared,
         config: Arc<LogConfig>,
         topic_id: Option<Uuid>,
         producers: ProducerState,
-        (snapshots, set_aside): (Snapshots, SetAside),
+        (snapshots, set_aside): (Snapshots, CutFiles),
         now_ms: i64,
     ) -> Result<Log, StorageError> {
         let Some(active) = shared.segments().last().cloned() else {
@@ -166,9 +168,9 @@ impl Log {
             .collect();
         segments.iter().for_each(|segment| listing.note_index_files(segment, start.mode));
         let unfinished_from = (start.mode != OpenMode::Clean).then_some(start.recovery_point);
-        let mut cutting = Cutting::new(&dir, now_ms, unfinished_from);
-        let (mut epochs, mut report) = recover(&dir, &mut segments, &config, &mut start, &mut cutting)?;
-        listing.cuts.append(&mut cutting.files);
+        let mut cut_writer = CutFileWriter::new(&dir, now_ms, unfinished_from);
+        let (mut epochs, mut report) = recover(&dir, &mut segments, &config, &mut start, &mut cut_writer)?;
+        listing.cuts.append(&mut cut_writer.files);
         listing.remove_leftovers(&dir)?;
         let mut snapshots = Snapshots::new(listing.snapshots);
         if segments.is_empty() {
@@ -200,7 +202,7 @@ impl Log {
         if (start.mode == OpenMode::Recover || report.lost_bytes())
             && let Some(last) = segments.last()
         {
-            last.cut_aborted(offsets.log_end)?;
+            last.truncate_aborted(offsets.log_end)?;
         }
         let of_lost_records = snapshots.latest().is_some_and(|at| at > offsets.log_end);
         let producers = load_producers(&dir, &segments, &mut snapshots, range, &config, now_ms)?;
@@ -214,8 +216,8 @@ impl Log {
         shared.set_undecided(&producers);
         // The next startup may scan less of the log than this one did.
         shared.write_epochs(config.epoch_durability())?;
-        let kept = (snapshots, SetAside::new(listing.cuts));
-        Ok((Log::over(shared, config, topic_id, producers, kept, now_ms)?, report))
+        let kept = (snapshots, CutFiles::new(listing.cuts));
+        Ok((Log::from_parts(shared, config, topic_id, producers, kept, now_ms)?, report))
     }
 }
 
@@ -225,7 +227,7 @@ fn recover(
     segments: &mut Vec<Arc<Segment>>,
     config: &LogConfig,
     start: &mut LogStart,
-    cutting: &mut Cutting<'_>,
+    cut_writer: &mut CutFileWriter<'_>,
 ) -> Result<(LeaderEpochs, RecoveryReport), StorageError> {
     let mut report = RecoveryReport::default();
     if start.mode == OpenMode::Recover
@@ -237,22 +239,22 @@ fn recover(
     let unknown = stored.as_ref().is_none_or(|stored| stored.entries().is_empty());
     let last = segments.len().saturating_sub(1);
     let (first, depth) = match start.mode {
-        OpenMode::Clean => (last, Depth::Headers),
-        OpenMode::SameBoot => (last, Depth::Tail),
+        OpenMode::Clean => (last, ScanDepth::Headers),
+        OpenMode::SameBoot => (last, ScanDepth::Tail),
         OpenMode::Recover => {
             // A segment that ends exactly at the recovery point has synced records, but its indexes may be
             // unsynced.
             let above = segments.partition_point(|segment| segment.base_offset < start.recovery_point);
-            (above.saturating_sub(1), Depth::Whole)
+            (above.saturating_sub(1), ScanDepth::Whole)
         }
     };
     let log_start = segments.first().map_or(0, |segment| segment.base_offset).max(start.log_start_offset);
     let mut epochs = known_epochs(stored, segments.get(..first).unwrap_or_default(), log_start)?;
     let stored = epochs.clone();
-    if unknown && depth != Depth::Whole {
+    if unknown && depth != ScanDepth::Whole {
         // Recovery scans only part of the last segment, so the epochs in the rest must be collected here.
         let is_partly_read = |last: &&Arc<Segment>| match depth {
-            Depth::Tail => last.size() > SUSPECT_TAIL,
+            ScanDepth::Tail => last.size() > SUSPECT_TAIL,
             _ => last.size() > 0,
         };
         let mut last: Vec<_> =
@@ -264,17 +266,19 @@ fn recover(
         }
         epochs_of(&last)?.entries().iter().for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
     }
-    let mut confirmed = Confirmed::new(&stored);
+    let mut confirmed = ConfirmedEpoch::new(&stored);
     let mut at = first;
     while let Some(segment) = segments.get(at).cloned() {
         let is_last = segments.iter().skip(at.saturating_add(1)).all(|later| later.size() == 0);
         let interval = config.index_interval_bytes;
         let found =
-            recover_segment((&segment, is_last), depth, interval, &mut confirmed, &mut epochs, cutting)?;
+            recover_segment((&segment, is_last), depth, interval, &mut confirmed, &mut epochs, cut_writer)?;
         report.log_end_offset = found.next_offset;
         report.verified_bytes = report.verified_bytes.saturating_add(found.verified_bytes);
         at = at.saturating_add(1);
-        let lost = segments.get(at).and_then(|next| lost_end(found.next_offset, next.base_offset, *start));
+        let lost = segments
+            .get(at)
+            .and_then(|next| missing_tail_reason(found.next_offset, next.base_offset, *start));
         if let Some((bytes, reason)) = found.cut.or(lost.map(|reason| (0, reason))) {
             report.truncated_bytes = bytes;
             report.reason = Some(reason);
@@ -283,7 +287,7 @@ fn recover(
         }
     }
     for gone in segments.split_off(at.min(segments.len())).into_iter().rev() {
-        cutting.keep_segment(&gone)?;
+        cut_writer.keep_segment(&gone)?;
         report.removed_segments = report.removed_segments.saturating_add(1);
     }
     if start.mode != OpenMode::Recover
@@ -299,12 +303,12 @@ fn recover(
     if !segments.is_empty() && report.log_end_offset < start.log_start_offset {
         // Files are missing, or corruption reaches below the log start offset. No readable record is left.
         for gone in segments.drain(..).rev() {
-            let held_something = cutting.keep_segment(&gone)?;
+            let held_something = cut_writer.keep_segment(&gone)?;
             report.removed_segments = report.removed_segments.saturating_add(usize::from(held_something));
         }
         epochs.clear();
     }
-    report.set_aside = cutting.files.iter().map(|file| file.path.clone()).collect();
+    report.set_aside = cut_writer.files.iter().map(|file| file.path.clone()).collect();
     if report.lost_bytes() {
         let saved: Vec<String> = report.set_aside.iter().map(|path| path.display().to_string()).collect();
         tracing::warn!(
@@ -324,7 +328,7 @@ fn recover(
 /// Returns a reason if the gap between a segment that ends at `end` and one that starts at `next` means lost
 /// data. Files reach the disk in any order, so a power loss can drop the tail of a segment and leave the next
 /// one intact.
-fn lost_end(end: i64, next: i64, start: LogStart) -> Option<String> {
+fn missing_tail_reason(end: i64, next: i64, start: LogStart) -> Option<String> {
     // A segment starts where the previous one ends, unless the offset gap exceeds 32 bits
     // (`Log::roll_if_needed`).
     let missing = next.saturating_sub(end);

@@ -10,12 +10,12 @@ use std::{fs::File, ops::Range};
 use crate::fs;
 
 /// Segment size in bytes below which nothing is preallocated.
-const SMALL: u64 = 4 << 20;
+const MIN_SEGMENT_BYTES: u64 = 4 << 20;
 /// Maximum number of bytes preallocated at a time.
 const MAX_PREALLOCATION_BYTES: u64 = 256 << 20;
 /// Unused space is released only if it exceeds the segment size divided by this. With the `discard` mount
 /// option, releasing space issues an immediate discard, which stalls appends.
-const WORTH_A_CUT: u64 = 64;
+const RELEASE_DIVISOR: u64 = 64;
 
 /// Preallocation state of the active segment. The file length always ends at the last batch.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,7 +42,9 @@ impl Preallocation {
     /// Returns the number of bytes allocated.
     pub(super) fn allocate_ahead(&mut self, file: &File, batch: Range<u64>, limits: Limits) -> u64 {
         let size = batch.end.max(self.last);
-        if batch.end <= self.up_to || !(limits.whole || size >= SMALL && !fs::is_slow_with_space()) {
+        if batch.end <= self.up_to
+            || !(limits.whole || size >= MIN_SEGMENT_BYTES && !fs::is_allocation_slow())
+        {
             return 0;
         }
         let goal = if limits.whole {
@@ -63,7 +65,7 @@ impl Preallocation {
     /// Releases the unused space of a segment that is being sealed, and resets the state for the next
     /// segment.
     pub(super) fn release(&mut self, file: &File, size: u64) {
-        if self.up_to.saturating_sub(size) > size / WORTH_A_CUT {
+        if self.up_to.saturating_sub(size) > size / RELEASE_DIVISOR {
             // A failure only wastes space.
             let _ = fs::set_len(file, size);
         }
@@ -83,29 +85,29 @@ mod tests {
     const ANY: Limits = Limits { segment: 1 << 30, room: u64::MAX, whole: false };
 
     #[test]
-    fn a_segment_doubles_and_takes_no_more_than_it_may() {
+    fn preallocation_doubles_within_its_limits() {
         let file = tempfile::tempfile().unwrap();
         let mut ahead = Preallocation::default();
         let mut take = |end: u64, limits| ahead.allocate_ahead(&file, end - 1000..end, limits);
-        assert_eq!(take(SMALL - 1, ANY), 0, "the segment is too small");
-        assert_eq!(take(SMALL, Limits { room: 0, ..ANY }), 0, "no space is available");
-        assert_eq!(take(SMALL, ANY), SMALL + 1000);
-        assert_eq!(take(2 * SMALL, ANY), 0, "already allocated");
-        assert_eq!(take(2 * SMALL + 1, Limits { room: 5000, ..ANY }), 5000);
+        assert_eq!(take(MIN_SEGMENT_BYTES - 1, ANY), 0, "the segment is too small");
+        assert_eq!(take(MIN_SEGMENT_BYTES, Limits { room: 0, ..ANY }), 0, "no space is available");
+        assert_eq!(take(MIN_SEGMENT_BYTES, ANY), MIN_SEGMENT_BYTES + 1000);
+        assert_eq!(take(2 * MIN_SEGMENT_BYTES, ANY), 0, "already allocated");
+        assert_eq!(take(2 * MIN_SEGMENT_BYTES + 1, Limits { room: 5000, ..ANY }), 5000);
         assert_eq!(take(2 * MAX_PREALLOCATION_BYTES, ANY), MAX_PREALLOCATION_BYTES + 1000);
         assert_eq!(take(ANY.segment - 10, ANY), 1010, "capped at the segment size");
-        ahead.release(&file, 2 * SMALL);
+        ahead.release(&file, 2 * MIN_SEGMENT_BYTES);
         assert_eq!(
             ahead.allocate_ahead(&file, 0..1000, ANY),
-            2 * SMALL + 1000,
+            2 * MIN_SEGMENT_BYTES + 1000,
             "the next segment starts with the previous size"
         );
-        ahead.release(&file, SMALL - 1);
+        ahead.release(&file, MIN_SEGMENT_BYTES - 1);
         assert_eq!(ahead.allocate_ahead(&file, 0..1000, ANY), 0);
     }
 
     #[test]
-    fn only_what_matters_is_given_back() {
+    fn small_remainder_is_not_released() {
         const LEFT: u64 = 1 << 20;
         let file = tempfile::tempfile().unwrap();
         let released = |size| {
@@ -113,12 +115,12 @@ mod tests {
             Preallocation { up_to: size + LEFT, last: 0 }.release(&file, size);
             file.metadata().unwrap().len()
         };
-        assert_eq!(released(WORTH_A_CUT * LEFT), 100, "a full segment keeps its unused space");
+        assert_eq!(released(RELEASE_DIVISOR * LEFT), 100, "a full segment keeps its unused space");
         assert_eq!(released(LEFT), LEFT, "a segment rolled early releases it");
     }
 
     #[test]
-    fn a_log_has_space_ahead_and_gives_it_back() {
+    fn log_preallocates_and_releases_on_roll() {
         const MB: u64 = 1_000_000;
         let dir = tempfile::tempdir().unwrap();
         let mut log = Log::create(&dir.path().join("log"), None, Arc::new(LogConfig::default()), 0).unwrap();

@@ -2,7 +2,7 @@
 
 use milena_records::BatchHeader;
 
-use super::set_aside::Cutting;
+use super::cut_files::CutFileWriter;
 use crate::{
     epochs::LeaderEpochs,
     error::StorageError,
@@ -16,7 +16,7 @@ pub(super) const SUSPECT_TAIL: u64 = 4 << 20;
 
 /// How much of a segment recovery checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Depth {
+pub(super) enum ScanDepth {
     /// Only the headers after the last index entry. Used after a clean shutdown.
     Headers,
     /// The checksums of the tail. Used after a process crash without a reboot.
@@ -27,7 +27,7 @@ pub(super) enum Depth {
 
 /// The outcome of recovering a segment.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct SegmentRecovery {
     /// The offset after the last valid batch.
     pub(super) next_offset: i64,
     /// Bytes whose checksums were verified.
@@ -42,19 +42,19 @@ pub(super) struct Found {
 /// batch's epoch, so an epoch lower than the confirmed one is how its corruption shows. One source alone
 /// proves nothing: the checkpoint may be older than the log, and the batch's epoch may be the corrupt value.
 #[derive(Clone, Debug)]
-pub(super) struct Confirmed<'a> {
+pub(super) struct ConfirmedEpoch<'a> {
     /// The leader epochs from the checkpoint.
     stored: &'a LeaderEpochs,
     newest: i32,
 }
 
-impl Confirmed<'_> {
-    pub(super) fn new(stored: &LeaderEpochs) -> Confirmed<'_> {
-        Confirmed { stored, newest: -1 }
+impl ConfirmedEpoch<'_> {
+    pub(super) fn new(stored: &LeaderEpochs) -> ConfirmedEpoch<'_> {
+        ConfirmedEpoch { stored, newest: -1 }
     }
 
     /// Checks the leader epoch of the next batch, and returns the reason if it is invalid.
-    fn refusal(&mut self, header: &BatchHeader) -> Option<String> {
+    fn check_epoch(&mut self, header: &BatchHeader) -> Option<String> {
         let epoch = header.partition_leader_epoch;
         if (0..self.newest).contains(&epoch) {
             return Some(format!("leader epoch {epoch} follows the higher epoch {}", self.newest));
@@ -73,45 +73,45 @@ impl Confirmed<'_> {
 /// A file cannot be read or written, or [`StorageError::NewerFormat`], in which case nothing is modified.
 pub(super) fn recover_segment(
     (segment, is_last): (&Segment, bool),
-    depth: Depth,
+    depth: ScanDepth,
     interval: u32,
-    confirmed: &mut Confirmed<'_>,
+    confirmed: &mut ConfirmedEpoch<'_>,
     epochs: &mut LeaderEpochs,
-    cutting: &mut Cutting<'_>,
-) -> Result<Found, StorageError> {
+    cut_writer: &mut CutFileWriter<'_>,
+) -> Result<SegmentRecovery, StorageError> {
     if segment.size() == 0 {
-        if depth == Depth::Whole {
+        if depth == ScanDepth::Whole {
             // A power loss may have undone the truncation of the index files but not that of the segment.
             clear_index_files(segment)?;
         }
         segment.set_index(SegmentIndex::new());
-        return Ok(Found { next_offset: segment.base_offset, ..Found::default() });
+        return Ok(SegmentRecovery { next_offset: segment.base_offset, ..SegmentRecovery::default() });
     }
-    if depth == Depth::Whole {
+    if depth == ScanDepth::Whole {
         // After a failed sync, the page cache can hold data that is not on disk.
         fs::drop_cache(&*segment.file()?).map_err(failed("drop the page cache of", &segment.path()))?;
     }
     let (start, index) = match depth {
-        Depth::Whole => (0, None),
+        ScanDepth::Whole => (0, None),
         // The segment is too short for an index entry to save any work, so the index files are not read.
         _ if segment.size() <= u64::from(interval) => (0, Some(SegmentIndex::new())),
-        Depth::Tail => trusted(segment, segment.size().saturating_sub(SUSPECT_TAIL))?,
-        Depth::Headers => last_indexed(segment)?,
+        ScanDepth::Tail => index_up_to(segment, segment.size().saturating_sub(SUSPECT_TAIL))?,
+        ScanDepth::Headers => last_indexed(segment)?,
     };
     let mut pass = Pass { segment, depth, start, interval };
     let mut result = pass.run(index, confirmed.clone())?;
     // Never truncate based on an index alone, or without verifying every checksum before the truncation
     // point.
-    let doubtful = result.good == start && start > 0 || depth == Depth::Headers;
+    let doubtful = result.good == start && start > 0 || depth == ScanDepth::Headers;
     if result.bad.is_some() && doubtful {
-        pass = Pass { depth: Depth::Whole, start: 0, ..pass };
+        pass = Pass { depth: ScanDepth::Whole, start: 0, ..pass };
         result = pass.run(None, confirmed.clone())?;
     }
     if result.bad.is_some() {
-        cutting.keep_tail(segment, result.good, result.next_offset, is_last)?;
+        cut_writer.keep_tail(segment, result.good, result.next_offset, is_last)?;
     }
     confirmed.newest = result.confirmed;
-    pass.settle(result, confirmed.stored, epochs)
+    pass.apply(result, confirmed.stored, epochs)
 }
 
 /// Returns an error if the log's newest records use a newer release's format. Call this before modifying
@@ -150,7 +150,7 @@ pub(super) fn last_indexed(segment: &Segment) -> Result<(u64, Option<SegmentInde
 
 /// Returns the last indexed position up to `limit`, and the indexes truncated there in memory only. `None`
 /// means that the indexes must be rebuilt.
-fn trusted(segment: &Segment, limit: u64) -> Result<(u64, Option<SegmentIndex>), StorageError> {
+fn index_up_to(segment: &Segment, limit: u64) -> Result<(u64, Option<SegmentIndex>), StorageError> {
     let (dir, base) = (segment.dir(), segment.base_offset);
     let Some(mut index) = SegmentIndex::load(dir, base, segment.size())? else { return Ok((0, None)) };
     let Some(entry) = index.offsets.last_where(dir, base, |entry| u64::from(entry.position) <= limit)? else {
@@ -164,13 +164,13 @@ fn trusted(segment: &Segment, limit: u64) -> Result<(u64, Option<SegmentIndex>),
 /// One recovery scan of a segment.
 struct Pass<'a> {
     segment: &'a Segment,
-    depth: Depth,
+    depth: ScanDepth,
     start: u64,
     interval: u32,
 }
 
 /// The first batch of a leader epoch.
-struct Beginning {
+struct EpochStart {
     epoch: i32,
     offset: i64,
     /// End offset of the previous batch. Compaction removed any records between it and `offset`.
@@ -181,9 +181,9 @@ struct Beginning {
 struct PassResult {
     index: SegmentIndex,
     /// Whether the index was built from scratch instead of from its files.
-    anew: bool,
+    rebuilt: bool,
     /// The leader epochs that start in the scanned range.
-    epochs: Vec<Beginning>,
+    epochs: Vec<EpochStart>,
     /// The latest epoch that the checkpoint confirms.
     confirmed: i32,
     next_offset: i64,
@@ -197,22 +197,22 @@ impl Pass<'_> {
     fn run(
         &self,
         index: Option<SegmentIndex>,
-        mut confirmed: Confirmed<'_>,
+        mut confirmed: ConfirmedEpoch<'_>,
     ) -> Result<PassResult, StorageError> {
         let base = self.segment.base_offset;
-        let anew = index.is_none();
+        let rebuilt = index.is_none();
         let mut builder = IndexBuilder::new(base, self.interval, index.unwrap_or_else(SegmentIndex::new));
         let mut scan = self.segment.scan(self.start, self.segment.size())?;
-        let mut epochs: Vec<Beginning> = Vec::new();
+        let mut epochs: Vec<EpochStart> = Vec::new();
         let (mut next_offset, mut good, mut bad) = (base, self.start, None);
         loop {
-            let next = if self.depth == Depth::Headers {
+            let next = if self.depth == ScanDepth::Headers {
                 scan.next_timed()?
             } else {
                 scan.next_verified()?.map(|(scanned, bytes)| scanned.timed(bytes))
             };
             let Some(batch) = next else { break };
-            bad = confirmed.refusal(&batch.header);
+            bad = confirmed.check_epoch(&batch.header);
             if bad.is_some() {
                 break;
             }
@@ -224,7 +224,7 @@ impl Pass<'_> {
             if epochs.last().is_none_or(|last| last.epoch != epoch) {
                 let unknown = epochs.is_empty() && self.start > 0;
                 let after = if unknown { batch.header.base_offset } else { next_offset };
-                epochs.push(Beginning { epoch, offset: batch.header.base_offset, after });
+                epochs.push(EpochStart { epoch, offset: batch.header.base_offset, after });
             }
             good = batch.end();
             next_offset = batch.header.next_offset();
@@ -234,57 +234,57 @@ impl Pass<'_> {
             bad = bad.or(Some(why));
         }
         let (index, confirmed) = (builder.into_index(), confirmed.newest);
-        Ok(PassResult { index, anew, epochs, confirmed, next_offset, good, bad })
+        Ok(PassResult { index, rebuilt, epochs, confirmed, next_offset, good, bad })
     }
 
     /// Applies the result of the scan to the segment's files and to the leader epochs.
-    fn settle(
+    fn apply(
         &self,
         result: PassResult,
         stored: &LeaderEpochs,
         epochs: &mut LeaderEpochs,
-    ) -> Result<Found, StorageError> {
+    ) -> Result<SegmentRecovery, StorageError> {
         let segment = self.segment;
         // The checkpoint can list epochs whose records were lost in a crash. The batches are authoritative.
-        let mut told = epochs.clone();
-        told.truncate_from_end(result.epochs.first().map_or(segment.base_offset, |first| first.offset));
-        for Beginning { epoch, offset, after } in &result.epochs {
+        let mut recovered = epochs.clone();
+        recovered.truncate_from_end(result.epochs.first().map_or(segment.base_offset, |first| first.offset));
+        for EpochStart { epoch, offset, after } in &result.epochs {
             // Only the checkpoint knows the epochs of records that compaction removed.
             let between = stored
                 .entries()
                 .iter()
                 .filter(|entry| (*after..*offset).contains(&entry.start_offset) && entry.epoch <= *epoch);
-            between.for_each(|entry| told.assign(entry.epoch, entry.start_offset));
-            told.assign(*epoch, *offset);
+            between.for_each(|entry| recovered.assign(entry.epoch, entry.start_offset));
+            recovered.assign(*epoch, *offset);
         }
-        if told.entries() != epochs.entries() {
-            *epochs = told;
+        if recovered.entries() != epochs.entries() {
+            *epochs = recovered;
         }
         let cut_bytes = segment.size().saturating_sub(result.good);
         if result.bad.is_some() {
-            cut(segment, result.good)?;
+            truncate_file(segment, result.good)?;
         }
         // Index files that were not read may have entries for the truncated batches.
-        self.settle_index(result.index, result.anew || result.bad.is_some() && self.start == 0)?;
+        self.apply_index(result.index, result.rebuilt || result.bad.is_some() && self.start == 0)?;
         let verified_bytes = match self.depth {
-            Depth::Headers => 0,
-            Depth::Tail | Depth::Whole => {
+            ScanDepth::Headers => 0,
+            ScanDepth::Tail | ScanDepth::Whole => {
                 segment.set_verified(self.start, result.good);
                 result.good.saturating_sub(self.start)
             }
         };
         let cut = result.bad.map(|reason| (cut_bytes, reason));
-        Ok(Found { next_offset: result.next_offset, verified_bytes, cut })
+        Ok(SegmentRecovery { next_offset: result.next_offset, verified_bytes, cut })
     }
 
-    fn settle_index(&self, mut index: SegmentIndex, anew: bool) -> Result<(), StorageError> {
+    fn apply_index(&self, mut index: SegmentIndex, rebuilt: bool) -> Result<(), StorageError> {
         let (dir, base) = (self.segment.dir(), self.segment.base_offset);
-        if anew {
+        if rebuilt {
             clear_index_files(self.segment)?;
         } else {
-            index.cut_excess(dir, base)?;
+            index.truncate_stale_entries(dir, base)?;
         }
-        if self.depth == Depth::Whole {
+        if self.depth == ScanDepth::Whole {
             index.complete(dir, base)?;
         }
         self.segment.set_index(index);
@@ -294,7 +294,7 @@ impl Pass<'_> {
 
 /// Truncates and syncs the file. Without the sync, old bytes could reappear after new appends following a
 /// power loss.
-fn cut(segment: &Segment, size: u64) -> Result<(), StorageError> {
+fn truncate_file(segment: &Segment, size: u64) -> Result<(), StorageError> {
     let file = segment.file()?;
     let path = segment.path();
     fs::set_len(&file, size).map_err(failed("truncate", &path))?;

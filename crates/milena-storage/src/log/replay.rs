@@ -29,7 +29,7 @@ pub(super) fn load_producers(
     config: &LogConfig,
     now_ms: i64,
 ) -> Result<ProducerState, StorageError> {
-    let now_ms = crate::clock::believed(now_ms);
+    let now_ms = crate::clock::trusted_now_ms(now_ms);
     // A snapshot older than the first segment is useless, because the batches that follow it are deleted.
     let first = segments.first().map_or(0, |segment| segment.base_offset);
     snapshots.remove_where(dir, |offset| offset > range.log_end || offset < first)?;

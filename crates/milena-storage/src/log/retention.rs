@@ -18,7 +18,7 @@ impl Log {
     pub fn retention(&mut self, now_ms: i64, high_watermark: i64) -> Result<Garbage, StorageError> {
         self.shared.check_writable()?;
         let mut garbage = self.delete_old_segments(now_ms, high_watermark)?;
-        self.drop_old_cuts(clock::believed(now_ms), &mut garbage);
+        self.drop_old_cuts(clock::trusted_now_ms(now_ms), &mut garbage);
         Ok(garbage)
     }
 
@@ -82,9 +82,9 @@ impl Log {
             return Ok(0);
         }
         let (segments, age_ms) = (self.deletable(high_watermark), self.config.retention_ms);
-        let believed_ms = clock::believed(now_ms);
-        let mut count = count_older(&segments, believed_ms, age_ms)?;
-        if believed_ms < now_ms {
+        let trusted_now_ms = clock::trusted_now_ms(now_ms);
+        let mut count = count_older(&segments, trusted_now_ms, age_ms)?;
+        if trusted_now_ms < now_ms {
             // A segment that has been on disk for the full retention time of trusted uptime has expired
             // whether or not the clock is right. Deleting it keeps an untrusted clock from filling the disk.
             let written_before_ms = clock::before(now_ms, age_ms);
@@ -119,7 +119,7 @@ impl Log {
         // Block new reads from these segments before removing their files.
         self.shared.set_log_start_offset(self.log_start_offset().max(first));
         let mut garbage = Garbage::default();
-        gone.iter().for_each(|segment| garbage.spare_readers(segment));
+        gone.iter().for_each(|segment| garbage.track_readers(segment));
         let taken = self.take_below(first, &mut garbage);
         self.shared.dir_changed.store(true, Ordering::Release);
         // Segments that could not be deleted stay in the list so that flushes sync them. Recovery may start

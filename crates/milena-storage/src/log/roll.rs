@@ -92,7 +92,7 @@ impl Log {
     /// Returns the age of the active segment's first record in milliseconds, or -1 if the segment is empty.
     /// The age is capped at the time since the segment was created or opened, so old timestamps do not
     /// inflate it.
-    pub(crate) fn active_waits_since(&self, now_ms: i64) -> Result<i64, StorageError> {
+    pub(crate) fn active_segment_age_ms(&self, now_ms: i64) -> Result<i64, StorageError> {
         let first = match self.clock.first_timestamp {
             Some(known) => Some(known),
             None => self.active.first_timestamp()?,
@@ -115,7 +115,7 @@ impl Log {
     fn roll_at(&mut self, base_offset: i64, now_ms: i64) -> Result<(), StorageError> {
         // Recovery after a process crash scans only the last segment, and takes earlier epochs from the
         // checkpoint.
-        self.shared.keep_epochs(self.config.epoch_durability())?;
+        self.shared.write_epochs_or_fail(self.config.epoch_durability())?;
         self.complete_index()?;
         self.release_space();
         self.take_snapshot(base_offset);
@@ -162,7 +162,7 @@ mod tests {
     use super::RollClock;
 
     #[test]
-    fn jitter_leaves_some_of_the_time() {
+    fn jitter_is_less_than_the_segment_age_limit() {
         for jitter in [0, 7_777_777, 123_456_789, u64::MAX] {
             let clock = RollClock { created_ms: 0, first_timestamp: None, jitter };
             assert!((0..10_000).contains(&clock.jitter_ms(i64::MAX, 10_000)), "{jitter}");

@@ -10,9 +10,9 @@ use std::{
 
 use parking_lot::{Mutex, RwLock};
 
-use super::turn::FlushTurn;
+use super::flush_state::FlushState;
 use crate::{
-    dir::{Disk, Home},
+    dir::{Disk, ParentDir},
     epochs::{self, EpochEnd, LeaderEpochs},
     error::StorageError,
     fs::Durability,
@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     /// The data directory's shared state. Unset for a log outside any `LogDir`.
     pub(crate) disk: OnceLock<Arc<Disk>>,
     /// The log's status in the flush queue.
-    pub(crate) flush: FlushTurn,
+    pub(crate) flush: FlushState,
     /// The leader epoch cache.
     pub(crate) epochs: RwLock<LeaderEpochs>,
     undecided: Mutex<Undecided>,
@@ -53,7 +53,7 @@ pub(crate) struct Shared {
     /// Whether the directory's own entry in its parent is synced.
     pub(crate) dir_synced: AtomicBool,
     /// Link to the data directory's checkpoints. Unset for a log outside any `LogDir`.
-    home: OnceLock<Home>,
+    parent_dir: OnceLock<ParentDir>,
     /// Whether compaction is paused because the log is being copied.
     pub(crate) cleaning_paused: AtomicBool,
     /// Total size of the `.cut` files in bytes.
@@ -81,14 +81,14 @@ impl Shared {
             closed: AtomicBool::new(false),
             poison: OnceLock::new(),
             disk: OnceLock::new(),
-            flush: FlushTurn::default(),
+            flush: FlushState::default(),
             epochs: RwLock::new(epochs),
             undecided: Mutex::default(),
             has_undecided: AtomicBool::new(false),
             recovery_point: Mutex::new(offsets.recovery_point),
             dir_changed: AtomicBool::new(true),
             dir_synced: AtomicBool::new(false),
-            home: OnceLock::new(),
+            parent_dir: OnceLock::new(),
             cleaning_paused: AtomicBool::new(false),
             set_aside_bytes: AtomicU64::new(0),
             cleaned: AtomicBool::new(false),
@@ -97,8 +97,8 @@ impl Shared {
     }
 
     /// Links the log to its data directory.
-    pub(crate) fn keep_in(&self, home: Home) {
-        let _ = self.home.set(home);
+    pub(crate) fn set_parent_dir(&self, parent_dir: ParentDir) {
+        let _ = self.parent_dir.set(parent_dir);
     }
 
     /// Durably lowers the recovery point and the checkpointed high watermark before the log is truncated to
@@ -108,7 +108,7 @@ impl Shared {
             let mut point = self.recovery_point.lock();
             *point = offset.min(*point);
         }
-        self.home.get().map_or(Ok(()), |home| home.lower_checkpoints(offset))
+        self.parent_dir.get().map_or(Ok(()), |parent_dir| parent_dir.lower_checkpoints(offset))
     }
 
     pub(crate) fn segments(&self) -> Segments {
@@ -149,14 +149,14 @@ impl Shared {
     /// Writes the leader epoch checkpoint if it is out of date. If the disk is full, the write is deferred to
     /// the next call.
     pub(crate) fn write_epochs(&self, durability: Durability) -> Result<(), StorageError> {
-        match self.keep_epochs(durability) {
+        match self.write_epochs_or_fail(durability) {
             Err(error) if error.leaves_log_intact() => Ok(()),
             other => other,
         }
     }
 
     /// Like [`Shared::write_epochs`], but a full disk is an error.
-    pub(crate) fn keep_epochs(&self, durability: Durability) -> Result<(), StorageError> {
+    pub(crate) fn write_epochs_or_fail(&self, durability: Durability) -> Result<(), StorageError> {
         let changes = self.epochs.write().take_changes();
         let Some(changes) = changes else { return Ok(()) };
         self.guard(epochs::store_changes(&self.dir, &changes, durability)).inspect_err(|error| {
@@ -208,12 +208,12 @@ impl Shared {
     }
 
     /// Publishes the oldest open transaction after a transactional append.
-    pub(crate) fn show_open(&self, producers: &ProducerState) {
+    pub(crate) fn publish_open_transaction(&self, producers: &ProducerState) {
         self.change_undecided(|undecided| undecided.set_open(producers));
     }
 
     /// Publishes the end of a transaction.
-    pub(crate) fn show_end(&self, ended: &EndedTransaction, producers: &ProducerState) {
+    pub(crate) fn publish_transaction_end(&self, ended: &EndedTransaction, producers: &ProducerState) {
         self.change_undecided(|undecided| {
             undecided.end(ended.first_offset, ended.marker);
             undecided.set_open(producers);
@@ -283,8 +283,8 @@ impl Shared {
     /// that it could not write.
     pub(crate) fn sync_failed(&self, error: &StorageError) {
         self.poison(error);
-        if let Some(home) = self.home.get() {
-            home.note_failed_sync();
+        if let Some(parent_dir) = self.parent_dir.get() {
+            parent_dir.note_failed_sync();
         }
     }
 

@@ -39,7 +39,7 @@ impl LogReader {
     /// # Errors
     /// A file or an index cannot be read.
     pub fn sealed_segments(&self, offset: i64, timed_to_ms: i64) -> Result<Vec<SealedSegment>, StorageError> {
-        self.attempt(None, || {
+        self.with_retry(None, || {
             let segments = self.shared.segments();
             let readable = segments.get(first_readable(&segments, offset)..).unwrap_or_default();
             let mut sealed: Vec<SealedSegment> = Vec::new();
@@ -109,7 +109,8 @@ impl Log {
     /// Transactions that are open in the snapshot must have ended below the high watermark.
     pub fn add_earlier_producers(&mut self, snapshot: &[u8], now_ms: i64) {
         let Some(first) = self.lacks_producers_before() else { return };
-        let (now_ms, expiration_ms) = (crate::clock::believed(now_ms), self.config.producer_id_expiration_ms);
+        let (now_ms, expiration_ms) =
+            (crate::clock::trusted_now_ms(now_ms), self.config.producer_id_expiration_ms);
         let found = ProducerState::from_snapshot(snapshot, now_ms, expiration_ms).unwrap_or_default();
         let earlier = found.settled_before(first);
         // Truncation can fall back to this snapshot, and it shows the next startup that no producer state is

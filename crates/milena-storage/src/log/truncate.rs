@@ -38,14 +38,14 @@ impl Log {
         let Some(active) = segments.get(above.saturating_sub(1)).cloned() else {
             return Ok(self.log_end_offset());
         };
-        let cut = self.shared.guard(cut_position(&active, offset))?;
+        let cut = self.shared.guard(truncation_point(&active, offset))?;
         self.shared.lower_recovery_point(cut.1)?;
         let shared = self.shared.clone();
-        shared.guard_all(self.cut_to(offset, cut, above, now_ms))
+        shared.guard_all(self.truncate_segments(offset, cut, above, now_ms))
     }
 
     /// Keeps the first `kept` segments, and truncates the last of them at `position`, which is offset `end`.
-    fn cut_to(
+    fn truncate_segments(
         &mut self,
         offset: i64,
         (position, end): (u64, i64),
@@ -58,7 +58,7 @@ impl Log {
         let log_start = self.log_start_offset();
         if end < log_start {
             // The removed batch spans the log start offset, so no readable record is left.
-            self.start_anew(log_start, now_ms)?;
+            self.restart_at(log_start, now_ms)?;
             return Ok(log_start);
         }
         // Hide the records from readers first. A read in progress sees the counter change and retries.
@@ -71,15 +71,15 @@ impl Log {
             segment.mark_removed();
             remove_segment(&self.shared.dir, segment.base_offset)?;
         }
-        cut_segment(&active, offset, position)?;
-        active.cut_aborted(end)?;
+        truncate_segment(&active, offset, position)?;
+        active.truncate_aborted(end)?;
         self.shared.count_truncation();
         self.preallocation = Preallocation::default();
         self.active = active;
         self.clock = RollClock::new(now_ms);
         self.first_dirty = end.min(self.first_dirty);
         self.shared.epochs.write().truncate_from_end(end);
-        self.settle(Range { log_start: self.log_start_offset(), log_end: end }, now_ms)?;
+        self.finish_truncation(Range { log_start: self.log_start_offset(), log_end: end }, now_ms)?;
         Ok(end)
     }
 
@@ -91,10 +91,10 @@ impl Log {
         self.shared.check_writable()?;
         self.shared.lower_recovery_point(self.log_start_offset().min(offset))?;
         let shared = self.shared.clone();
-        shared.guard_all(self.start_anew(offset, now_ms))
+        shared.guard_all(self.restart_at(offset, now_ms))
     }
 
-    fn start_anew(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
+    fn restart_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let gone = self.shared.segments();
         self.shared.count_truncation();
         // Oldest first, so that after a crash the log still has its old end and does not restart below its
@@ -116,12 +116,12 @@ impl Log {
         self.first_dirty = offset.min(self.first_dirty);
         self.shared.epochs.write().clear();
         self.snapshots.remove_where(&self.shared.dir, |_| true)?;
-        self.settle(Range { log_start: offset, log_end: offset }, now_ms)
+        self.finish_truncation(Range { log_start: offset, log_end: offset }, now_ms)
     }
 
     /// Rebuilds producer state and leader epochs for the new log end, and syncs them. A follower must not
     /// fetch before the truncation is durable.
-    fn settle(&mut self, range: Range, now_ms: i64) -> Result<(), StorageError> {
+    fn finish_truncation(&mut self, range: Range, now_ms: i64) -> Result<(), StorageError> {
         let segments = self.shared.segments();
         self.producers =
             load_producers(&self.shared.dir, &segments, &mut self.snapshots, range, &self.config, now_ms)?;
@@ -145,7 +145,7 @@ impl Log {
 
 /// Returns the position of the batch that contains or first follows `offset`, and the log end offset without
 /// that batch.
-fn cut_position(segment: &Segment, offset: i64) -> Result<(u64, i64), StorageError> {
+fn truncation_point(segment: &Segment, offset: i64) -> Result<(u64, i64), StorageError> {
     let mut scan = segment.scan(segment.position_before(offset)?, segment.size())?;
     while let Some(batch) = scan.next_header()? {
         if batch.header.last_offset() >= offset {
@@ -155,7 +155,7 @@ fn cut_position(segment: &Segment, offset: i64) -> Result<(u64, i64), StorageErr
     Ok((scan.position(), offset))
 }
 
-fn cut_segment(segment: &Segment, offset: i64, position: u64) -> Result<(), StorageError> {
+fn truncate_segment(segment: &Segment, offset: i64, position: u64) -> Result<(), StorageError> {
     let relative = i32::try_from(offset.saturating_sub(segment.base_offset)).unwrap_or(i32::MAX);
     segment.set_size(position);
     segment
@@ -188,7 +188,7 @@ mod tests {
     /// Segments whose deletion failed must stay complete and leave no gap. Otherwise, recovery would truncate
     /// flushed records.
     #[test]
-    fn what_a_failed_deletion_left_costs_nothing_at_a_power_cut() {
+    fn failed_segment_deletion_loses_nothing_on_power_loss() {
         let cases = ["nothing more", "another retention", "an emptied log"];
         // The seed determines which data the power loss drops.
         for (then, seed) in cases.into_iter().flat_map(|then| (0..8).map(move |seed| (then, seed))) {

@@ -19,7 +19,7 @@ const CHUNK: u64 = 64 << 10;
 ///
 /// # Errors
 /// The state after a crash would be unknown, so the caller must poison the log.
-pub(super) fn wipe_behind(file: &File, path: &Path, end: u64) -> Result<(), StorageError> {
+pub(super) fn wipe_after(file: &File, path: &Path, end: u64) -> Result<(), StorageError> {
     let len = fs::len(file).map_err(failed("stat", path))?;
     if len <= end {
         return Ok(());
@@ -107,7 +107,7 @@ mod tests {
 
     /// Rejected batches never reappear, whichever of the pages written over them a power loss drops.
     #[test]
-    fn a_power_cut_brings_back_nothing_that_was_refused() {
+    fn rejected_batches_do_not_reappear_after_power_loss() {
         for seed in 0..DISKS {
             let root = scratch();
             let disk = mount(root.path(), seed);
@@ -128,7 +128,7 @@ mod tests {
     /// The same holds if the process crashes during the wipe or the wipe fails: the data that the next
     /// startup finds is stable.
     #[test]
-    fn nor_after_a_death_on_the_way() {
+    fn recovered_log_is_stable_after_a_crash_during_the_wipe() {
         for (seed, errno) in (0..DISKS).flat_map(|seed| [(seed, Errno::NOSPC), (seed, Errno::IO)]) {
             let root = scratch();
             let disk = mount(root.path(), seed);
@@ -152,7 +152,7 @@ mod tests {
 
     /// A log rejects further writes if the wipe fails.
     #[test]
-    fn what_stays_stops_the_log() {
+    fn failed_wipe_poisons_the_log() {
         for op in [Op::Write, Op::Sync, Op::SetLen] {
             let root = scratch();
             let disk = mount(root.path(), 1);
@@ -164,7 +164,7 @@ mod tests {
             crate::fs::write_at(&file, end, b"left", &[]).unwrap();
             let failure = Some(Failure { op, after: 0, errno: Errno::NOSPC });
             disk.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
-            let wiped = super::wipe_behind(&file, &log.active.path(), end);
+            let wiped = super::wipe_after(&file, &log.active.path(), end);
             disk.disk(|disk| disk.plan(Plan::default()));
             log.shared.guard_all(wiped).unwrap_err();
             let bytes = batch(0, 0, "next");
@@ -176,7 +176,7 @@ mod tests {
     /// If a segment rolls by age in the middle of a fetch response, it must not keep batches that the next
     /// segment has too.
     #[test]
-    fn a_segment_that_ends_within_a_run_ends_there() {
+    fn roll_within_a_fetch_stores_no_batch_twice() {
         for seed in 0..DISKS {
             let root = scratch();
             let disk = mount(root.path(), seed);

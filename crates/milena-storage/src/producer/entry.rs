@@ -108,7 +108,7 @@ impl ProducerEntry {
     /// Returns whether `batch` is a retry of `known`. A producer that abandons a batch along with its
     /// transaction may reuse the sequence numbers for different records in the next transaction, even though
     /// the log has the first batch.
-    pub(super) fn is_repeated(&self, batch: &BatchHeader, known: &BatchMetadata) -> bool {
+    pub(super) fn is_retry_of(&self, batch: &BatchHeader, known: &BatchMetadata) -> bool {
         let is_in_transaction = self.current_txn_first_offset.is_some_and(|first| first <= known.last_offset);
         let is_same = |known: BatchChecksum| known.is_of_same_records(BatchChecksum::of(batch));
         !batch.is_transactional() || (is_in_transaction && known.checksum.is_none_or(is_same))

@@ -40,7 +40,7 @@ fn written(batches: &[(i16, i32, i32)]) -> ProducerState {
 }
 
 #[test]
-fn the_last_five_batches_are_known_again() {
+fn last_five_batches_are_detected_as_duplicates() {
     let state = written(&[(0, 0, 2), (0, 2, 1), (0, 3, 1), (0, 4, 1), (0, 5, 1), (0, 6, 3)]);
     let found = state.check(&header(0, 6, 3), Origin::Client);
     assert_eq!(found, Ok(Check::Duplicate { base_offset: 106, last_offset: 108, timestamp: 1000 }));
@@ -56,7 +56,7 @@ fn the_last_five_batches_are_known_again() {
 }
 
 #[test]
-fn an_unknown_producer_may_begin_anywhere() {
+fn unknown_producer_may_start_at_any_sequence() {
     let state = ProducerState::default();
     assert_eq!(state.check(&header(3, 77, 1), Origin::Client), Ok(Check::New));
 }
@@ -114,7 +114,7 @@ fn end_transaction(state: &mut ProducerState, epoch: i16) {
 
 /// librdkafka reuses sequence numbers, because it treats abandoned batches as never sent.
 #[test]
-fn sequences_that_were_given_up_with_their_transaction_are_not_taken_for_repeated() {
+fn sequences_reused_after_an_abort_are_not_duplicates() {
     let sent = |sequence, records| transactional(header(0, sequence, records));
     let again = |got| Err(ProducerError::UnknownProducerId { producer_id: ID, got });
     let mut state = ProducerState::default();
@@ -144,7 +144,7 @@ fn sequences_that_were_given_up_with_their_transaction_are_not_taken_for_repeate
 
 /// An abandoned batch can arrive so late that it is appended to the next transaction.
 #[test]
-fn other_records_are_no_repetition() {
+fn same_sequence_with_different_records_is_not_a_duplicate() {
     let sent = |value: &[u8], timestamp| {
         let mut batch = BatchBuilder::new(0).producer(ID, 0, 0).transactional();
         batch.append(timestamp, None, Some(value), &[]).unwrap();
@@ -185,7 +185,7 @@ fn offset_of_repeated(state: &ProducerState, sequence: i32) -> Option<i64> {
 }
 
 #[test]
-fn the_snapshot_of_a_tiered_log_knows_all_five_batches_again() {
+fn tiered_snapshot_restores_all_five_batches() {
     let state = written(&[(0, 0, 1), (0, 1, 1), (0, 2, 1), (0, 3, 1), (0, 4, 1), (0, 5, 1)]);
     let read = ProducerState::from_snapshot(&state.to_snapshot_with_recent_batches(), 1000, 1000).unwrap();
     let found = [0, 1, 2, 5].map(|sequence| offset_of_repeated(&read, sequence));
@@ -193,7 +193,7 @@ fn the_snapshot_of_a_tiered_log_knows_all_five_batches_again() {
 }
 
 #[test]
-fn a_log_that_begins_amid_five_batches_learns_the_earlier_ones() {
+fn earlier_batches_are_merged_into_producer_state() {
     let mut state = ProducerState::default();
     state.update(&header(0, 4, 1), 104);
     state.update(&header(0, 5, 1), 105);
@@ -205,7 +205,7 @@ fn a_log_that_begins_amid_five_batches_learns_the_earlier_ones() {
 
 proptest! {
     #[test]
-    fn a_snapshot_tells_all_but_older_batches(
+    fn snapshot_round_trips_the_latest_state(
         batches in prop::collection::vec((0..20i64, 0..3i16, 0..1000i32, 1..9i32, any::<bool>()), 0..40),
         is_tiered: bool,
     ) {
@@ -237,7 +237,7 @@ proptest! {
     }
 
     #[test]
-    fn rubbish_is_no_snapshot(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_are_not_a_snapshot(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         prop_assert!(ProducerState::from_snapshot(&bytes, 0, 1000).is_none());
     }
 }

@@ -16,7 +16,7 @@ const MAX_ATTEMPTS: u32 = 16;
 
 /// A batch and its segment.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct BatchLocation {
     pub(super) segment: Arc<Segment>,
     pub(super) batch: Scanned,
     /// Base offset of the next segment. A batch that reaches this offset is corrupt.
@@ -41,7 +41,7 @@ impl LogReader {
     ///
     /// # Errors
     /// Errors of `work`, and [`StorageError::OffsetOutOfRange`] if `offset` was removed in the meantime.
-    pub(crate) fn attempt<T>(
+    pub(crate) fn with_retry<T>(
         &self,
         offset: Option<i64>,
         work: impl Fn() -> Result<T, StorageError>,
@@ -63,7 +63,7 @@ impl LogReader {
     }
 
     /// Returns the batch that contains or first follows `offset`, or `None` if the log ends before it.
-    pub(super) fn find(&self, offset: i64) -> Result<Option<Place>, StorageError> {
+    pub(super) fn find(&self, offset: i64) -> Result<Option<BatchLocation>, StorageError> {
         let segments = self.shared.segments();
         // Segments are removed only after the log start offset has moved. If the offset is still in range
         // after taking the segment list, the search cannot skip over a deleted batch.
@@ -79,7 +79,7 @@ impl LogReader {
                     );
                     return Err(segment.corrupt(batch.position, reason));
                 }
-                return Ok(Some(Place { segment: segment.clone(), batch, end }));
+                return Ok(Some(BatchLocation { segment: segment.clone(), batch, end }));
             }
         }
         Ok(None)
@@ -94,44 +94,44 @@ fn find_in(segment: &Segment, offset: i64) -> Result<Option<Scanned>, StorageErr
     }
     let start = segment.position_before(offset)?;
     match walk(segment, start, size, offset)? {
-        Walk::Found(batch) => return Ok(Some(batch)),
-        Walk::Ended => return Ok(None),
-        Walk::Lost { position, reason } if start == 0 || segment.index_is_repaired() => {
+        WalkResult::Found(batch) => return Ok(Some(batch)),
+        WalkResult::Ended => return Ok(None),
+        WalkResult::Lost { position, reason } if start == 0 || segment.index_is_repaired() => {
             return Err(segment.corrupt(position, reason));
         }
-        Walk::Lost { .. } => {}
+        WalkResult::Lost { .. } => {}
     }
     // Either the index or the log is corrupt. Rebuilding the index shows which.
     tracing::warn!(segment = %segment.path().display(), "an index entry does not point to a valid batch; rebuilding it");
     segment.repair_index()?;
     match walk(segment, segment.position_before(offset)?, size, offset)? {
-        Walk::Found(batch) => Ok(Some(batch)),
-        Walk::Ended => Ok(None),
-        Walk::Lost { position, reason } => Err(segment.corrupt(position, reason)),
+        WalkResult::Found(batch) => Ok(Some(batch)),
+        WalkResult::Ended => Ok(None),
+        WalkResult::Lost { position, reason } => Err(segment.corrupt(position, reason)),
     }
 }
 
-enum Walk {
+enum WalkResult {
     Found(Scanned),
     Ended,
     Lost { position: u64, reason: String },
 }
 
-fn walk(segment: &Segment, start: u64, size: u64, offset: i64) -> Result<Walk, StorageError> {
+fn walk(segment: &Segment, start: u64, size: u64, offset: i64) -> Result<WalkResult, StorageError> {
     let mut scan = segment.scan(start, size)?.chunk(LOOKUP_CHUNK);
     let mut first = true;
     while let Some(batch) = scan.next_header()? {
         if first && start > 0 && batch.header.base_offset > offset {
             let reason = format!("the index entry for offset {offset} points past that offset");
-            return Ok(Walk::Lost { position: start, reason });
+            return Ok(WalkResult::Lost { position: start, reason });
         }
         first = false;
         if batch.header.last_offset() >= offset {
-            return Ok(Walk::Found(batch));
+            return Ok(WalkResult::Found(batch));
         }
     }
     Ok(match scan.end() {
-        ScanEnd::Complete => Walk::Ended,
-        ScanEnd::Corrupt(reason) => Walk::Lost { position: scan.position(), reason },
+        ScanEnd::Complete => WalkResult::Ended,
+        ScanEnd::Corrupt(reason) => WalkResult::Lost { position: scan.position(), reason },
     })
 }

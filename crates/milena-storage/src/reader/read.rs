@@ -13,7 +13,7 @@ use milena_records::{Batch, BatchHeader, Batches};
 
 use super::{
     LogReader,
-    lookup::{LOOKUP_CHUNK, Place},
+    lookup::{BatchLocation, LOOKUP_CHUNK},
 };
 use crate::{
     error::StorageError,
@@ -81,7 +81,7 @@ impl LogReader {
         up_to: i64,
         min_one_batch: bool,
     ) -> Result<ReadSlice, StorageError> {
-        self.attempt(Some(offset), || self.try_read(offset, max_bytes, up_to, min_one_batch))
+        self.with_retry(Some(offset), || self.try_read(offset, max_bytes, up_to, min_one_batch))
     }
 
     fn try_read(
@@ -97,20 +97,20 @@ impl LogReader {
         if offset >= up_to || (max_bytes == 0 && !min_one) {
             return Ok(empty);
         }
-        let Some(place) = self.find(offset)? else { return Ok(empty) };
-        let first = &place.batch.header;
+        let Some(location) = self.find(offset)? else { return Ok(empty) };
+        let first = &location.batch.header;
         let first_len = first.size_in_bytes();
         if first.last_offset() >= up_to || (first_len > max_bytes && !min_one) {
             return Ok(empty);
         }
-        let size = place.segment.size();
-        let available = usize::try_from(size.saturating_sub(place.batch.position)).unwrap_or(usize::MAX);
+        let size = location.segment.size();
+        let available = usize::try_from(size.saturating_sub(location.batch.position)).unwrap_or(usize::MAX);
         let wanted = max_bytes.max(first_len).min(available);
         let mut bytes = Vec::new();
-        let path = place.segment.path();
-        let source = place.segment.source()?;
-        source.read_range(place.batch.position, wanted, &mut bytes).map_err(failed("read", &path))?;
-        let whole = whole_batches(&place, &bytes, up_to)?;
+        let path = location.segment.path();
+        let source = location.segment.source()?;
+        source.read_range(location.batch.position, wanted, &mut bytes).map_err(failed("read", &path))?;
+        let whole = whole_batches(&location, &bytes, up_to)?;
         bytes.truncate(whole);
         Ok(ReadSlice { first_batch_base_offset: first.base_offset, bytes: bytes.into() })
     }
@@ -128,7 +128,7 @@ impl LogReader {
         up_to: i64,
         min_one_batch: bool,
     ) -> Result<Option<FileSlice>, StorageError> {
-        self.attempt(Some(offset), || self.try_locate(offset, max_bytes, up_to, min_one_batch))
+        self.with_retry(Some(offset), || self.try_locate(offset, max_bytes, up_to, min_one_batch))
     }
 
     fn try_locate(
@@ -145,7 +145,7 @@ impl LogReader {
         if offset >= up_to || (max_bytes == 0 && !min_one_batch) {
             return Ok(None);
         }
-        let Some(Place { segment, batch, end }) = self.find(offset)? else { return Ok(None) };
+        let Some(BatchLocation { segment, batch, end }) = self.find(offset)? else { return Ok(None) };
         let up_to = up_to.min(end);
         let first_len = batch.header.size_in_bytes();
         if !is_below(&batch.header, up_to) || (first_len > max_bytes && !min_one_batch) {
@@ -255,13 +255,13 @@ fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
 
 /// Returns the length of the leading complete batches in `bytes` that are below `up_to` and have increasing
 /// offsets. Checksums of data that this process did not write are verified on first access.
-fn whole_batches(place: &Place, bytes: &[u8], up_to: i64) -> Result<usize, StorageError> {
-    let segment = &place.segment;
-    let start = place.batch.position;
+fn whole_batches(location: &BatchLocation, bytes: &[u8], up_to: i64) -> Result<usize, StorageError> {
+    let segment = &location.segment;
+    let start = location.batch.position;
     let verified = segment.verified();
     let mut batches = Batches::new(bytes);
     let mut end = 0usize;
-    let up_to = up_to.min(place.end);
+    let up_to = up_to.min(location.end);
     let mut next_offset = i64::MIN;
     while let Some(Ok(batch)) = batches.next() {
         let position = start.saturating_add(to_u64(end));

@@ -43,7 +43,7 @@ impl LogReader {
     /// # Errors
     /// The log is corrupt or cannot be read.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
-        self.attempt(None, || self.find_time(timestamp))
+        self.with_retry(None, || self.find_time(timestamp))
     }
 
     fn find_time(&self, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
@@ -55,7 +55,7 @@ impl LogReader {
             }
             let position = if segment.max_timestamp()?.timestamp >= timestamp {
                 segment.position_before_time(timestamp, start)?
-            } else if segment.hides_records_from(timestamp)? {
+            } else if segment.has_unindexed_records_from(timestamp)? {
                 segment.position_before(start)?
             } else {
                 continue;
@@ -73,7 +73,7 @@ impl LogReader {
     /// # Errors
     /// The log cannot be read.
     pub fn offsets_before(&self, time_ms: i64, now_ms: i64) -> Result<Vec<i64>, StorageError> {
-        self.attempt(None, || {
+        self.with_retry(None, || {
             self.shared.check_readable()?;
             let (start, segments) = (self.log_start_offset(), self.shared.segments());
             let mut offsets = Vec::new();
@@ -94,7 +94,7 @@ impl LogReader {
     /// # Errors
     /// The log is corrupt or cannot be read.
     pub fn max_timestamp(&self) -> Result<Option<TimestampOffset>, StorageError> {
-        self.attempt(None, || {
+        self.with_retry(None, || {
             self.shared.check_readable()?;
             let start = self.log_start_offset();
             let segments = self.shared.segments();
@@ -103,7 +103,9 @@ impl LogReader {
             // others.
             for segment in segments.iter().skip(first_readable(&segments, start)).rev() {
                 newest = newest.max(max_timestamp_from(segment, start)?);
-                if segment.base_offset >= start && segment.hides_records_from(newest.saturating_add(1))? {
+                if segment.base_offset >= start
+                    && segment.has_unindexed_records_from(newest.saturating_add(1))?
+                {
                     newest = newest.max(segment.newest_record()?);
                 }
             }

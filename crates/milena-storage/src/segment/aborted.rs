@@ -79,7 +79,7 @@ impl Segment {
     }
 
     /// Removes the entries whose markers are at or after `offset`.
-    pub(crate) fn cut_aborted(&self, offset: i64) -> Result<(), StorageError> {
+    pub(crate) fn truncate_aborted(&self, offset: i64) -> Result<(), StorageError> {
         self.with_aborted(|table| {
             let kept = table.entries.partition_point(|entry| entry.last_offset < offset);
             if kept < table.entries.len() {

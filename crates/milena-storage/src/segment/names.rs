@@ -29,8 +29,8 @@ pub(crate) enum SegmentFile {
 /// Classifies a file by its name.
 pub(crate) fn parse_file_name(name: &str) -> SegmentFile {
     // The broker never writes a segment under this name, so the file belongs to a user.
-    let is_persons = name.ends_with(".log.tmp");
-    if [".deleted", ".cleaned", ".tmp"].iter().any(|suffix| name.ends_with(suffix)) && !is_persons {
+    let is_user_file = name.ends_with(".log.tmp");
+    if [".deleted", ".cleaned", ".tmp"].iter().any(|suffix| name.ends_with(suffix)) && !is_user_file {
         return SegmentFile::Garbage;
     }
     let Some((digits, suffix)) = name.split_once('.') else { return SegmentFile::Other };

@@ -82,7 +82,7 @@ pub(super) fn rebuild_index_around_damage(
         }
         if let ScanEnd::Corrupt(reason) = scan.end() {
             let position = scan.position();
-            next = behind_damage(segment, old, position, next_offset)?;
+            next = next_valid_position(segment, old, position, next_offset)?;
             tracing::error!(
                 segment = %segment.path().display(), position, reason, next_valid_position = next,
                 "DAMAGE: records in the middle of a log are corrupt and will not be served; check the disk"
@@ -100,7 +100,7 @@ pub(super) fn rebuild_index_around_damage(
 }
 
 /// Returns the position of the first batch after `position` that matches an entry of `old`.
-fn behind_damage(
+fn next_valid_position(
     segment: &Segment,
     old: &[OffsetEntry],
     position: u64,

@@ -50,16 +50,16 @@ pub(crate) enum ScanEnd {
 /// The path of the scanned file. For a segment, it is only built on an error, because every lookup starts a
 /// scan.
 #[derive(Debug)]
-pub(crate) enum Name {
+pub(crate) enum ScanPath {
     Path(PathBuf),
     Segment { dir: Arc<Path>, base_offset: i64 },
 }
 
-impl Name {
+impl ScanPath {
     fn path(&self) -> PathBuf {
         match self {
-            Name::Path(path) => path.clone(),
-            Name::Segment { dir, base_offset } => dir.join(file_name(*base_offset, "log")),
+            ScanPath::Path(path) => path.clone(),
+            ScanPath::Segment { dir, base_offset } => dir.join(file_name(*base_offset, "log")),
         }
     }
 }
@@ -68,7 +68,7 @@ impl Name {
 #[derive(Debug)]
 pub(crate) struct Scan {
     source: Arc<dyn SegmentSource>,
-    name: Name,
+    name: ScanPath,
     position: u64,
     end: u64,
     /// Minimum base offset of the next batch.
@@ -86,7 +86,7 @@ pub(crate) struct Scan {
 impl Scan {
     pub(crate) fn new(
         source: Arc<dyn SegmentSource>,
-        name: Name,
+        name: ScanPath,
         base_offset: i64,
         from: u64,
         to: u64,
@@ -196,9 +196,9 @@ impl Scan {
         self.fill(HEADER_LEN)?;
         let header = self.bytes(self.position, HEADER_LEN).map(BatchHeader::parse);
         let verdict = match header {
-            Some(Ok(header)) => self.judge(header),
+            Some(Ok(header)) => self.check_header(header),
             other => match self.message_header()? {
-                Some(header) => self.judge(header),
+                Some(header) => self.check_header(header),
                 None => {
                     self.newer_format = self.magic_of_newer_format();
                     Err(match other {
@@ -248,7 +248,7 @@ impl Scan {
     }
 
     /// Checks that a header is plausible for a batch at the scan's position.
-    fn judge(&self, header: BatchHeader) -> Result<Scanned, String> {
+    fn check_header(&self, header: BatchHeader) -> Result<Scanned, String> {
         let scanned = Scanned { position: self.position, header };
         if scanned.end() > self.end {
             return Err(format!(

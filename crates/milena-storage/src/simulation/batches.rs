@@ -17,23 +17,23 @@ pub(super) struct Record {
 
 /// A batch with its final offset and leader epoch.
 #[derive(Clone, Debug)]
-pub(super) struct Sent {
+pub(super) struct SentBatch {
     pub(super) header: BatchHeader,
     pub(super) bytes: Vec<u8>,
     pub(super) records: Vec<Record>,
 }
 
-impl Sent {
+impl SentBatch {
     /// Returns a client's batch as the log stores it at `base_offset`.
-    pub(super) fn placed(bytes: &[u8], base_offset: i64, leader_epoch: i32) -> Sent {
+    pub(super) fn placed(bytes: &[u8], base_offset: i64, leader_epoch: i32) -> SentBatch {
         let header = BatchHeader::parse(bytes).unwrap();
         let header = BatchHeader { base_offset, partition_leader_epoch: leader_epoch, ..header };
         let mut stored = header.to_bytes().to_vec();
         stored.extend_from_slice(&bytes[stored.len()..]);
-        Sent::stored(&Batch::parse(&stored).unwrap())
+        SentBatch::stored(&Batch::parse(&stored).unwrap())
     }
 
-    fn stored(batch: &Batch<'_>) -> Sent {
+    fn stored(batch: &Batch<'_>) -> SentBatch {
         batch.verify_crc().unwrap();
         let header = batch.header;
         let records = batch.records(1 << 20).unwrap();
@@ -44,12 +44,12 @@ impl Sent {
             value: record.value.map(<[u8]>::to_vec),
             leader_epoch: header.partition_leader_epoch,
         });
-        Sent { header, records: records.collect(), bytes: batch.bytes.to_vec() }
+        SentBatch { header, records: records.collect(), bytes: batch.bytes.to_vec() }
     }
 
     /// Parses all batches in the result of a read.
-    pub(super) fn all(bytes: &[u8]) -> Vec<Sent> {
-        Batches::new(bytes).map(|batch| Sent::stored(&batch.unwrap())).collect()
+    pub(super) fn all(bytes: &[u8]) -> Vec<SentBatch> {
+        Batches::new(bytes).map(|batch| SentBatch::stored(&batch.unwrap())).collect()
     }
 
     pub(super) fn end(&self) -> i64 {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::{
-    batches::{Record, Sent},
-    expect::Expect,
+    batches::{Record, SentBatch},
+    model::Model,
 };
 use crate::{
     EpochEnd, Log, LogConfig,
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Runs all checks. Without compaction, the stored bytes must equal those that were sent.
-pub(super) fn check(log: &Log, expect: &Expect, config: &LogConfig) {
+pub(super) fn check(log: &Log, expect: &Model, config: &LogConfig) {
     assert_eq!(log.log_end_offset(), expect.end(), "log end offset");
     assert_eq!(log.log_start_offset(), expect.start, "log start offset");
     let held = read_all(log, 700);
@@ -34,12 +34,12 @@ pub(super) fn check(log: &Log, expect: &Expect, config: &LogConfig) {
 }
 
 /// Reads all batches, at most `max_bytes` at a time.
-pub(super) fn read_all(log: &Log, max_bytes: usize) -> Vec<Sent> {
+pub(super) fn read_all(log: &Log, max_bytes: usize) -> Vec<SentBatch> {
     let reader = log.reader();
     let (mut offset, mut all) = (log.log_start_offset(), Vec::new());
     while offset < log.log_end_offset() {
         let slice = reader.read(offset, max_bytes, i64::MAX, true).unwrap();
-        let batches = Sent::all(&slice.bytes);
+        let batches = SentBatch::all(&slice.bytes);
         let Some(last) = batches.last() else { break };
         assert!(last.end() > offset, "a read at offset {offset} returned only earlier records");
         offset = last.end();
@@ -48,26 +48,26 @@ pub(super) fn read_all(log: &Log, max_bytes: usize) -> Vec<Sent> {
     all
 }
 
-fn same_bytes(held: &[Sent], expect: &Expect) {
-    let summary = |batches: &[&Sent]| -> Vec<(i64, i64)> {
+fn same_bytes(held: &[SentBatch], expect: &Model) {
+    let summary = |batches: &[&SentBatch]| -> Vec<(i64, i64)> {
         batches.iter().map(|batch| (batch.header.base_offset, batch.header.last_offset())).collect()
     };
-    let expected: Vec<&Sent> = expect.live().collect();
+    let expected: Vec<&SentBatch> = expect.live().collect();
     assert_eq!(summary(&held.iter().collect::<Vec<_>>()), summary(&expected), "batches read");
     for (held, expected) in held.iter().zip(expected) {
         assert_eq!(held.bytes, expected.bytes, "batch at {}", held.header.base_offset);
     }
 }
 
-fn offsets_rise(held: &[Sent]) {
-    let rise = |pair: &[Sent]| pair[1].header.base_offset >= pair[0].end();
+fn offsets_rise(held: &[SentBatch]) {
+    let rise = |pair: &[SentBatch]| pair[1].header.base_offset >= pair[0].end();
     assert!(held.windows(2).all(rise), "batches overlap");
 }
 
 /// Checks a compacted log. It must contain only records that were sent, the newest record of every key, and
 /// no record deleted by a removed tombstone. Aborted records are ignored, and records of open transactions
 /// must remain.
-fn newest_of_every_key(held: &[Sent], expect: &Expect) {
+fn newest_of_every_key(held: &[SentBatch], expect: &Model) {
     let written: BTreeMap<i64, &Record> = expect
         .batches
         .iter()
@@ -81,20 +81,20 @@ fn newest_of_every_key(held: &[Sent], expect: &Expect) {
     }
     let mut newest: BTreeMap<&[u8], &Record> = BTreeMap::new();
     let mut counting = Vec::new();
-    for (record, fate) in fates(expect).into_iter().filter(|(record, _)| record.offset >= expect.start) {
+    for (record, fate) in outcomes(expect).into_iter().filter(|(record, _)| record.offset >= expect.start) {
         match fate {
-            Fate::Counts => {
+            RecordOutcome::Committed => {
                 newest.insert(&record.key, record);
                 counting.push(record);
             }
-            Fate::Undecided if expect.lost_marker => {
+            RecordOutcome::Undecided if expect.lost_marker => {
                 newest.remove(record.key.as_slice());
             }
-            Fate::Undecided => assert!(
+            RecordOutcome::Undecided => assert!(
                 held.contains_key(&record.offset),
                 "record of an open transaction is missing: {record:?}"
             ),
-            Fate::CountsNot => {}
+            RecordOutcome::Aborted => {}
         }
     }
     for (key, record) in newest {
@@ -107,17 +107,17 @@ fn newest_of_every_key(held: &[Sent], expect: &Expect) {
     }
 }
 
-enum Fate {
+enum RecordOutcome {
     /// The record supersedes older records with its key.
-    Counts,
+    Committed,
     /// The record was aborted, or is a transaction marker.
-    CountsNot,
+    Aborted,
     /// The record belongs to an open transaction.
     Undecided,
 }
 
 /// Returns all written records with the outcomes of their transactions, oldest first.
-fn fates(expect: &Expect) -> Vec<(&Record, Fate)> {
+fn outcomes(expect: &Model) -> Vec<(&Record, RecordOutcome)> {
     let mut ends: BTreeMap<i64, bool> = BTreeMap::new();
     let mut all = Vec::new();
     for batch in expect.batches.iter().rev() {
@@ -128,10 +128,10 @@ fn fates(expect: &Expect) -> Vec<(&Record, Fate)> {
         }
         for record in batch.records.iter().rev() {
             let fate = match ends.get(&id) {
-                _ if !batch.header.is_transactional() => Fate::Counts,
-                Some(true) => Fate::Counts,
-                Some(false) => Fate::CountsNot,
-                None => Fate::Undecided,
+                _ if !batch.header.is_transactional() => RecordOutcome::Committed,
+                Some(true) => RecordOutcome::Committed,
+                Some(false) => RecordOutcome::Aborted,
+                None => RecordOutcome::Undecided,
             };
             all.push((record, fate));
         }
@@ -140,10 +140,10 @@ fn fates(expect: &Expect) -> Vec<(&Record, Fate)> {
     all
 }
 
-fn epochs(log: &Log, expect: &Expect) {
+fn epochs(log: &Log, expect: &Model) {
     let mut starts: BTreeMap<i32, i64> = BTreeMap::new();
     // Legacy messages have no leader epoch.
-    let has_epoch = |batch: &&Sent| batch.header.partition_leader_epoch >= 0;
+    let has_epoch = |batch: &&SentBatch| batch.header.partition_leader_epoch >= 0;
     for batch in expect.batches.iter().filter(has_epoch) {
         starts.entry(batch.header.partition_leader_epoch).or_insert(batch.header.base_offset);
     }
@@ -163,7 +163,7 @@ fn epochs(log: &Log, expect: &Expect) {
     assert!(log.latest_epoch().map(|entry| entry.epoch) >= newest, "newest epoch {newest:?}");
 }
 
-fn times(log: &Log, held: &[Sent], expect: &Expect) {
+fn times(log: &Log, held: &[SentBatch], expect: &Model) {
     let records: Vec<&Record> =
         held.iter().flat_map(|batch| &batch.records).filter(|record| record.offset >= expect.start).collect();
     let Some(newest) = records.iter().map(|record| record.timestamp).max() else { return };
@@ -179,7 +179,7 @@ fn times(log: &Log, held: &[Sent], expect: &Expect) {
 
 /// Checks producer state. A producer with records still in the log must match a replay of the log, with or
 /// without the deleted records. Any other producer must match too, or be unknown.
-fn producers(log: &Log, held: &[Sent], expect: &Expect, compacts: bool) {
+fn producers(log: &Log, held: &[SentBatch], expect: &Model, compacts: bool) {
     // Compaction can remove a marker, which is the only trace of a producer without data.
     let never_deleted = held
         .iter()
@@ -212,7 +212,8 @@ fn producers(log: &Log, held: &[Sent], expect: &Expect, compacts: bool) {
             Some(known) if known == producer => {}
             Some(known) if open_again && *known == without_beginning(producer) => {}
             Some(known) => {
-                let starts = expect.batches.iter().map(Sent::end).filter(|end| *end <= expect.seen_start);
+                let starts =
+                    expect.batches.iter().map(SentBatch::end).filter(|end| *end <= expect.seen_start);
                 let since = |start| by_id(&replay(expect.batches.iter().filter(|batch| batch.end() > start)));
                 let partial =
                     starts.chain([expect.seen_start]).any(|start| since(start).get(id) == Some(known));
@@ -224,7 +225,7 @@ fn producers(log: &Log, held: &[Sent], expect: &Expect, compacts: bool) {
     assert!(known.keys().all(|id| all.contains_key(id)), "known: {known:?}, wrote: {all:?}");
 }
 
-fn replay<'a>(batches: impl Iterator<Item = &'a Sent>) -> ProducerState {
+fn replay<'a>(batches: impl Iterator<Item = &'a SentBatch>) -> ProducerState {
     let mut state = ProducerState::default();
     for batch in batches {
         match marker_of(&batch.bytes).filter(|_| batch.header.is_control()) {

@@ -18,7 +18,7 @@ pub(super) fn crash(rng: &mut StdRng) -> Crash {
 
 /// Chooses the faults for one operation. Most operations get none.
 pub(super) fn plan(rng: &mut StdRng) -> Plan {
-    let mut plan = Plan { hiccups: rng.random_bool(0.1), ..Plan::default() };
+    let mut plan = Plan { short_io: rng.random_bool(0.1), ..Plan::default() };
     match rng.random_range(0..24) {
         0 => plan.dies_after = Some(rng.random_range(0..16)),
         1 | 2 => {

@@ -9,10 +9,10 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use uuid::Uuid;
 
 use super::{
-    batches::{Producer, Sent, build, marker, messages},
+    batches::{Producer, SentBatch, build, marker, messages},
     check::check,
-    expect::{Expect, Opened},
     faults::{Crash, crash, plan},
+    model::{Model, Opened},
 };
 use crate::{
     CleanerLimits, Generation, Log, LogConfig, LogDir, OpenMode, Origin, Owner, RecoveryReport, StorageError,
@@ -33,7 +33,7 @@ enum Outcome<T> {
 }
 
 /// A running broker.
-struct Life {
+struct Broker {
     log: Log,
     dir: LogDir,
 }
@@ -47,13 +47,13 @@ pub(super) struct World {
     _scratch: tempfile::TempDir,
     tp: TopicPartition,
     config: Arc<LogConfig>,
-    life: Option<Life>,
+    broker: Option<Broker>,
     /// How the previous run ended. Reset once the next run has started.
     ended: Crash,
     /// Whether any disk operation has failed since the last startup.
     was_refused: bool,
     generation: Option<Generation>,
-    expect: Expect,
+    expect: Model,
     clock: i64,
     epoch: i32,
     serial: u32,
@@ -100,7 +100,7 @@ impl World {
             preallocate: rng.random_bool(0.1),
             ..LogConfig::default()
         };
-        let expect = if seed % 5 == 4 { old_log(&root) } else { Expect::default() };
+        let expect = if seed % 5 == 4 { old_log(&root) } else { Model::default() };
         let mut world = World {
             mounted: mount(&root, rng.random()),
             rng,
@@ -109,7 +109,7 @@ impl World {
             _scratch: scratch,
             tp: TopicPartition::new("sample", 0),
             config: Arc::new(config),
-            life: None,
+            broker: None,
             ended: Crash::Process,
             was_refused: false,
             generation: None,
@@ -134,11 +134,11 @@ impl World {
         }
         let operation = self.rng.random_range(0..100);
         if self.rng.random_bool(0.5) {
-            let ends: Vec<i64> = self.expect.batches.iter().map(Sent::end).collect();
+            let ends: Vec<i64> = self.expect.batches.iter().map(SentBatch::end).collect();
             let passed = ends.choose(&mut self.rng).copied().unwrap_or(0);
             self.high_watermark = self.high_watermark.max(passed);
         }
-        let log = &self.life.as_ref().unwrap().log;
+        let log = &self.broker.as_ref().unwrap().log;
         let segments: Vec<i64> = log.shared.segments().iter().map(|segment| segment.base_offset).collect();
         let point = log.recovery_point();
         self.history.push(format!(
@@ -158,7 +158,7 @@ impl World {
             72..80 => self.compact(),
             80..86 => self.checkpoint(),
             86..92 => self.close(),
-            92..94 => self.life.as_ref().unwrap().log.close_idle_files(),
+            92..94 => self.broker.as_ref().unwrap().log.close_idle_files(),
             _ => {
                 let crash = crash(&mut self.rng);
                 self.die(crash);
@@ -180,12 +180,12 @@ impl World {
             return;
         }
         self.expect.seen_start = self.expect.seen_start.max(self.expect.start);
-        check(&self.life.as_ref().unwrap().log, &self.expect, &self.config);
+        check(&self.broker.as_ref().unwrap().log, &self.expect, &self.config);
     }
 
     /// Runs `work` under a random fault plan. After an error, the simulation continues if the log is still
     /// writable, and restarts the broker otherwise.
-    fn attempt<T>(&mut self, work: impl FnOnce(&mut Life) -> Result<T, StorageError>) -> Outcome<T> {
+    fn attempt<T>(&mut self, work: impl FnOnce(&mut Broker) -> Result<T, StorageError>) -> Outcome<T> {
         let plan = plan(&mut self.rng);
         self.attempt_under(plan, work)
     }
@@ -193,10 +193,10 @@ impl World {
     fn attempt_under<T>(
         &mut self,
         plan: Plan,
-        work: impl FnOnce(&mut Life) -> Result<T, StorageError>,
+        work: impl FnOnce(&mut Broker) -> Result<T, StorageError>,
     ) -> Outcome<T> {
         self.mounted.disk(|disk| disk.plan(plan));
-        let result = work(self.life.as_mut().unwrap());
+        let result = work(self.broker.as_mut().unwrap());
         let refusal = result.as_ref().err().map_or(String::new(), |error| format!(": {error}"));
         let (dead, failed) = self.mounted.disk(|disk| {
             let outcome = (disk.is_dead(), disk.failed().to_vec());
@@ -224,7 +224,7 @@ impl World {
     /// Handles a failed operation. If the log is no longer writable, checks that it rejects every write and
     /// then crashes the broker.
     fn refused(&mut self, error: &StorageError) {
-        let log = &mut self.life.as_mut().unwrap().log;
+        let log = &mut self.broker.as_mut().unwrap().log;
         if log.shared.check_writable().is_ok() {
             return;
         }
@@ -254,10 +254,10 @@ impl World {
 
     fn die(&mut self, crash: Crash) {
         self.history.push(format!("  {crash:?} dies at {:?}", self.expect.end()));
-        self.life = None;
+        self.broker = None;
         self.crash(crash);
         // Records affected by an incomplete truncation may or may not exist.
-        self.over = self.expect.is_being_cut();
+        self.over = self.expect.is_being_truncated();
         self.start();
     }
 
@@ -291,7 +291,7 @@ impl World {
                 self.ended = Crash::Machine;
             }
             match opened {
-                Ok((life, report)) if !dead => return self.started(life, &report),
+                Ok((broker, report)) if !dead => return self.started(broker, &report),
                 Err(error) if !dead && !failed => panic!("cannot open the log: {error}"),
                 _ => {}
             }
@@ -301,15 +301,15 @@ impl World {
         }
     }
 
-    fn started(&mut self, life: Life, report: &RecoveryReport) {
-        let opened = Opened { start: life.log.log_start_offset(), end: life.log.log_end_offset() };
+    fn started(&mut self, broker: Broker, report: &RecoveryReport) {
+        let opened = Opened { start: broker.log.log_start_offset(), end: broker.log.log_end_offset() };
         self.history.push(format!(
             "  {:?} open after {:?}: {opened:?} {report:?}",
-            life.dir.open_mode(),
+            broker.dir.open_mode(),
             self.ended
         ));
         let lost = self.expect.reopened(self.ended, opened);
-        let generation = life.dir.generation();
+        let generation = broker.dir.generation();
         let known = self.generation.replace(generation);
         assert!(
             !lost || known != Some(generation),
@@ -321,21 +321,21 @@ impl World {
             !is_harmless || known.is_none_or(|known| known == generation),
             "needless new generation: {report:?}"
         );
-        if life.dir.open_mode() == OpenMode::Clean {
+        if broker.dir.open_mode() == OpenMode::Clean {
             assert!(!lost && report.verified_bytes == 0 && !report.lost_bytes(), "{report:?}");
         }
         self.high_watermark = self.high_watermark.min(self.expect.end());
         self.ended = Crash::Process;
-        self.life = Some(life);
+        self.broker = Some(broker);
     }
 }
 
 /// Creates a log in Kafka's legacy message formats, in a directory that has never been served.
-fn old_log(root: &std::path::Path) -> Expect {
+fn old_log(root: &std::path::Path) -> Model {
     drop(LogDir::open(root, OWNER).unwrap());
     let partition = root.join("sample-0");
     std::fs::create_dir(&partition).unwrap();
-    let mut expect = Expect::default();
+    let mut expect = Model::default();
     for format in [MessageFormat::V0, MessageFormat::V1] {
         let (base, mut segment) = (expect.end(), Vec::new());
         for serial in 0..5_u8 {
@@ -345,7 +345,7 @@ fn old_log(root: &std::path::Path) -> Expect {
             // are compressed.
             let records = &records[usize::from(serial % 2)..];
             let bytes = messages(format, expect.end(), NOW - 1000 + i64::from(serial), records);
-            expect.batches.extend(Sent::all(&bytes));
+            expect.batches.extend(SentBatch::all(&bytes));
             segment.extend(bytes);
         }
         std::fs::write(partition.join(format!("{base:020}.log")), segment).unwrap();
@@ -359,7 +359,7 @@ fn open(
     root: &std::path::Path,
     tp: &TopicPartition,
     config: &Arc<LogConfig>,
-) -> Result<(Life, RecoveryReport), StorageError> {
+) -> Result<(Broker, RecoveryReport), StorageError> {
     let id = Uuid::from_u128(77);
     let dir = LogDir::open(root, OWNER)?;
     let (log, report) = if dir.partition_path(tp).exists() {
@@ -373,11 +373,11 @@ fn open(
         (dir.create_log(tp, id, config.clone(), NOW)?, RecoveryReport::default())
     };
     dir.mark_recovered()?;
-    Ok((Life { log, dir }, report))
+    Ok((Broker { log, dir }, report))
 }
 
-fn checkpoint(life: &mut Life, tp: &TopicPartition, high_watermark: i64) -> Result<(), StorageError> {
-    let Life { log, dir } = life;
+fn checkpoint(broker: &mut Broker, tp: &TopicPartition, high_watermark: i64) -> Result<(), StorageError> {
+    let Broker { log, dir } = broker;
     dir.write_recovery_points([(tp, log.recovery_point())].into_iter())?;
     dir.write_log_start_offsets([(tp, log.log_start_offset())].into_iter())?;
     log.forget_epochs_below(log.log_start_offset());

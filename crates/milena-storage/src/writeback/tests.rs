@@ -45,7 +45,7 @@ fn sent(segment: &Segment) -> u64 {
 
 /// Returns whether all due write-back has started. The remainder is too close to the end or too small.
 fn is_done(segment: &Segment) -> bool {
-    sent(segment) + LAG + LEAST + PAGE > segment.size()
+    sent(segment) + LAG + MIN_REQUEST_BYTES + PAGE > segment.size()
 }
 
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -57,7 +57,7 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[test]
-fn what_is_appended_goes_to_the_disk_by_itself_but_for_its_end() {
+fn appended_data_is_written_back_except_for_the_tail() {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path());
     let mut logs: Vec<Log> = (0..3).map(|index| log(&dir, index, 4 << 20)).collect();
@@ -82,7 +82,7 @@ fn what_is_appended_goes_to_the_disk_by_itself_but_for_its_end() {
 }
 
 #[test]
-fn zero_leaves_it_to_the_kernel_and_can_be_taken_back() {
+fn zero_limit_disables_write_back_until_it_is_raised() {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path());
     dir.limit_write_back(0);
@@ -96,7 +96,7 @@ fn zero_leaves_it_to_the_kernel_and_can_be_taken_back() {
 }
 
 #[test]
-fn a_log_that_is_cut_or_deleted_meanwhile_is_no_failure() {
+fn concurrent_truncation_or_deletion_is_not_a_failure() {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path());
     let mut log = log(&dir, 0, 1 << 30);
@@ -115,7 +115,7 @@ fn a_log_that_is_cut_or_deleted_meanwhile_is_no_failure() {
 }
 
 #[test]
-fn write_back_that_fails_has_lost_records_whatever_the_reason() {
+fn failed_write_back_counts_as_data_loss() {
     for (errno, after) in [(Errno::NOSPC, 0), (Errno::NOSPC, 2), (Errno::DQUOT, 2), (Errno::IO, 0)] {
         let folder = tempfile::tempdir().unwrap();
         let mounted = mount(folder.path(), 1);
@@ -128,7 +128,8 @@ fn write_back_that_fails_has_lost_records_whatever_the_reason() {
         mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
         let segment = log.shared.segments()[0].clone();
         let mut in_flight = InFlight::default();
-        Growing { log: log.shared.clone(), segment, seen: 0 }.send_due_pages(&mut in_flight, MOST);
+        GrowingSegment { log: log.shared.clone(), segment, seen: 0 }
+            .send_due_pages(&mut in_flight, MAX_REQUEST_BYTES);
         in_flight.wait_until_below(0);
         assert_eq!(mounted.disk(|disk| disk.failed().len()), 1, "{errno:?} after {after}");
         assert!(dir.failure().is_some(), "{errno:?} after {after}: the directory is still online");
@@ -140,7 +141,7 @@ fn write_back_that_fails_has_lost_records_whatever_the_reason() {
 }
 
 #[test]
-fn little_is_on_its_way_at_a_time() {
+fn bytes_in_flight_are_limited() {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path());
     let mut log = log(&dir, 0, 1 << 30);

@@ -20,7 +20,7 @@ const UNCHECKED: [std::ops::Range<usize>; 2] = [0..8, 12..16];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stop {
-    InOrder,
+    Clean,
     Killed,
     PowerCut,
 }
@@ -59,13 +59,13 @@ fn sample(stop: Stop) -> Sample {
     put(&mut log, &idempotent(9, 0, 0, NOW + 9, &[b"d", b"e"]), 1);
     put(&mut log, &idempotent(9, 0, 2, NOW + 7, &[b"f"]), 1);
     log.flush().unwrap();
-    if stop == Stop::InOrder {
+    if stop == Stop::Clean {
         log.close_clean().unwrap();
     }
     dir.write_recovery_points([(&tp(), log.recovery_point())].into_iter()).unwrap();
     dir.write_log_start_offsets([(&tp(), 0)].into_iter()).unwrap();
     dir.write_high_watermarks([(&tp(), 6)].into_iter()).unwrap();
-    if stop == Stop::InOrder {
+    if stop == Stop::Clean {
         dir.mark_clean_shutdown(1).unwrap();
     }
     drop((log, dir));
@@ -195,8 +195,8 @@ fn flip_all(stop: Stop) {
 }
 
 #[test]
-fn after_a_stop_in_order() {
-    flip_all(Stop::InOrder);
+fn after_a_clean_shutdown() {
+    flip_all(Stop::Clean);
 }
 
 #[test]

@@ -3,9 +3,9 @@
 
 use std::{fs::File, io::IoSliceMut, path::Path, sync::Arc};
 
-use milena_test_support::log::{NOW, append, batch, left_out};
-
 use milena_storage::{Log, LogConfig};
+use milena_test_support::log::report_skipped;
+use milena_test_support::log::{NOW, append, batch};
 use rustix::{
     fs::{Advice, fadvise},
     io::{Errno, ReadWriteFlags, preadv2},
@@ -52,9 +52,9 @@ fn try_in(folder: &Path) -> bool {
 }
 
 #[test]
-fn an_append_behind_what_has_left_memory_is_known_to_wait() {
+fn evicted_tail_is_detected() {
     let folders = [env!("CARGO_TARGET_TMPDIR"), env!("CARGO_MANIFEST_DIR"), "/var/tmp"];
     if !folders.iter().any(|folder| try_in(Path::new(folder))) {
-        left_out("no directory here is on a file system that can evict files from the page cache");
+        report_skipped("no directory here is on a file system that can evict files from the page cache");
     }
 }

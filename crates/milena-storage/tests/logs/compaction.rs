@@ -212,7 +212,7 @@ fn one(key: &[u8], value: Option<&[u8]>, timestamp: i64) -> bytes::Bytes {
 }
 
 #[test]
-fn what_is_written_over_and_over_stays_small() {
+fn repeatedly_overwritten_keys_keep_the_log_small() {
     let dir = scratch();
     let mut log = Log::create(dir.path(), None, config(), NOW).unwrap();
     for round in 0..50u32 {
@@ -226,7 +226,7 @@ fn what_is_written_over_and_over_stays_small() {
 }
 
 #[test]
-fn tombstones_stay_for_readers_and_then_go() {
+fn tombstones_are_removed_after_delete_retention() {
     let dir = scratch();
     let mut log = Log::create(dir.path(), None, config(), NOW).unwrap();
     append(&mut log, &one(b"gone", Some(b"value"), NOW)).unwrap();
@@ -249,7 +249,7 @@ fn tombstones_stay_for_readers_and_then_go() {
 }
 
 #[test]
-fn a_log_waits_until_enough_of_it_is_new_or_for_too_long() {
+fn compaction_is_due_by_dirty_ratio_or_max_lag() {
     let dir = scratch();
     let lazy = LogConfig { min_cleanable_dirty_millionths: 500_000, ..LogConfig::clone(&config()) };
     let mut log = Log::create(dir.path(), None, Arc::new(lazy.clone()), NOW).unwrap();
@@ -280,7 +280,7 @@ fn a_log_waits_until_enough_of_it_is_new_or_for_too_long() {
 }
 
 #[test]
-fn young_records_open_transactions_and_what_is_not_replicated_wait() {
+fn recent_undecided_and_unreplicated_records_are_not_compacted() {
     let dir = scratch();
     let config = Arc::new(LogConfig { min_compaction_lag_ms: 1000, ..LogConfig::clone(&config()) });
     let mut log = Log::create(dir.path(), None, config, NOW).unwrap();
@@ -300,7 +300,7 @@ fn young_records_open_transactions_and_what_is_not_replicated_wait() {
 }
 
 #[test]
-fn a_log_that_is_deleted_or_stopped_meanwhile_is_left_alone() {
+fn canceled_run_or_deleted_log_changes_nothing() {
     struct Stop;
     impl Pace for Stop {
         fn charge(&self, _: u64) -> bool {
@@ -369,7 +369,7 @@ fn a_corrupt_batch_is_reported_and_nothing_is_changed() {
 }
 
 #[test]
-fn a_log_that_is_copied_is_not_cleaned() {
+fn paused_log_is_not_compacted() {
     let dir = scratch();
     let mut model = Model {
         dir: dir.path().join("log"),

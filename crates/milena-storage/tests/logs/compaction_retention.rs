@@ -182,7 +182,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_was_deleted_stays_deleted(ops in prop::collection::vec(op(), 1..150)) {
+    fn deleted_values_stay_deleted(ops in prop::collection::vec(op(), 1..150)) {
         let dir = scratch();
         let mut model = Model::new(dir.path().to_path_buf());
         for op in &ops {
@@ -195,7 +195,7 @@ proptest! {
 /// A cleaner run covers the segments that exist when it starts. Deleting one meanwhile must not let an old
 /// value escape compaction.
 #[test]
-fn retention_during_a_cleaning_brings_nothing_back() {
+fn retention_during_compaction_resurrects_no_value() {
     let dir = scratch();
     let mut model = Model::new(dir.path().to_path_buf());
     for (key, tombstone, wait_ms) in [(1, false, RETENTION_MS), (2, false, 0), (2, true, 0)] {

@@ -350,7 +350,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn committed_records_stay_and_aborted_ones_go(
+    fn committed_records_are_retained_and_aborted_ones_removed(
         min_lag_ms in prop::sample::select(vec![0, 0, 1_500]),
         ops in prop::collection::vec(op(), 1..120),
     ) {

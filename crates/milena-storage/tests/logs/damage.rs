@@ -50,7 +50,7 @@ fn refused(reader: &LogReader) -> Vec<i64> {
 }
 
 #[test]
-fn a_flipped_bit_in_records_costs_that_batch_alone() {
+fn corrupt_record_loses_only_its_batch() {
     let dir = scratch();
     let path = dir.path().join("sample-0");
     let positions = written(&path);
@@ -71,7 +71,7 @@ fn a_flipped_bit_in_records_costs_that_batch_alone() {
 }
 
 #[test]
-fn a_broken_frame_costs_what_lies_before_the_next_index_entry() {
+fn corrupt_header_loses_batches_up_to_the_next_index_entry() {
     for field in [8, 16, 20] {
         // The positions are in the length, the magic byte and the CRC.
         let dir = scratch();

@@ -8,17 +8,17 @@ use std::{
     sync::Arc,
 };
 
-use milena_test_support::log::{
-    NOW, abort, append_in, batch, commit, compressed, idempotent, in_transaction, left_out,
-};
-
 use milena_records::{BatchBuilder, Compression};
 use milena_storage::{CleanerLimits, Log, LogConfig};
+use milena_test_support::log::report_skipped;
+use milena_test_support::log::{
+    NOW, abort, append_in, batch, commit, compressed, idempotent, in_transaction,
+};
 
 fn tool() -> Option<PathBuf> {
     let tool = env::var_os("MILENA_KAFKA_TOOLS").map(PathBuf::from);
     if tool.is_none() {
-        left_out("MILENA_KAFKA_TOOLS is not set");
+        report_skipped("MILENA_KAFKA_TOOLS is not set");
     }
     tool
 }
@@ -136,7 +136,7 @@ fn kafka_reads_the_indexes_of_a_short_log() {
 }
 
 #[test]
-fn kafka_reads_what_compaction_left() {
+fn kafka_reads_a_compacted_log() {
     let Some(tool) = tool() else { return };
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().join("compacted-0");

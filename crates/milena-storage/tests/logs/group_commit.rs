@@ -112,7 +112,7 @@ fn a_sealed_segment_goes_to_disk() {
 }
 
 #[test]
-fn a_directory_that_failed_takes_nothing_any_more_and_says_why() {
+fn failed_directory_rejects_writes_with_the_reason() {
     let folder = tempfile::tempdir().unwrap();
     let dir = LogDir::open(folder.path(), OWNER).unwrap();
     let mut logs = logs(&dir, 3, LogConfig { flush_messages: 1, ..LogConfig::default() });
@@ -144,7 +144,7 @@ fn a_directory_that_failed_takes_nothing_any_more_and_says_why() {
 }
 
 #[test]
-fn what_is_reserved_is_for_the_broker_itself() {
+fn reserved_space_is_only_for_internal_writes() {
     let folder = tempfile::tempdir().unwrap();
     let dir = LogDir::open(folder.path(), OWNER).unwrap();
     let mut log = logs(&dir, 1, LogConfig::default()).remove(0);
@@ -162,7 +162,7 @@ fn what_is_reserved_is_for_the_broker_itself() {
 }
 
 #[test]
-fn what_a_dead_process_wrote_is_durable_once_it_is_synced() {
+fn unsynced_records_of_a_crashed_process_need_a_flush() {
     for flush_messages in [1, i64::MAX] {
         let dir = milena_test_support::log::scratch();
         let config = Arc::new(LogConfig { flush_messages, ..LogConfig::default() });

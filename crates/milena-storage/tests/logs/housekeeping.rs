@@ -31,7 +31,7 @@ fn filled(dir: &Path, config: LogConfig, times: impl IntoIterator<Item = i64>) -
 }
 
 #[test]
-fn a_full_index_begins_a_segment() {
+fn full_index_rolls_the_segment() {
     let dir = scratch();
     // Every batch gets an 8-byte entry, and the index must keep space for one more.
     let config = LogConfig { index_interval_bytes: 0, index_size_max_bytes: 80, ..LogConfig::default() };
@@ -48,7 +48,7 @@ fn a_full_index_begins_a_segment() {
 }
 
 #[test]
-fn jitter_takes_a_part_of_the_time_off_that_stays_the_same() {
+fn jitter_shortens_each_segment_by_a_fixed_amount() {
     let dir = scratch();
     let config = LogConfig { segment_ms: 10_000, segment_jitter_ms: 4_000, ..LogConfig::default() };
     let mut lives = Vec::new();
@@ -86,7 +86,7 @@ fn a_compacted_log_rolls_after_its_compaction_lag() {
 }
 
 #[test]
-fn retention_by_size_leaves_at_least_what_was_asked_for() {
+fn size_retention_keeps_at_least_retention_bytes() {
     let seed: u64 = rand::random();
     println!("seed {seed}");
     let mut state = seed;
@@ -111,7 +111,7 @@ fn retention_by_size_leaves_at_least_what_was_asked_for() {
 }
 
 #[test]
-fn retention_goes_by_the_largest_time_of_a_segment() {
+fn time_retention_uses_the_largest_timestamp() {
     let dir = scratch();
     let config = LogConfig { segment_bytes: 500, retention_ms: 1_000, ..LogConfig::default() };
     // Each segment has 3 batches. The second has one recent record, which also retains the older third
@@ -141,7 +141,7 @@ fn retention_goes_by_the_largest_time_of_a_segment() {
 }
 
 #[test]
-fn what_no_policy_deletes_goes_by_request_alone() {
+fn without_delete_policy_only_delete_records_removes_data() {
     for compact in [true, false] {
         let dir = scratch();
         let config = LogConfig {
@@ -186,7 +186,7 @@ fn deletion_forgets_the_leader_epochs_below() {
 }
 
 #[test]
-fn a_segment_takes_its_space_at_once_where_it_is_to() {
+fn preallocate_config_allocates_the_whole_segment() {
     let dir = scratch();
     let config = LogConfig { segment_bytes: 8 << 20, preallocate: true, ..LogConfig::default() };
     let mut log = create(dir.path(), config.clone());
@@ -213,7 +213,7 @@ fn timed(codec: Compression, times: &[i64]) -> bytes::Bytes {
 }
 
 #[test]
-fn the_newest_record_is_one_that_may_be_read() {
+fn max_timestamp_ignores_deleted_records() {
     for (codec, rolled) in [(Compression::None, false), (Compression::Zstd, false), (Compression::None, true)]
     {
         let dir = scratch();

@@ -44,7 +44,7 @@ fn a_short_segment_has_its_index_files_after_a_clean_stop() {
 }
 
 #[test]
-fn a_clean_stop_writes_nothing_of_an_idle_log() {
+fn clean_shutdown_does_not_rewrite_an_idle_log() {
     for records in [0, 10, 1000] {
         let dir = scratch();
         let config = Arc::new(LogConfig::default());

@@ -18,7 +18,7 @@ fn write_segments(partition: &std::path::Path) {
 }
 
 #[test]
-fn nothing_that_kafka_acknowledged_is_cut_where_its_cleaner_left_a_gap() {
+fn gaps_from_kafkas_cleaner_are_not_truncated() {
     let folder = scratch();
     let tp = TopicPartition::new("compacted", 0);
     write_segments(&folder.path().join("compacted-0"));
@@ -37,7 +37,7 @@ fn nothing_that_kafka_acknowledged_is_cut_where_its_cleaner_left_a_gap() {
 
 /// Kafka's metadata log is in at most one of a broker's directories.
 #[test]
-fn nor_in_a_directory_without_kafkas_metadata() {
+fn gaps_are_kept_in_a_directory_without_kafkas_metadata() {
     for with_metadata in [true, false] {
         let folder = scratch();
         let paths = ["first", "second"].map(|name| folder.path().join(name));
@@ -79,7 +79,7 @@ fn kafka_finds_its_broker_epoch_in_all_directories() {
 }
 
 #[test]
-fn without_kafka_a_gap_is_what_a_power_cut_took() {
+fn without_kafka_a_gap_means_data_loss() {
     let folder = scratch();
     let partition = folder.path().join("sample-0");
     write_segments(&partition);

@@ -49,7 +49,7 @@ fn reopened(dir: &Path, mode: OpenMode) -> (i64, Option<String>) {
 }
 
 #[test]
-fn an_epoch_that_goes_back_is_cut_like_a_bad_checksum() {
+fn decreasing_epoch_is_truncated_like_a_bad_checksum() {
     for mode in [OpenMode::SameBoot, OpenMode::Recover] {
         let dir = scratch();
         let path = dir.path().join("sample-0");
@@ -65,7 +65,7 @@ fn an_epoch_that_goes_back_is_cut_like_a_bad_checksum() {
 }
 
 #[test]
-fn an_epoch_that_the_batch_alone_or_the_checkpoint_alone_knows_costs_nothing() {
+fn unconfirmed_epoch_causes_no_truncation() {
     let dir = scratch();
     let path = dir.path().join("sample-0");
     let positions = written(&path, &[0, 0, 1, 1, 1]);
@@ -84,7 +84,7 @@ fn an_epoch_that_the_batch_alone_or_the_checkpoint_alone_knows_costs_nothing() {
 /// If a header spans two sectors, a power loss can drop either half. For the first batch of an epoch, only
 /// the header itself can then reveal the corruption.
 #[test]
-fn no_sector_takes_a_leader_epoch_alone() {
+fn lost_sector_never_corrupts_only_the_leader_epoch() {
     for before in 1..HEADER {
         for lost in [0, SECTOR] {
             let dir = scratch();
@@ -114,7 +114,7 @@ fn no_sector_takes_a_leader_epoch_alone() {
 }
 
 #[test]
-fn the_checkpoint_tells_what_a_start_does_not_read() {
+fn checkpoint_covers_epochs_that_recovery_does_not_scan() {
     let dir = scratch();
     let path = dir.path().join("sample-0");
     let mut log = Log::create(&path, None, config(), NOW).unwrap();
@@ -139,7 +139,7 @@ fn the_checkpoint_tells_what_a_start_does_not_read() {
 }
 
 #[test]
-fn the_checkpoint_does_not_grow_with_what_is_deleted() {
+fn checkpoint_drops_epochs_of_deleted_records() {
     for retention in [false, true] {
         let dir = scratch();
         let path = dir.path().join("sample-0");
@@ -165,7 +165,7 @@ fn the_checkpoint_does_not_grow_with_what_is_deleted() {
 
 /// Deleted records reappear if the process crashes before the log start offset is checkpointed.
 #[test]
-fn what_a_crash_brings_back_has_its_leader_epochs() {
+fn records_undeleted_by_a_crash_keep_their_epochs() {
     for mode in [OpenMode::SameBoot, OpenMode::Recover] {
         let dir = scratch();
         let path = dir.path().join("sample-0");

@@ -56,7 +56,7 @@ fn an_offset_within_a_batch_gives_the_whole_batch() {
 }
 
 #[test]
-fn what_follows_an_offset_is_known_in_bytes() {
+fn bytes_after_an_offset_are_estimated() {
     let dir = scratch();
     let mut log = Log::create(dir.path(), None, small_segments(), NOW).unwrap();
     let one = batch(NOW, &[b"one"]);
@@ -73,7 +73,7 @@ fn what_follows_an_offset_is_known_in_bytes() {
 }
 
 #[test]
-fn a_sequence_is_not_taken_twice_after_a_kill() {
+fn duplicates_are_detected_after_a_crash() {
     let dir = scratch();
     let config = small_segments();
     let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
@@ -95,7 +95,7 @@ fn a_sequence_is_not_taken_twice_after_a_kill() {
 }
 
 #[test]
-fn a_forgotten_producer_goes_on_and_what_a_crash_brings_back_takes_nothing_from_it() {
+fn forgotten_producer_continues_after_a_crash_undoes_deletion() {
     let config = small_segments();
     for mode in [OpenMode::SameBoot, OpenMode::Recover] {
         let dir = scratch();
@@ -123,7 +123,7 @@ fn a_forgotten_producer_goes_on_and_what_a_crash_brings_back_takes_nothing_from_
 }
 
 #[test]
-fn what_a_power_cut_took_is_stored_when_its_producer_sends_it_again() {
+fn batch_dropped_by_power_loss_is_accepted_on_retry() {
     let config = small_segments();
     for recovery_point in [0, 3] {
         let dir = scratch();
@@ -168,7 +168,7 @@ fn segments_roll_by_size_and_time_as_in_kafka() {
 }
 
 #[test]
-fn what_a_coordinator_writes_may_be_larger_than_a_segment() {
+fn coordinator_batch_may_exceed_the_segment_size() {
     let (dir, copy) = (scratch(), scratch());
     let config = Arc::new(LogConfig { segment_bytes: 1000, ..LogConfig::default() });
     let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
@@ -209,7 +209,7 @@ fn retention_by_time_reaches_the_active_segment_but_not_beyond_the_high_watermar
 }
 
 #[test]
-fn damage_behind_the_tail_is_told_to_readers_and_never_served() {
+fn corruption_missed_by_recovery_is_reported_and_never_served() {
     let dir = scratch();
     let config = Arc::new(LogConfig::default());
     let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
@@ -231,7 +231,7 @@ fn damage_behind_the_tail_is_told_to_readers_and_never_served() {
 }
 
 #[test]
-fn a_wrong_index_is_noticed_and_built_anew() {
+fn corrupt_index_is_detected_and_rebuilt() {
     let dir = scratch();
     let config = small_segments();
     let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
@@ -277,7 +277,7 @@ fn offsets_are_found_by_time_in_compressed_batches_too() {
 }
 
 #[test]
-fn a_follower_takes_offsets_and_epochs_as_they_come() {
+fn follower_keeps_the_leaders_offsets_and_epochs() {
     let dir = scratch();
     let mut log = Log::create(dir.path(), None, small_segments(), NOW).unwrap();
     // Compaction has left gaps.
@@ -298,7 +298,7 @@ fn a_follower_takes_offsets_and_epochs_as_they_come() {
 /// Appending many replicated batches at once yields the same segments as appending them one by one, even if a
 /// corrupt batch follows.
 #[test]
-fn many_batches_at_once_are_as_many_one_by_one() {
+fn bulk_follower_append_equals_single_appends() {
     let old = NOW - 10_000_000;
     let config = Arc::new(LogConfig {
         segment_bytes: 1000,
@@ -378,7 +378,7 @@ fn a_transaction_holds_the_stable_offset_across_a_kill() {
 }
 
 #[test]
-fn a_log_that_is_closed_or_deleted_takes_nothing() {
+fn closed_log_rejects_writes_and_deleted_log_rejects_reads() {
     let dir = scratch();
     let mut log = Log::create(dir.path(), None, small_segments(), NOW).unwrap();
     let bytes = batch(NOW, &[b"value"]);
@@ -439,7 +439,7 @@ fn readers_see_whole_batches_in_order_while_the_log_grows_and_shrinks() {
 }
 
 #[test]
-fn logs_that_nobody_uses_hold_no_file() {
+fn idle_logs_hold_no_file_descriptors() {
     let open_files = |dir: &std::path::Path| {
         let links =
             fs::read_dir("/proc/self/fd").unwrap().filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());

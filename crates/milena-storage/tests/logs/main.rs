@@ -18,6 +18,7 @@ mod cold_end;
 mod compaction;
 mod compaction_retention;
 mod compaction_txn;
+mod cut_files;
 mod damage;
 mod dump_log;
 mod group_commit;
@@ -32,8 +33,7 @@ mod mutations;
 mod newer_format;
 mod old_formats;
 mod remote;
-mod set_aside;
 mod transactions;
 #[cfg(target_os = "linux")]
 mod volumes;
-mod wrong_times;
+mod wrong_timestamps;

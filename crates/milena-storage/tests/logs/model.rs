@@ -8,10 +8,9 @@ use std::{
     sync::Arc,
 };
 
-use milena_test_support::log::{NOW, append_in, batch, idempotent, placed, read_all, start};
-
 use milena_records::Batch;
 use milena_storage::{Log, LogConfig, OpenMode, Origin};
+use milena_test_support::log::{NOW, append_in, batch, idempotent, placed, read_all, start};
 use proptest::prelude::*;
 
 /// Damage that a crash does to the last segment file.
@@ -395,7 +394,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_holds_what_it_acknowledged(ops in prop::collection::vec(op(), 1..60)) {
+    fn log_matches_the_model(ops in prop::collection::vec(op(), 1..60)) {
         let dir = milena_test_support::log::scratch();
         let mut model = Model::new(dir.path());
         model.append(1, 10, None, 0);

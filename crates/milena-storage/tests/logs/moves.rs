@@ -2,32 +2,31 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use milena_test_support::log::{NOW, append, batch, read_all};
-
 use milena_storage::{Log, LogConfig, LogDir, LogDirs, Owner, TopicPartition, ids};
+use milena_test_support::log::{NOW, append, batch, read_all};
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 0 };
 
-struct Scene {
+struct Fixture {
     folder: tempfile::TempDir,
     tp: TopicPartition,
     content: Vec<u8>,
 }
 
-impl Scene {
+impl Fixture {
     /// Creates two directories, with a log in the first.
-    fn new() -> (Scene, LogDirs, Log) {
+    fn new() -> (Fixture, LogDirs, Log) {
         let folder = milena_test_support::log::scratch();
         let tp = TopicPartition::new("sample", 0);
-        let scene = Scene { folder, tp, content: Vec::new() };
-        let dirs = scene.open();
+        let fixture = Fixture { folder, tp, content: Vec::new() };
+        let dirs = fixture.open();
         let config = Arc::new(LogConfig::default());
-        let mut log = dirs.opened()[0].create_log(&scene.tp, ids::random(), config, NOW).unwrap();
+        let mut log = dirs.opened()[0].create_log(&fixture.tp, ids::random(), config, NOW).unwrap();
         for text in ["one", "two", "three"] {
             append(&mut log, &batch(NOW, &[text.as_bytes()])).unwrap();
         }
         let content = read_all(&log, 0, 1 << 20);
-        (Scene { content, ..scene }, dirs, log)
+        (Fixture { content, ..fixture }, dirs, log)
     }
 
     fn open(&self) -> LogDirs {
@@ -44,32 +43,32 @@ impl Scene {
 }
 
 #[test]
-fn a_log_moves_with_all_that_it_has() {
-    let (scene, dirs, mut log) = Scene::new();
+fn move_preserves_records_and_offsets() {
+    let (fixture, dirs, mut log) = Fixture::new();
     let [from, to] = dirs.opened() else { panic!() };
-    let mut future = scene.future(to);
+    let mut future = fixture.future(to);
     future.delete_records(1).unwrap();
-    let mut moved = to.adopt_future(&mut future, &scene.tp, from, NOW).unwrap();
-    let rest = log.delete().and(to.finish_move(&scene.tp, from).unwrap());
-    assert!(!from.partition_path(&scene.tp).exists());
+    let mut moved = to.adopt_future(&mut future, &fixture.tp, from, NOW).unwrap();
+    let rest = log.delete().and(to.finish_move(&fixture.tp, from).unwrap());
+    assert!(!from.partition_path(&fixture.tp).exists());
     assert_eq!((moved.log_start_offset(), moved.recovery_point()), (1, 3));
-    assert_eq!(to.moved_from(&scene.tp).unwrap(), None);
+    assert_eq!(to.moved_from(&fixture.tp).unwrap(), None);
     append(&mut moved, &batch(NOW, &[b"four"])).unwrap();
     drop((log, future, moved, dirs, rest));
     // After a crash, the log is found only in the new directory.
-    let dirs = scene.open();
-    let holding = dirs.holding(&scene.tp);
+    let dirs = fixture.open();
+    let holding = dirs.holding(&fixture.tp);
     assert_eq!(holding.len(), 1);
-    let (log, report) = holding[0].open_log(&scene.tp, Arc::new(LogConfig::default()), NOW).unwrap();
+    let (log, report) = holding[0].open_log(&fixture.tp, Arc::new(LogConfig::default()), NOW).unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset(), report.lost_bytes()), (1, 4, false));
     let left = dirs.opened()[0].path().read_dir().unwrap().flatten();
     assert!(left.into_iter().all(|entry| !entry.path().to_string_lossy().ends_with("-delete")));
 }
 
 #[test]
-fn a_copy_that_was_not_finished_is_found_by_the_next_start() {
-    let (scene, dirs, log) = Scene::new();
-    let future = scene.future(&dirs.opened()[1]);
+fn unfinished_future_log_is_found_after_restart() {
+    let (fixture, dirs, log) = Fixture::new();
+    let future = fixture.future(&dirs.opened()[1]);
     let (path, id) = (future.dir().to_owned(), future.topic_id());
     assert!(path.to_str().unwrap().ends_with("-future"));
     let nobodys = dirs.opened()[1].path().join("cut-short-future");
@@ -78,32 +77,32 @@ fn a_copy_that_was_not_finished_is_found_by_the_next_start() {
     persons.iter().for_each(|path| std::fs::create_dir(path).unwrap());
     persons.iter().for_each(|path| std::fs::write(path.join("notes"), "mine").unwrap());
     drop((future, log, dirs));
-    let dirs = scene.open();
+    let dirs = fixture.open();
     assert!(!nobodys.exists());
     assert!(persons.iter().all(|path| path.join("notes").exists()), "user directories are kept");
     let [found] = &dirs.opened()[1].futures().unwrap()[..] else { panic!("one copy") };
-    assert_eq!((&found.topic_partition, found.topic_id, &found.path), (&scene.tp, id, &path));
-    assert_eq!(dirs.holding(&scene.tp)[0].path(), dirs.opened()[0].path());
+    assert_eq!((&found.topic_partition, found.topic_id, &found.path), (&fixture.tp, id, &path));
+    assert_eq!(dirs.holding(&fixture.tp)[0].path(), dirs.opened()[0].path());
     let config = Arc::new(LogConfig::default());
     let again = dirs.opened()[1].open_future(found, config, NOW).unwrap();
-    assert_eq!(read_all(&again, 0, 1 << 20), scene.content);
+    assert_eq!(read_all(&again, 0, 1 << 20), fixture.content);
 }
 
 #[test]
-fn a_move_that_was_cut_short_says_which_copy_counts() {
-    let (scene, dirs, log) = Scene::new();
+fn interrupted_move_identifies_the_current_copy() {
+    let (fixture, dirs, log) = Fixture::new();
     let [from, to] = dirs.opened() else { panic!() };
-    let mut future = scene.future(to);
-    let mut moved = to.adopt_future(&mut future, &scene.tp, from, NOW).unwrap();
+    let mut future = fixture.future(to);
+    let mut moved = to.adopt_future(&mut future, &fixture.tp, from, NOW).unwrap();
     append(&mut moved, &batch(NOW, &[b"only there"])).unwrap();
     drop((future, moved, log, dirs));
-    let dirs = scene.open();
+    let dirs = fixture.open();
     let [from, to] = dirs.opened() else { panic!() };
-    assert_eq!(dirs.holding(&scene.tp).len(), 2);
-    assert_eq!(to.moved_from(&scene.tp).unwrap(), Some(from.directory_id()));
-    assert_eq!(from.moved_from(&scene.tp).unwrap(), None);
-    to.finish_move(&scene.tp, from).unwrap().remove().unwrap();
-    assert_eq!(dirs.holding(&scene.tp)[0].path(), to.path());
-    let (log, _) = to.open_log(&scene.tp, Arc::new(LogConfig::default()), NOW).unwrap();
+    assert_eq!(dirs.holding(&fixture.tp).len(), 2);
+    assert_eq!(to.moved_from(&fixture.tp).unwrap(), Some(from.directory_id()));
+    assert_eq!(from.moved_from(&fixture.tp).unwrap(), None);
+    to.finish_move(&fixture.tp, from).unwrap().remove().unwrap();
+    assert_eq!(dirs.holding(&fixture.tp)[0].path(), to.path());
+    let (log, _) = to.open_log(&fixture.tp, Arc::new(LogConfig::default()), NOW).unwrap();
     assert_eq!(log.log_end_offset(), 4);
 }

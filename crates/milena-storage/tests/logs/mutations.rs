@@ -96,7 +96,7 @@ fn use_it(root: &Path) -> Result<(), StorageError> {
 }
 
 #[test]
-fn files_that_are_nearly_right() {
+fn mutated_files_are_handled_safely() {
     let files = sample();
     let scratch = scratch();
     cases(1000, 1000, |random: &mut Random| {
@@ -124,7 +124,7 @@ fn files_that_are_nearly_right() {
 }
 
 #[test]
-fn producer_snapshots_with_a_right_checksum() {
+fn mutated_snapshots_with_valid_checksums_are_handled_safely() {
     let mut snapshots =
         sample().into_iter().filter(|(path, _)| path.extension().is_some_and(|is| is == "snapshot"));
     let (_, snapshot) = snapshots.next_back().unwrap();

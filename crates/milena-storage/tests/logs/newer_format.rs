@@ -22,7 +22,7 @@ fn content(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn a_log_with_them_is_refused_and_stays_as_it_is() {
+fn log_with_newer_format_is_rejected_and_unchanged() {
     for mode in [OpenMode::Clean, OpenMode::SameBoot, OpenMode::Recover] {
         for (segments, newer) in [(1, 1), (1, 4), (3, 2)] {
             let folder = scratch();

@@ -56,7 +56,7 @@ fn records(bytes: &[u8]) -> Vec<(i64, i64, String)> {
 }
 
 #[test]
-fn every_start_keeps_all_and_reads_it() {
+fn every_open_mode_keeps_and_reads_legacy_messages() {
     for formats in [&[V0][..], &[V1], &[V0, V1], &[V0, V1, None], &[V1, V0]] {
         for mode in MODES {
             let folder = scratch();
@@ -80,7 +80,7 @@ fn every_start_keeps_all_and_reads_it() {
 }
 
 #[test]
-fn a_start_after_an_orderly_stop_verifies_nothing() {
+fn startup_after_clean_shutdown_verifies_nothing() {
     let folder = scratch();
     let dir = folder.path().join("sample-0");
     written(&dir, &[V0, V1]);
@@ -91,7 +91,7 @@ fn a_start_after_an_orderly_stop_verifies_nothing() {
 
 /// Some clients assume that a whole response has the format of its first entry.
 #[test]
-fn one_answer_has_messages_or_batches() {
+fn response_does_not_mix_messages_and_batches() {
     let folder = scratch();
     let dir = folder.path().join("sample-0");
     let old = written(&dir, &[V1]);
@@ -107,7 +107,7 @@ fn one_answer_has_messages_or_batches() {
 }
 
 #[test]
-fn times_and_deletions_count_as_in_other_logs() {
+fn timestamps_and_retention_work_for_legacy_messages() {
     let folder = scratch();
     let dir = folder.path().join("sample-0");
     written(&dir, &[V0, V1]);
@@ -129,7 +129,7 @@ fn times_and_deletions_count_as_in_other_logs() {
 }
 
 #[test]
-fn a_log_is_cut_between_messages() {
+fn truncation_ends_at_a_message_boundary() {
     for format in [V0, V1] {
         for offset in 0..40 {
             let folder = scratch();
@@ -146,7 +146,7 @@ fn a_log_is_cut_between_messages() {
 }
 
 #[test]
-fn a_follower_gets_them_as_they_are() {
+fn legacy_messages_are_replicated_unchanged() {
     let folder = scratch();
     let all = written(&folder.path().join("leader-0"), &[V0, V1, None]);
     let (leader, _) = open(&folder.path().join("leader-0"), &config(), start(OpenMode::Clean, 120, 0));
@@ -165,7 +165,7 @@ fn a_follower_gets_them_as_they_are() {
 }
 
 #[test]
-fn compaction_keeps_the_newest_of_a_key_and_makes_batches_of_what_it_changes() {
+fn compaction_converts_modified_messages_to_batches() {
     for format in [V0, V1] {
         let folder = scratch();
         let dir = folder.path().join("sample-0");

@@ -30,7 +30,7 @@ fn twenty(log: &mut Log) {
 }
 
 #[test]
-fn what_is_undecided_is_not_stable() {
+fn undecided_transactions_hold_back_the_last_stable_offset() {
     let dir = scratch();
     let mut log = create(&dir.path().join("sample-0"));
     let reader = log.reader();
@@ -72,7 +72,7 @@ fn aborted_transactions_are_found_over_segments_and_restarts() {
 }
 
 #[test]
-fn entries_that_a_power_cut_took_are_found_in_the_log() {
+fn lost_index_entries_are_rebuilt_from_the_log() {
     let dir = scratch();
     let path = dir.path().join("sample-0");
     let mut log = create(&path);
@@ -95,7 +95,7 @@ fn entries_that_a_power_cut_took_are_found_in_the_log() {
 }
 
 #[test]
-fn a_cut_takes_the_entries_with_it() {
+fn truncation_removes_index_entries() {
     let dir = scratch();
     let path = dir.path().join("sample-0");
     let mut log = create(&path);

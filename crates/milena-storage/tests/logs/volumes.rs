@@ -6,8 +6,9 @@ use std::{
     process::Command,
 };
 
-use milena_storage::{LogDir, LogDirs, OpenMode, Owner, TopicPartition, Whereabouts, ids};
-use milena_test_support::log::{NOW, append, batch, left_out};
+use milena_storage::{LogDir, LogDirs, OpenMode, Owner, TopicPartition, VolumeContinuity, ids};
+use milena_test_support::log::report_skipped;
+use milena_test_support::log::{NOW, append, batch};
 
 /// A file system that stays mounted until this is dropped.
 struct Mounted(PathBuf);
@@ -48,14 +49,14 @@ fn live(volume: &Path) -> (u32, OpenMode, i64) {
 }
 
 #[test]
-fn a_volume_that_comes_back_without_its_last_records_is_of_another_generation() {
+fn reattached_volume_with_lost_records_gets_a_new_generation() {
     let scratch = tempfile::tempdir().unwrap();
     let [image, synced, volume, container] =
         ["image", "synced", "volume", "container"].map(|name| scratch.path().join(name));
     File::create(&image).unwrap().set_len(32 << 20).unwrap();
     let made = run("mkfs.ext4", &["-q"], &[&image]);
     let Some(mounted) = made.then(|| Mounted::new(&["-o", "loop"], &image, &volume)).flatten() else {
-        return left_out("cannot create and mount a file system");
+        return report_skipped("cannot create and mount a file system");
     };
     assert_eq!(live(&volume), (0, OpenMode::Recover, 0));
     rustix::fs::syncfs(File::open(&volume).unwrap()).unwrap();
@@ -72,18 +73,18 @@ fn a_volume_that_comes_back_without_its_last_records_is_of_another_generation() 
 }
 
 #[test]
-fn a_volume_on_the_node_leaves_the_kubelet_its_room() {
+fn node_local_volume_stays_above_the_eviction_threshold() {
     let scratch = tempfile::tempdir().unwrap();
     let mount = |name: &str, size: &str| {
         Mounted::new(&["-t", "tmpfs", "-o", size], Path::new("tmpfs"), &scratch.path().join(name))
     };
     let (Some(node), Some(other)) = (mount("node", "size=20m"), mount("other", "size=10m")) else {
-        return left_out("cannot mount a file system");
+        return report_skipped("cannot mount a file system");
     };
     let dir = LogDir::open(&node.0.join("data"), Owner { cluster_id: None, node_id: 0 }).unwrap();
-    assert_eq!(dir.leave_room_for_kubelet(&other.0, &other.0), None, "a dedicated volume");
-    assert_eq!(dir.leave_room_for_kubelet(&node.0, &other.0), Some(10));
-    assert_eq!(dir.leave_room_for_kubelet(&node.0, &node.0), Some(15));
+    assert_eq!(dir.reserve_space_for_kubelet(&other.0, &other.0), None, "a dedicated volume");
+    assert_eq!(dir.reserve_space_for_kubelet(&node.0, &other.0), Some(10));
+    assert_eq!(dir.reserve_space_for_kubelet(&node.0, &node.0), Some(15));
     dir.measure_free_space(-1);
     let free_percent = || dir.space().map(|space| space.free * 100 / space.total).unwrap();
     let create = |name| dir.create_log(&TopicPartition::new(name, 0), ids::random(), Default::default(), NOW);
@@ -98,28 +99,28 @@ fn a_volume_on_the_node_leaves_the_kubelet_its_room() {
 }
 
 #[test]
-fn a_start_tells_its_own_volume_from_a_snapshot_of_its_blocks_and_from_a_copy() {
+fn startup_distinguishes_original_volume_snapshot_and_copy() {
     let scratch = tempfile::tempdir().unwrap();
     let [image, snapshot, volume] = ["image", "snapshot", "volume"].map(|name| scratch.path().join(name));
     File::create(&image).unwrap().set_len(32 << 20).unwrap();
     let made = run("mkfs.ext4", &["-q"], &[&image]);
     let Some(mounted) = made.then(|| Mounted::new(&["-o", "loop"], &image, &volume)).flatten() else {
-        return left_out("cannot create and mount a file system");
+        return report_skipped("cannot create and mount a file system");
     };
     let live = |name: &str| {
         let dirs = LogDirs::open(&[volume.join(name)], Owner { cluster_id: None, node_id: 0 }).unwrap();
-        dirs.opened()[0].note_broker_epoch(dirs.last_life().epoch + 1).unwrap();
+        dirs.opened()[0].note_broker_epoch(dirs.last_incarnation().epoch + 1).unwrap();
         dirs.raise_mark();
         dirs.opened()[0].mark_clean_shutdown(1).unwrap();
-        (dirs.last_life().mark, dirs.last_life().whereabouts)
+        (dirs.last_incarnation().mark, dirs.last_incarnation().whereabouts)
     };
     live("data");
-    assert_eq!(live("data"), (1, Whereabouts::Stayed));
+    assert_eq!(live("data"), (1, VolumeContinuity::Stayed));
     rustix::fs::syncfs(File::open(&volume).unwrap()).unwrap();
     fs::copy(&image, &snapshot).unwrap();
     assert!(run("cp", &["-a"], &[&volume.join("data"), &volume.join("copy")]));
-    assert_eq!((live("data"), live("copy")), ((2, Whereabouts::Stayed), (2, Whereabouts::Copied)));
+    assert_eq!((live("data"), live("copy")), ((2, VolumeContinuity::Stayed), (2, VolumeContinuity::Copied)));
     drop(mounted);
     let _mounted = Mounted::new(&["-o", "loop"], &snapshot, &volume).unwrap();
-    assert_eq!(live("data"), (2, Whereabouts::Unknown));
+    assert_eq!(live("data"), (2, VolumeContinuity::Unknown));
 }

@@ -1,7 +1,7 @@
 use super::*;
 
-fn stored(boot_id: &str, recovered: &str) -> Boot {
-    Boot {
+fn stored(boot_id: &str, recovered: &str) -> GenerationFile {
+    GenerationFile {
         generation: Generation { disk_id: Uuid::from_u64_pair(1, 2), unclean_starts: 3 },
         boot_id: boot_id.to_owned(),
         recovered_boot_id: recovered.to_owned(),
@@ -10,7 +10,7 @@ fn stored(boot_id: &str, recovered: &str) -> Boot {
         kafka_epoch: None,
         directories: BTreeSet::new(),
         failed: BTreeSet::new(),
-        put_back_above: None,
+        restored_above: None,
         inode: Inode::default(),
     }
 }
@@ -18,14 +18,22 @@ fn stored(boot_id: &str, recovered: &str) -> Boot {
 const ID: Uuid = Uuid::from_u128(1);
 const OTHER: Uuid = Uuid::from_u128(2);
 
-fn seen(directory_id: Uuid, stored: Option<Boot>, clean: bool) -> Seen {
+fn seen(directory_id: Uuid, stored: Option<GenerationFile>, clean: bool) -> DirAtStartup {
     let mount_id = "7".to_owned();
-    Seen { directory_id, stored, mount_id, clean, broker_epoch: 0, by_kafka: false, marker_epoch: None }
+    DirAtStartup {
+        directory_id,
+        stored,
+        mount_id,
+        clean,
+        broker_epoch: 0,
+        by_kafka: false,
+        marker_epoch: None,
+    }
 }
 
-impl Boot {
+impl GenerationFile {
     /// Simulates the startup of a broker that has only this directory.
-    fn started(self, clean: bool, boot_id: String) -> Boot {
+    fn started(self, clean: bool, boot_id: String) -> GenerationFile {
         start(vec![seen(ID, Some(self), clean)], &boot_id).boots.remove(0)
     }
 }
@@ -35,7 +43,7 @@ fn directories_of_a_broker_have_one_generation() {
     let first = start(vec![seen(ID, None, false), seen(OTHER, None, false)], "a");
     let [one, two] = first.boots.try_into().unwrap();
     assert_eq!((one.generation, first.lost.len()), (two.generation, 0));
-    let again = |one: Boot, two: Boot, clean: (bool, bool), boot: &str| {
+    let again = |one: GenerationFile, two: GenerationFile, clean: (bool, bool), boot: &str| {
         start(vec![seen(ID, Some(one), clean.0), seen(OTHER, Some(two), clean.1)], boot)
     };
     let killed = again(one.clone(), two.clone(), (false, false), "a");
@@ -99,17 +107,17 @@ fn a_recovery_that_was_interrupted_is_done_again_in_full() {
 }
 
 #[test]
-fn the_file_goes_there_and_back() {
+fn generation_file_round_trips() {
     let dir = tempfile::tempdir().unwrap();
     let mut boot = stored("a", "");
     boot.store(dir.path()).unwrap();
-    assert_eq!(Boot::read(dir.path()).unwrap(), Some(boot.clone()));
+    assert_eq!(GenerationFile::read(dir.path()).unwrap(), Some(boot.clone()));
     assert_eq!(boot.generation().to_string(), "AAAAAAAAAAEAAAAAAAAAAg.3");
     boot.directories = [ID, OTHER].into();
     boot.note_failure(OTHER);
     (boot.by_kafka, boot.kafka_epoch) = (true, Some(12));
     boot.store(dir.path()).unwrap();
-    assert_eq!(Boot::read(dir.path()).unwrap(), Some(boot));
+    assert_eq!(GenerationFile::read(dir.path()).unwrap(), Some(boot));
     std::fs::write(dir.path().join(FILE_NAME), "version=1\ndisk.id=x\n").unwrap();
-    assert!(matches!(Boot::read(dir.path()), Err(StorageError::BadFile { .. })));
+    assert!(matches!(GenerationFile::read(dir.path()), Err(StorageError::BadFile { .. })));
 }

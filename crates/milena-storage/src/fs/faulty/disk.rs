@@ -69,7 +69,7 @@ pub(crate) struct Plan {
     /// Whether the disk is full.
     pub(crate) full: bool,
     /// Whether reads and writes are occasionally interrupted or short.
-    pub(crate) hiccups: bool,
+    pub(crate) short_io: bool,
 }
 
 impl Plan {
@@ -154,7 +154,7 @@ impl Disk {
         self.rng.random_range(0..bound)
     }
 
-    pub(super) fn judge(&mut self, op: Op) -> Verdict {
+    pub(super) fn inject_fault(&mut self, op: Op) -> Verdict {
         if let Some(left) = &mut self.plan.dies_after {
             match left.checked_sub(1) {
                 Some(less) => *left = less,
@@ -179,7 +179,7 @@ impl Disk {
             self.failed.push((op, Errno::NOSPC));
             return Verdict::Fail(Errno::NOSPC);
         }
-        if self.plan.hiccups && matches!(op, Op::Read | Op::Write | Op::Extend) {
+        if self.plan.short_io && matches!(op, Op::Read | Op::Write | Op::Extend) {
             return match self.rng.random_range(0..6) {
                 0 => Verdict::Fail(Errno::INTR),
                 1 => Verdict::Short,
@@ -238,7 +238,7 @@ impl Disk {
 
     /// Registers everything at `path` as durable.
     fn take_as_durable(&mut self, path: &Path) -> Id {
-        let id = self.known_as(&fs::metadata(path).unwrap());
+        let id = self.assign_id(&fs::metadata(path).unwrap());
         if path.is_file() {
             self.files.insert(id, Content::durable(fs::read(path).unwrap()));
             return id;
@@ -252,7 +252,7 @@ impl Disk {
         id
     }
 
-    fn known_as(&mut self, meta: &fs::Metadata) -> Id {
+    fn assign_id(&mut self, meta: &fs::Metadata) -> Id {
         let id = self.next_id;
         self.next_id += 1;
         self.ids.insert(meta.ino(), id);
@@ -269,22 +269,22 @@ impl Disk {
     }
 
     /// Returns the entries of `path`'s parent directory, and its file name.
-    fn place(&mut self, path: &Path) -> (&mut Entries, OsString) {
+    fn parent_entries(&mut self, path: &Path) -> (&mut Entries, OsString) {
         let id = self.id(fs::metadata(path.parent().unwrap()));
         (self.dirs.get_mut(&id).unwrap(), path.file_name().unwrap().to_owned())
     }
 
     pub(super) fn created(&mut self, path: &Path, file: &File) {
-        let id = self.known_as(&file.metadata().unwrap());
+        let id = self.assign_id(&file.metadata().unwrap());
         self.files.insert(id, Content::default());
-        let (entries, name) = self.place(path);
+        let (entries, name) = self.parent_entries(path);
         entries.change(EntryChange::Add(name, id));
     }
 
     pub(super) fn created_dir(&mut self, path: &Path) {
-        let id = self.known_as(&fs::metadata(path).unwrap());
+        let id = self.assign_id(&fs::metadata(path).unwrap());
         self.dirs.insert(id, Entries::default());
-        let (entries, name) = self.place(path);
+        let (entries, name) = self.parent_entries(path);
         entries.change(EntryChange::Add(name, id));
     }
 
@@ -303,18 +303,18 @@ impl Disk {
             "the simulated disk does not support renames between directories"
         );
         let id = self.id(fs::metadata(to));
-        let (entries, name) = self.place(to);
+        let (entries, name) = self.parent_entries(to);
         let from = from.file_name().unwrap().to_owned();
         entries.change(EntryChange::Move { from, to: name, id });
     }
 
     pub(super) fn removed(&mut self, path: &Path) {
-        let (entries, name) = self.place(path);
+        let (entries, name) = self.parent_entries(path);
         entries.change(EntryChange::Remove(name));
     }
 
     pub(super) fn sync(&mut self, file: &File) -> io::Result<()> {
-        match self.judge(Op::Sync) {
+        match self.inject_fault(Op::Sync) {
             Verdict::Fail(errno) => {
                 let id = self.id(file.metadata());
                 if !self.dead {
@@ -333,7 +333,7 @@ impl Disk {
 
     /// Simulates write-back, which makes nothing durable. A failure loses data like a failed sync.
     pub(super) fn write_back(&mut self, file: &File) -> io::Result<()> {
-        let Verdict::Fail(errno) = self.judge(Op::WriteBack) else { return Ok(()) };
+        let Verdict::Fail(errno) = self.inject_fault(Op::WriteBack) else { return Ok(()) };
         let id = self.id(file.metadata());
         self.files.get_mut(&id).unwrap().fail_sync(&mut self.rng);
         Err(errno.into())
@@ -346,7 +346,7 @@ impl Disk {
     }
 
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
-        if let Verdict::Fail(errno) = self.judge(Op::Sync) {
+        if let Verdict::Fail(errno) = self.inject_fault(Op::Sync) {
             return Err(errno.into());
         }
         let id = self.id(fs::metadata(path));
@@ -355,7 +355,7 @@ impl Disk {
     }
 
     pub(super) fn sync_everything(&mut self) -> io::Result<()> {
-        if let Verdict::Fail(errno) = self.judge(Op::Sync) {
+        if let Verdict::Fail(errno) = self.inject_fault(Op::Sync) {
             if self.dead {
                 return Err(errno.into());
             }

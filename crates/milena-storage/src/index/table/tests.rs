@@ -39,7 +39,7 @@ fn every_entry_is_found_in_file_and_memory() {
 }
 
 #[test]
-fn who_reads_at_the_end_needs_no_file() {
+fn recent_entries_are_found_in_memory() {
     let dir = tempfile::tempdir().unwrap();
     let mut table = table(dir.path(), 700, 0);
     let found = |table: &IndexTable<OffsetEntry>, n: u32| match table.last_pending(|e| e.position <= n * 100)
@@ -55,7 +55,7 @@ fn who_reads_at_the_end_needs_no_file() {
 }
 
 #[test]
-fn a_cut_is_in_the_file_too() {
+fn truncation_shortens_the_file() {
     let dir = tempfile::tempdir().unwrap();
     for keep in [0, 1, 699, 700, 705] {
         let mut table = table(dir.path(), 700, 10);
@@ -71,7 +71,7 @@ fn a_cut_is_in_the_file_too() {
 
 /// Entries that were partially written to a full disk must not remain in the file after truncation.
 #[test]
-fn a_write_that_is_refused_leaves_nothing() {
+fn failed_write_leaves_no_partial_entries() {
     for seed in 0..50 {
         let dir = tempfile::tempdir().unwrap();
         let disk = mount(dir.path(), seed);
@@ -88,7 +88,7 @@ fn a_write_that_is_refused_leaves_nothing() {
 }
 
 #[test]
-fn a_file_of_odd_size_is_no_table() {
+fn file_with_invalid_size_is_not_loaded() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join(file_name(BASE, "index")), [0; 12]).unwrap();
     assert!(IndexTable::<OffsetEntry>::load(dir.path(), BASE).unwrap().is_none());

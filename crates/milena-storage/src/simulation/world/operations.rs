@@ -4,7 +4,7 @@ use super::*;
 
 impl World {
     pub(super) fn log_end(&self) -> i64 {
-        self.life.as_ref().unwrap().log.log_end_offset()
+        self.broker.as_ref().unwrap().log.log_end_offset()
     }
 
     /// Returns a random offset between the log start and end offsets, inclusive.
@@ -33,7 +33,7 @@ impl World {
         }
         let id = self.rng.random_range(0..3);
         let known =
-            self.life.as_ref().unwrap().log.producers().active().find(|active| active.producer_id == id);
+            self.broker.as_ref().unwrap().log.producers().active().find(|active| active.producer_id == id);
         let begun = known.and_then(|known| known.current_txn_first_offset);
         let open = begun.is_some();
         if let Some(known) = known.filter(|_| open && self.rng.random_bool(0.4)) {
@@ -66,10 +66,10 @@ impl World {
     pub(super) fn append(&mut self) {
         let bytes = self.next_batch();
         let (epoch, end) = (self.epoch, self.expect.end());
-        let sent = Sent::placed(&bytes, end, epoch);
+        let sent = SentBatch::placed(&bytes, end, epoch);
         let origin = if sent.header.is_control() { Origin::Coordinator } else { Origin::Client };
         let outcome =
-            self.attempt(|life| life.log.append(&Batch::parse(&bytes).unwrap(), origin, epoch, NOW));
+            self.attempt(|broker| broker.log.append(&Batch::parse(&bytes).unwrap(), origin, epoch, NOW));
         match outcome {
             Outcome::Done(info) => {
                 assert!(!info.duplicate);
@@ -81,13 +81,13 @@ impl World {
             }
             Outcome::Refused(error) => {
                 assert_eq!(self.log_end(), end, "{error}");
-                if self.life.as_ref().unwrap().log.shared.check_writable().is_err() {
-                    self.expect.doubtful.push(sent);
+                if self.broker.as_ref().unwrap().log.shared.check_writable().is_err() {
+                    self.expect.unacknowledged.push(sent);
                 }
                 self.refused(&error);
             }
             Outcome::Died => {
-                self.expect.doubtful.push(sent);
+                self.expect.unacknowledged.push(sent);
                 self.died();
             }
         }
@@ -99,7 +99,7 @@ impl World {
         if !sent.has_producer_id() {
             return;
         }
-        let log = &mut self.life.as_mut().unwrap().log;
+        let log = &mut self.broker.as_mut().unwrap().log;
         let again = log.append(&Batch::parse(bytes).unwrap(), Origin::Client, self.epoch, NOW).unwrap();
         assert!(again.duplicate);
         assert_eq!((again.base_offset, again.last_offset), (sent.base_offset, sent.last_offset()));
@@ -113,34 +113,34 @@ impl World {
                 self.epoch += 1;
             }
             let records = self.records();
-            let batch = Sent::placed(&build(None, self.clock, &records), end, self.epoch);
+            let batch = SentBatch::placed(&build(None, self.clock, &records), end, self.epoch);
             end = batch.end();
             sent.push(batch);
         }
         let mut bytes: Vec<u8> = sent.iter().flat_map(|batch| batch.bytes.clone()).collect();
         // A fetch response can end in the middle of a batch.
         bytes.extend_from_within(..30);
-        let outcome = self.attempt(|life| life.log.append_as_follower(&bytes, NOW));
+        let outcome = self.attempt(|broker| broker.log.append_as_follower(&bytes, NOW));
         // The leader may consider everything below the follower's log end offset replicated.
         let shown = self.log_end();
-        let (done, doubtful): (Vec<Sent>, Vec<Sent>) =
+        let (done, unacknowledged): (Vec<SentBatch>, Vec<SentBatch>) =
             sent.into_iter().partition(|batch| batch.end() <= shown);
         match outcome {
             Outcome::Done(info) => {
                 assert_eq!(info.unwrap().last_offset + 1, shown);
-                assert!(doubtful.is_empty());
+                assert!(unacknowledged.is_empty());
                 done.into_iter().for_each(|batch| self.expect.acknowledged(batch));
             }
             Outcome::Refused(error) => {
                 done.into_iter().for_each(|batch| self.expect.acknowledged(batch));
-                if self.life.as_ref().unwrap().log.shared.check_writable().is_err() {
-                    self.expect.doubtful = doubtful;
+                if self.broker.as_ref().unwrap().log.shared.check_writable().is_err() {
+                    self.expect.unacknowledged = unacknowledged;
                 }
                 self.refused(&error);
             }
             Outcome::Died => {
-                self.expect.doubtful.extend(done);
-                self.expect.doubtful.extend(doubtful);
+                self.expect.unacknowledged.extend(done);
+                self.expect.unacknowledged.extend(unacknowledged);
                 self.died();
             }
         }
@@ -159,20 +159,20 @@ impl World {
     pub(super) fn new_epoch(&mut self) {
         self.epoch += 1;
         let epoch = self.epoch;
-        let outcome = self.attempt(|life| life.log.assign_epoch(epoch));
+        let outcome = self.attempt(|broker| broker.log.assign_epoch(epoch));
         self.unchanged(outcome);
     }
 
     pub(super) fn roll(&mut self) {
-        let outcome = self.attempt(|life| life.log.roll(NOW));
+        let outcome = self.attempt(|broker| broker.log.roll(NOW));
         self.unchanged(outcome);
     }
 
     pub(super) fn flush(&mut self) {
-        let outcome = self.attempt(|life| life.log.flush());
+        let outcome = self.attempt(|broker| broker.log.flush());
         let failed = matches!(outcome, Outcome::Refused(_));
         if failed {
-            let writable = self.life.as_ref().unwrap().log.shared.check_writable();
+            let writable = self.broker.as_ref().unwrap().log.shared.check_writable();
             assert!(writable.is_err(), "the log is still writable after a failed sync");
         }
         if let Some(point) = self.unchanged(outcome) {
@@ -183,7 +183,7 @@ impl World {
 
     pub(super) fn truncate(&mut self) {
         let offset = self.offset().max(self.high_watermark);
-        match self.attempt(|life| life.log.truncate_to(offset, NOW)) {
+        match self.attempt(|broker| broker.log.truncate_to(offset, NOW)) {
             Outcome::Done(end) => {
                 self.expect.truncated(offset);
                 // A batch that spans the log start offset is removed entirely, and the log restarts at that
@@ -198,7 +198,7 @@ impl World {
             Outcome::Refused(error) => {
                 self.expect.may_be_truncated(offset);
                 self.expect.given_up = self.expect.floor < self.expect.start;
-                if self.life.as_ref().unwrap().log.shared.check_writable().is_ok() {
+                if self.broker.as_ref().unwrap().log.shared.check_writable().is_ok() {
                     assert_eq!(self.log_end(), self.expect.end(), "partially truncated: {error}");
                     self.expect.floor = self.expect.end();
                 }
@@ -214,13 +214,13 @@ impl World {
 
     pub(super) fn truncate_fully(&mut self) {
         let offset = self.expect.end() + self.rng.random_range(0..20);
-        match self.attempt(|life| life.log.truncate_fully_and_start_at(offset, NOW)) {
+        match self.attempt(|broker| broker.log.truncate_fully_and_start_at(offset, NOW)) {
             Outcome::Done(()) => {
                 self.expect.restarted(offset);
                 self.high_watermark = offset;
             }
             Outcome::Refused(error) => {
-                self.expect.given_up = self.life.as_ref().unwrap().log.shared.check_writable().is_err();
+                self.expect.given_up = self.broker.as_ref().unwrap().log.shared.check_writable().is_err();
                 self.refused(&error);
             }
             Outcome::Died => {
@@ -232,7 +232,7 @@ impl World {
 
     pub(super) fn delete_records(&mut self) {
         let offset = self.offset().min(self.high_watermark).max(self.expect.start);
-        let outcome = self.attempt(|life| life.log.delete_records(offset));
+        let outcome = self.attempt(|broker| broker.log.delete_records(offset));
         // The deletion may have taken effect even if the process crashed before acknowledging it.
         self.expect.start = self.expect.start.max(offset);
         self.unchanged(outcome);
@@ -241,11 +241,11 @@ impl World {
     pub(super) fn retention(&mut self) {
         let remove = self.rng.random_bool(0.7);
         let high_watermark = self.high_watermark;
-        let outcome = self.attempt(|life| {
-            let garbage = life.log.retention(NOW, high_watermark)?;
+        let outcome = self.attempt(|broker| {
+            let garbage = broker.log.retention(NOW, high_watermark)?;
             if remove { garbage.remove() } else { Ok(()) }
         });
-        let start = self.life.as_ref().unwrap().log.log_start_offset();
+        let start = self.broker.as_ref().unwrap().log.log_start_offset();
         assert!(start >= self.expect.start, "the log start offset went back");
         self.expect.start = start;
         self.unchanged(outcome);
@@ -254,13 +254,13 @@ impl World {
     pub(super) fn compact(&mut self) {
         let (now_ms, high_watermark) = (self.clock + 50, self.high_watermark);
         let remove = self.rng.random_bool(0.7);
-        let outcome = self.attempt(|life| {
-            let Some(task) = life.log.clean_task(now_ms, high_watermark)? else { return Ok(()) };
+        let outcome = self.attempt(|broker| {
+            let Some(task) = broker.log.clean_task(now_ms, high_watermark)? else { return Ok(()) };
             let cleaned = match task.run(&CleanerLimits::default(), &()) {
                 Err(StorageError::CleaningStopped { .. }) => return Ok(()),
                 other => other?,
             };
-            let garbage = life.log.install(cleaned)?;
+            let garbage = broker.log.install(cleaned)?;
             if remove { garbage.remove() } else { Ok(()) }
         });
         self.unchanged(outcome);
@@ -268,7 +268,7 @@ impl World {
 
     pub(super) fn checkpoint(&mut self) {
         let (tp, high_watermark) = (self.tp.clone(), self.high_watermark);
-        let outcome = self.attempt(|life| checkpoint(life, &tp, high_watermark));
+        let outcome = self.attempt(|broker| checkpoint(broker, &tp, high_watermark));
         if matches!(outcome, Outcome::Done(())) {
             self.expect.kept_start = self.expect.start;
         }
@@ -278,10 +278,10 @@ impl World {
     /// Shuts down cleanly and restarts.
     pub(super) fn close(&mut self) {
         let (tp, high_watermark) = (self.tp.clone(), self.high_watermark);
-        let outcome = self.attempt(|life| {
-            life.log.close_clean()?;
-            checkpoint(life, &tp, high_watermark)?;
-            life.dir.mark_clean_shutdown(1)
+        let outcome = self.attempt(|broker| {
+            broker.log.close_clean()?;
+            checkpoint(broker, &tp, high_watermark)?;
+            broker.dir.mark_clean_shutdown(1)
         });
         if let Outcome::Done(()) = outcome {
             self.expect.flushed();

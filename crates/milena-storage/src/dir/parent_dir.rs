@@ -7,21 +7,21 @@ use crate::error::StorageError;
 
 /// The data directory of a log.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(crate) struct ParentDir {
     pub(super) dir: PathBuf,
     pub(super) checkpoints: Arc<Checkpoints>,
     /// The log's key in the checkpoint files.
     pub(super) tp: TopicPartition,
 }
 
-impl Home {
+impl ParentDir {
     /// Lowers the checkpoints before the log is truncated to `offset`. Records appended after that offset are
     /// neither synced nor committed.
     pub(crate) fn lower_checkpoints(&self, offset: i64) -> Result<(), StorageError> {
         self.checkpoints.lower(&self.tp, offset)
     }
 
-    /// Calls [`Home::note_failed_sync`] if `error` may be a failed sync.
+    /// Calls [`ParentDir::note_failed_sync`] if `error` may be a failed sync.
     pub(super) fn note_if_sync_failed(&self, error: &StorageError) {
         if matches!(error, StorageError::Io { .. }) && !error.leaves_log_intact() {
             self.note_failed_sync();

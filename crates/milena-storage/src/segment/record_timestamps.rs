@@ -8,30 +8,30 @@ use crate::error::StorageError;
 
 /// Cached result of scanning a segment's record timestamps.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LookedAt {
+pub(super) struct ScannedTimestamps {
     /// Position up to which the segment was scanned.
     to: u64,
     /// Largest timestamp found.
     newest: i64,
 }
 
-impl LookedAt {
-    pub(super) const NOTHING: LookedAt = LookedAt { to: 0, newest: -1 };
+impl ScannedTimestamps {
+    pub(super) const NOTHING: ScannedTimestamps = ScannedTimestamps { to: 0, newest: -1 };
 }
 
 impl Segment {
     /// Returns the largest timestamp of all records. The result is cached, so each record is scanned only
     /// once.
     pub(crate) fn newest_record(&self) -> Result<i64, StorageError> {
-        let LookedAt { to, newest } = *self.looked_at.lock();
+        let ScannedTimestamps { to, newest } = *self.scanned_timestamps.lock();
         let (newest, to) = self.newest_from(to, newest)?;
-        *self.looked_at.lock() = LookedAt { to, newest };
+        *self.scanned_timestamps.lock() = ScannedTimestamps { to, newest };
         Ok(newest)
     }
 
     /// Returns whether the segment has records at or after `timestamp` that the indexes may not show. That is
     /// the case if both the file's modification time and the records at its end are that recent.
-    pub(crate) fn hides_records_from(&self, timestamp: i64) -> Result<bool, StorageError> {
+    pub(crate) fn has_unindexed_records_from(&self, timestamp: i64) -> Result<bool, StorageError> {
         if self.modified_ms()? < timestamp {
             return Ok(false);
         }

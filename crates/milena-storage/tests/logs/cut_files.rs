@@ -44,7 +44,7 @@ fn kept(dir: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn what_lies_behind_damage_is_kept_whole() {
+fn data_after_corruption_is_saved() {
     for mode in [OpenMode::SameBoot, OpenMode::Recover] {
         let folder = scratch();
         let dir = folder.path().join("sample-0");
@@ -69,7 +69,7 @@ fn what_lies_behind_damage_is_kept_whole() {
 }
 
 #[test]
-fn so_are_the_segments_behind_it() {
+fn segments_after_corruption_are_saved() {
     let folder = scratch();
     let dir = folder.path().join("sample-0");
     let len = written(&dir, 10, 4);
@@ -109,7 +109,7 @@ fn an_interrupted_write_is_not_kept() {
 
 /// A clean shutdown interrupts no write, so even a partial batch is corruption.
 #[test]
-fn after_a_stop_in_order_everything_is_kept() {
+fn partial_batch_is_saved_after_a_clean_shutdown() {
     let folder = scratch();
     let dir = folder.path().join("sample-0");
     let len = written(&dir, 10, 10);
@@ -119,7 +119,7 @@ fn after_a_stop_in_order_everything_is_kept() {
 }
 
 #[test]
-fn it_goes_after_a_week_and_there_is_never_much_of_it() {
+fn cut_files_are_limited_by_age_and_count() {
     let folder = scratch();
     let dir = folder.path().join("sample-0");
     let len = written(&dir, 10, 10);

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Claimed, Generation, LogDir, Owner, TopicPartition, broker_epoch, generation, meta::Meta};
+use super::{Generation, LockedDir, LogDir, Owner, TopicPartition, broker_epoch, generation, meta::Meta};
 use crate::{error::StorageError, fs};
 
 /// The data directories of a broker. They share one log generation.
@@ -16,12 +16,12 @@ pub struct LogDirs {
     unopened: Vec<(PathBuf, StorageError)>,
     /// Whether a directory that this broker has used is missing.
     lost: bool,
-    put_back: bool,
+    restored: bool,
 }
 
 /// The broker's state from after the snapshot that its data was restored from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PutBack {
+pub struct SnapshotRestore {
     /// Broker epoch of the latest incarnation.
     pub epoch: i32,
     /// Log mark of the latest incarnation.
@@ -32,7 +32,7 @@ pub struct PutBack {
 
 impl From<LogDir> for LogDirs {
     fn from(dir: LogDir) -> LogDirs {
-        LogDirs { dirs: vec![Arc::new(dir)], unopened: Vec::new(), lost: false, put_back: false }
+        LogDirs { dirs: vec![Arc::new(dir)], unopened: Vec::new(), lost: false, restored: false }
     }
 }
 
@@ -47,23 +47,23 @@ impl LogDirs {
         let mut cluster_id = cluster_id;
         for path in paths {
             let owner = Owner { cluster_id: cluster_id.as_deref(), ..owner };
-            let claim = Claimed::claim(path, owner).and_then(|one| Ok((one.seen()?, one)));
+            let claim = LockedDir::claim(path, owner).and_then(|one| Ok((one.startup_state()?, one)));
             match claim {
                 Ok((seen, one)) => {
                     cluster_id.get_or_insert_with(|| one.meta.cluster_id.clone());
                     claimed.push((seen, one));
                 }
-                Err(error) => refuse(path, error, &mut unopened)?,
+                Err(error) => skip_on_disk_error(path, error, &mut unopened)?,
             }
         }
-        let (seen, claimed): (Vec<_>, Vec<Claimed>) = claimed.into_iter().unzip();
+        let (seen, claimed): (Vec<_>, Vec<LockedDir>) = claimed.into_iter().unzip();
         let started = generation::start(seen, &fs::boot_id());
         let mut dirs = Vec::new();
         for (one, boot) in claimed.into_iter().zip(started.boots) {
             let path = one.path.clone();
             match one.open(boot) {
                 Ok(dir) => dirs.push(Arc::new(dir)),
-                Err(error) => refuse(&path, error, &mut unopened)?,
+                Err(error) => skip_on_disk_error(&path, error, &mut unopened)?,
             }
         }
         if dirs.is_empty() {
@@ -80,7 +80,7 @@ impl LogDirs {
                  then restart the broker"
             );
         }
-        Ok(LogDirs { dirs, lost: !started.lost.is_empty(), put_back: started.put_back, unopened })
+        Ok(LogDirs { dirs, lost: !started.lost.is_empty(), restored: started.restored, unopened })
     }
 
     /// Returns all directories that were opened, including those that have failed since.
@@ -101,13 +101,13 @@ impl LogDirs {
     }
 
     /// Returns whether a directory that this broker has used is missing.
-    pub fn lost_some(&self) -> bool {
+    pub fn has_missing_dirs(&self) -> bool {
         self.lost
     }
 
     /// Returns whether a directory is missing or could not be opened. A partition without a log may then have
     /// one there.
-    pub fn misses_some(&self) -> bool {
+    pub fn has_unavailable_dirs(&self) -> bool {
         self.lost || !self.unopened.is_empty()
     }
 
@@ -132,9 +132,9 @@ impl LogDirs {
         self.dirs.first().map(|dir| dir.generation())
     }
 
-    /// Returns whether this is the first startup after [`LogDirs::distrust`].
-    pub fn were_put_back(&self) -> bool {
-        self.put_back
+    /// Returns whether this is the first startup after [`LogDirs::mark_restored`].
+    pub fn were_restored(&self) -> bool {
+        self.restored
     }
 
     /// Records that the directories were restored from a snapshot and may lack acknowledged records. The next
@@ -142,11 +142,11 @@ impl LogDirs {
     ///
     /// # Errors
     /// A file cannot be written.
-    pub fn distrust(&self, since: PutBack) -> Result<(), StorageError> {
+    pub fn mark_restored(&self, since: SnapshotRestore) -> Result<(), StorageError> {
         for dir in &self.dirs {
             let mut boot = dir.boot.lock();
             self.dirs.iter().for_each(|other| boot.note_failure(other.directory_id()));
-            boot.note_put_back(since.unclean_starts);
+            boot.note_restored(since.unclean_starts);
             boot.store(dir.path())?;
             // Written last, so that a startup after a crash before this point detects the restore again.
             broker_epoch::write(dir.path(), since.epoch)?;
@@ -169,7 +169,7 @@ impl LogDirs {
 }
 
 /// Adds a directory to `unopened` if `error` is a disk error. Returns any other error.
-fn refuse(
+fn skip_on_disk_error(
     path: &Path,
     error: StorageError,
     unopened: &mut Vec<(PathBuf, StorageError)>,

@@ -15,14 +15,14 @@ use crate::{
 };
 
 /// Retention time of `.cut` files, in milliseconds.
-const KEPT_MS: i64 = 7 * DAY_MS;
+const RETENTION_MS: i64 = 7 * DAY_MS;
 /// Retention time of `.cut` files while the disk is full, in milliseconds.
-const KEPT_ON_FULL_DISK_MS: i64 = DAY_MS;
+const FULL_DISK_RETENTION_MS: i64 = DAY_MS;
 const DAY_MS: i64 = 24 * 3_600_000;
 /// Maximum number of recoveries whose files are kept. The oldest are deleted first.
-const MOST_STARTS: usize = 16;
+const MAX_RECOVERIES: usize = 16;
 /// Maximum total size in bytes of the files from all recoveries but the latest.
-const MOST_OLDER_BYTES: u64 = 1 << 30;
+const MAX_OLDER_BYTES: u64 = 1 << 30;
 /// Maximum size in bytes of a write that a crash can interrupt.
 const LARGEST_WRITE: u64 = 16 << 20;
 /// Size of the copy buffer in bytes.
@@ -50,15 +50,15 @@ impl CutFile {
 
 /// The existing `.cut` files of a log.
 #[derive(Debug, Default)]
-pub(super) struct SetAside {
+pub(super) struct CutFiles {
     /// The files, oldest first.
     files: Vec<CutFile>,
 }
 
-impl SetAside {
-    pub(super) fn new(mut files: Vec<CutFile>) -> SetAside {
+impl CutFiles {
+    pub(super) fn new(mut files: Vec<CutFile>) -> CutFiles {
         files.sort_by_key(|file| file.at_ms);
-        SetAside { files }
+        CutFiles { files }
     }
 
     /// Returns the total size in bytes.
@@ -72,12 +72,12 @@ impl SetAside {
         let mut starts: Vec<i64> = self.files.iter().map(|file| file.at_ms).collect();
         starts.dedup();
         let newest = starts.last().copied().unwrap_or(0);
-        let first_kept = starts.len().checked_sub(MOST_STARTS).and_then(|at| starts.get(at)).copied();
+        let first_kept = starts.len().checked_sub(MAX_RECOVERIES).and_then(|at| starts.get(at)).copied();
         let mut older_bytes: u64 =
             self.files.iter().filter(|file| file.at_ms < newest).map(|file| file.bytes).sum();
         let count = self.files.iter().take_while(|file| {
             let is_old = now_ms.saturating_sub(file.at_ms) > kept_ms;
-            let is_too_much = file.at_ms < newest && older_bytes > MOST_OLDER_BYTES;
+            let is_too_much = file.at_ms < newest && older_bytes > MAX_OLDER_BYTES;
             let goes = is_old || is_too_much || first_kept.is_some_and(|first| file.at_ms < first);
             older_bytes = older_bytes.saturating_sub(file.bytes);
             goes
@@ -89,7 +89,7 @@ impl SetAside {
 
 /// Saves the data that one recovery truncates from a log.
 #[derive(Debug)]
-pub(super) struct Cutting<'a> {
+pub(super) struct CutFileWriter<'a> {
     dir: &'a Path,
     now_ms: i64,
     /// Offset at or after which a crash may have interrupted the last write. `None` after a clean shutdown.
@@ -98,9 +98,9 @@ pub(super) struct Cutting<'a> {
     pub(super) files: Vec<CutFile>,
 }
 
-impl<'a> Cutting<'a> {
-    pub(super) fn new(dir: &'a Path, now_ms: i64, unfinished_from: Option<i64>) -> Cutting<'a> {
-        Cutting { dir, now_ms, unfinished_from, files: Vec::new() }
+impl<'a> CutFileWriter<'a> {
+    pub(super) fn new(dir: &'a Path, now_ms: i64, unfinished_from: Option<i64>) -> CutFileWriter<'a> {
+        CutFileWriter { dir, now_ms, unfinished_from, files: Vec::new() }
     }
 
     fn name(&self, offset: i64) -> PathBuf {
@@ -208,7 +208,7 @@ impl Log {
     /// Moves expired `.cut` files to `garbage`.
     pub(super) fn drop_old_cuts(&mut self, now_ms: i64, garbage: &mut Garbage) {
         let is_full = self.shared.disk.get().is_some_and(|disk| disk.is_full());
-        let kept_ms = if is_full { KEPT_ON_FULL_DISK_MS } else { KEPT_MS };
+        let kept_ms = if is_full { FULL_DISK_RETENTION_MS } else { RETENTION_MS };
         // An administrator may have removed some files.
         self.set_aside.files.retain(|file| file.path.exists());
         for CutFile { path, .. } in self.set_aside.take_due(now_ms, kept_ms) {

@@ -13,11 +13,11 @@ use crate::{
 };
 
 /// File in the directory of a soft-deleted log that holds its checkpointed offsets.
-const NOTE: &str = "put-away";
+const OFFSETS_FILE: &str = "put-away";
 
 /// The checkpointed offsets of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Bounds {
+pub struct CheckpointedOffsets {
     /// Offset below which the log is synced to disk.
     pub recovery_point: i64,
     /// First readable offset.
@@ -28,16 +28,16 @@ pub struct Bounds {
     pub cleaned_to: i64,
 }
 
-impl Bounds {
+impl CheckpointedOffsets {
     /// Returns the content of the `put-away` file. It includes the partition number, because renaming a stray
     /// directory with a long name can cut that number off.
     fn note(&self, partition: i32) -> String {
-        let Bounds { recovery_point, log_start_offset, high_watermark, cleaned_to } = self;
+        let CheckpointedOffsets { recovery_point, log_start_offset, high_watermark, cleaned_to } = self;
         format!("1\n{partition} {recovery_point} {log_start_offset} {high_watermark} {cleaned_to}\n")
     }
 
-    fn read(dir: &Path) -> Result<Option<(i32, Bounds)>, StorageError> {
-        let Some(bytes) = fs::read_small(&dir.join(NOTE))? else { return Ok(None) };
+    fn read(dir: &Path) -> Result<Option<(i32, CheckpointedOffsets)>, StorageError> {
+        let Some(bytes) = fs::read_small(&dir.join(OFFSETS_FILE))? else { return Ok(None) };
         let text = String::from_utf8_lossy(&bytes);
         let numbers = text.strip_prefix("1\n").into_iter().flat_map(str::split_whitespace);
         let numbers: Vec<i64> = numbers.map_while(|number| number.parse().ok()).collect();
@@ -46,7 +46,7 @@ impl Bounds {
         else {
             return Ok(None);
         };
-        let bounds = Bounds { recovery_point, log_start_offset, high_watermark, cleaned_to };
+        let bounds = CheckpointedOffsets { recovery_point, log_start_offset, high_watermark, cleaned_to };
         Ok(i32::try_from(partition).ok().map(|partition| (partition, bounds)))
     }
 }
@@ -56,50 +56,54 @@ impl LogDir {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn put_away(&self, tp: &TopicPartition, bounds: Bounds) -> Result<(), StorageError> {
-        let note = self.partition_path(tp).join(NOTE);
+    pub fn mark_soft_deleted(
+        &self,
+        tp: &TopicPartition,
+        bounds: CheckpointedOffsets,
+    ) -> Result<(), StorageError> {
+        let note = self.partition_path(tp).join(OFFSETS_FILE);
         write_atomic(&note, bounds.note(tp.partition()).as_bytes(), Durability::Process)
     }
 
-    /// Like [`LogDir::put_away`], for a log that this process has never opened. The offsets come from the
+    /// Like [`LogDir::mark_soft_deleted`], for a log that this process has never opened. The offsets come from the
     /// checkpoint files, which have them until they are next rewritten.
     ///
     /// # Errors
     /// The file cannot be read or written.
-    pub fn put_away_unopened(&self, tp: &TopicPartition) -> Result<(), StorageError> {
-        if Bounds::read(&self.partition_path(tp))?.is_some() {
+    pub fn mark_unopened_soft_deleted(&self, tp: &TopicPartition) -> Result<(), StorageError> {
+        if CheckpointedOffsets::read(&self.partition_path(tp))?.is_some() {
             return Ok(());
         }
         let start = self.log_start(tp);
-        let bounds = Bounds {
+        let bounds = CheckpointedOffsets {
             recovery_point: start.recovery_point,
             log_start_offset: start.log_start_offset,
             high_watermark: self.high_watermark(tp),
             cleaned_to: self.cleaner_offset(tp),
         };
-        self.put_away(tp, bounds)
+        self.mark_soft_deleted(tp, bounds)
     }
 
     /// Moves the saved offsets of a log that is about to be opened back into the checkpoints. Returns whether
     /// the log was soft-deleted.
-    pub(super) fn return_from_away(&self, tp: &TopicPartition) -> Result<bool, StorageError> {
+    pub(super) fn restore_saved_offsets(&self, tp: &TopicPartition) -> Result<bool, StorageError> {
         let path = self.partition_path(tp);
-        let Some((_, bounds)) = Bounds::read(&path)? else { return Ok(false) };
-        self.checkpoints.take_in(tp, &bounds);
-        self.returned.lock().push(path.join(NOTE));
+        let Some((_, bounds)) = CheckpointedOffsets::read(&path)? else { return Ok(false) };
+        self.checkpoints.insert_in_memory(tp, &bounds);
+        self.reopened.lock().push(path.join(OFFSETS_FILE));
         Ok(true)
     }
 
     /// Returns whether an open log was soft-deleted before it was opened.
-    pub fn has_returned(&self, tp: &TopicPartition) -> bool {
-        let note = self.partition_path(tp).join(NOTE);
-        self.returned.lock().contains(&note)
+    pub fn was_soft_deleted(&self, tp: &TopicPartition) -> bool {
+        let note = self.partition_path(tp).join(OFFSETS_FILE);
+        self.reopened.lock().contains(&note)
     }
 
     /// Removes the `put-away` files of reopened logs. They are obsolete once the checkpoints have been
     /// written.
-    pub(super) fn forget_returned(&self) -> Result<(), StorageError> {
-        let notes: Vec<PathBuf> = std::mem::take(&mut *self.returned.lock());
+    pub(super) fn remove_obsolete_offset_files(&self) -> Result<(), StorageError> {
+        let notes: Vec<PathBuf> = std::mem::take(&mut *self.reopened.lock());
         notes.iter().try_for_each(|note| fs::remove(note))
     }
 
@@ -112,12 +116,12 @@ impl LogDir {
         &self,
         is_open: impl Fn(&TopicPartition) -> bool,
     ) -> Result<Vec<PartitionDir>, StorageError> {
-        let mut found = self.partitions_but(is_open)?;
+        let mut found = self.partitions_except(is_open)?;
         for path in self.strays()? {
             // The name is `topic-0.<32 hex digits>-stray`. A long `topic-0` part may have been shortened.
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let name = name.rsplit_once('.').map_or("", |(name, _)| name);
-            let noted = || Some(TopicPartition::new(name, Bounds::read(&path).ok()??.0));
+            let noted = || Some(TopicPartition::new(name, CheckpointedOffsets::read(&path).ok()??.0));
             let (Some(tp), Some(id)) = (TopicPartition::parse(name).or_else(noted), metadata::read(&path)?)
             else {
                 continue;
@@ -132,7 +136,7 @@ impl LogDir {
     ///
     /// # Errors
     /// A directory cannot be renamed.
-    pub fn give_place(&self, log: &PartitionDir, tp: &TopicPartition) -> Result<(), StorageError> {
+    pub fn rename_to_partition(&self, log: &PartitionDir, tp: &TopicPartition) -> Result<(), StorageError> {
         let place = self.partition_path(tp);
         if log.path == place {
             return Ok(());
@@ -141,7 +145,7 @@ impl LogDir {
             self.set_aside(tp)?;
         }
         if log.path == self.partition_path(&log.topic_partition) {
-            self.put_away_unopened(&log.topic_partition)?;
+            self.mark_unopened_soft_deleted(&log.topic_partition)?;
             self.checkpoints.forget(&log.topic_partition)?;
         }
         fs::rename_dir(&log.path, &place)

@@ -28,7 +28,7 @@ fn restarted(path: &Path) -> (u32, OpenMode) {
 }
 
 #[test]
-fn a_volume_that_was_mounted_again_counts_as_one_that_lost_power() {
+fn remount_counts_as_a_power_loss() {
     let folder = tempfile::tempdir().unwrap();
     let disk = mount(folder.path(), 1);
     killed(folder.path());
@@ -44,7 +44,7 @@ fn a_volume_that_was_mounted_again_counts_as_one_that_lost_power() {
 }
 
 #[test]
-fn a_directory_whose_mounting_was_never_noted_opens_as_it_was() {
+fn missing_mount_id_keeps_the_generation() {
     let folder = tempfile::tempdir().unwrap();
     killed(folder.path());
     let path = folder.path().join("log-generation");
@@ -56,7 +56,7 @@ fn a_directory_whose_mounting_was_never_noted_opens_as_it_was() {
 }
 
 #[test]
-fn a_log_that_ends_before_what_is_noted_of_it_has_lost_something() {
+fn log_shorter_than_its_checkpoint_changes_the_generation() {
     let segment = "00000000000000000000.log";
     let cut = |log: &Path, len: u64| {
         fs::OpenOptions::new().write(true).open(log.join(segment)).unwrap().set_len(len).unwrap();

@@ -10,12 +10,12 @@ use crate::num::to_u64;
 
 /// With `log.dir.reserved.bytes=-1`, the reserve is the file system size divided by this, up to the limit
 /// below.
-const DEFAULT_PART: u64 = 20;
-const DEFAULT_MOST: u64 = 1 << 30;
+const DEFAULT_RESERVE_DIVISOR: u64 = 20;
+const DEFAULT_MAX_RESERVE_BYTES: u64 = 1 << 30;
 /// Available bytes at or below which logs do not preallocate.
-const AMPLE: u64 = 64 << 20;
+const MIN_FREE_FOR_PREALLOCATION: u64 = 64 << 20;
 /// A log may preallocate the available space divided by this, because many logs preallocate at once.
-const AHEAD: u64 = 8;
+const PREALLOCATION_DIVISOR: u64 = 8;
 
 /// Total and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct Space {
 
 /// The free space of a data directory, relative to its reserve.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct FreeSpace {
     /// Estimated free bytes above the reserve.
     left: AtomicI64,
     /// Free bytes at the last measurement.
@@ -43,10 +43,10 @@ pub(super) struct Room {
     refused: AtomicI64,
 }
 
-impl Default for Room {
+impl Default for FreeSpace {
     /// Assumes unlimited space until the first measurement.
-    fn default() -> Room {
-        Room {
+    fn default() -> FreeSpace {
+        FreeSpace {
             left: AtomicI64::new(i64::MAX),
             free: AtomicU64::new(u64::MAX),
             reserved: AtomicU64::new(0),
@@ -58,18 +58,18 @@ impl Default for Room {
     }
 }
 
-impl Room {
+impl FreeSpace {
     /// Sets the percentage of free space below which the kubelet evicts pods.
-    pub(super) fn evicts_below(&self, percent: u64) {
+    pub(super) fn set_eviction_threshold(&self, percent: u64) {
         *self.eviction.lock() = Eviction::below(percent);
     }
 
     /// Records a measurement. `setting` is `log.dir.reserved.bytes`. Returns whether the directory became
     /// full or stopped being full.
     pub(super) fn update(&self, space: Space, setting: i64) -> bool {
-        let reserved =
-            u64::try_from(setting).unwrap_or_else(|_| (space.total / DEFAULT_PART).min(DEFAULT_MOST));
-        let for_kubelet = if setting < 0 { self.eviction.lock().keeps_free(space, reserved) } else { 0 };
+        let reserved = u64::try_from(setting)
+            .unwrap_or_else(|_| (space.total / DEFAULT_RESERVE_DIVISOR).min(DEFAULT_MAX_RESERVE_BYTES));
+        let for_kubelet = if setting < 0 { self.eviction.lock().extra_reserve(space, reserved) } else { 0 };
         let left = i64::try_from(space.free)
             .unwrap_or(i64::MAX)
             .saturating_sub(i64::try_from(reserved.saturating_add(for_kubelet)).unwrap_or(i64::MAX));
@@ -92,7 +92,7 @@ impl Room {
 
     /// Returns whether `bytes` can be written without using the reserve. If not, the directory counts as full
     /// from the next measurement until they fit.
-    pub(super) fn has(&self, bytes: usize) -> bool {
+    pub(super) fn fits(&self, bytes: usize) -> bool {
         let fits = u64::try_from(self.left.load(Ordering::Relaxed)).is_ok_and(|left| to_u64(bytes) <= left);
         if !fits {
             self.refused.store(i64::try_from(bytes).unwrap_or(i64::MAX), Ordering::Relaxed);
@@ -102,7 +102,7 @@ impl Room {
 
     /// Returns whether a follower may write `bytes`. It may fill a dedicated volume completely. On the node's
     /// file system, it may use half of the reserve.
-    pub(super) fn has_for_copy(&self, bytes: usize) -> bool {
+    pub(super) fn fits_for_follower(&self, bytes: usize) -> bool {
         let half = self.reserved.load(Ordering::Relaxed) / 2;
         let left = || u64::try_from(self.left.load(Ordering::Relaxed).saturating_add_unsigned(half));
         self.for_kubelet() == 0 || left().is_ok_and(|left| to_u64(bytes) <= left)
@@ -114,9 +114,9 @@ impl Room {
     }
 
     /// Returns the maximum number of bytes that a log may preallocate.
-    pub(super) fn ahead(&self) -> u64 {
+    pub(super) fn preallocation_limit(&self) -> u64 {
         let left = u64::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
-        if left > AMPLE { left / AHEAD } else { 0 }
+        if left > MIN_FREE_FOR_PREALLOCATION { left / PREALLOCATION_DIVISOR } else { 0 }
     }
 
     /// Returns whether produce requests are rejected, as of the last measurement.
@@ -125,13 +125,13 @@ impl Room {
     }
 
     /// Returns whether the free space above the reserve is smaller than the reserve itself.
-    pub(super) fn is_short(&self) -> bool {
+    pub(super) fn is_low(&self) -> bool {
         let left = u64::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
         left < self.reserved.load(Ordering::Relaxed)
     }
 
     /// Returns the free bytes at the last measurement and the total reserved bytes.
-    pub(super) fn numbers(&self) -> (u64, u64) {
+    pub(super) fn free_and_reserved(&self) -> (u64, u64) {
         let reserved = self.reserved.load(Ordering::Relaxed).saturating_add(self.for_kubelet());
         (self.free.load(Ordering::Relaxed), reserved)
     }
@@ -144,58 +144,58 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     #[test]
-    fn a_twentieth_is_reserved_and_a_gibibyte_at_most() {
+    fn default_reserve_is_5_percent_up_to_1_gib() {
         for (total, reserved) in [(0, 0), (24 << 20, (24 << 20) / 20), (10 * GIB, GIB / 2), (100 * GIB, GIB)]
         {
-            let room = Room::default();
+            let room = FreeSpace::default();
             room.update(Space { total, free: total }, -1);
-            assert_eq!(room.numbers(), (total, reserved));
+            assert_eq!(room.free_and_reserved(), (total, reserved));
         }
-        let room = Room::default();
+        let room = FreeSpace::default();
         room.update(Space { total: GIB, free: GIB }, 7);
-        assert_eq!(room.numbers(), (GIB, 7));
+        assert_eq!(room.free_and_reserved(), (GIB, 7));
     }
 
     #[test]
-    fn on_a_node_the_reserve_lies_above_what_the_kubelet_wants_free() {
-        let room = Room::default();
-        room.evicts_below(15);
+    fn reserve_is_added_to_the_kubelet_threshold() {
+        let room = FreeSpace::default();
+        room.set_eviction_threshold(15);
         let look = |free, setting| room.update(Space { total: 100 * GIB, free }, setting);
         look(20 * GIB, -1);
-        assert_eq!(room.numbers(), (20 * GIB, 16 * GIB));
-        assert!(!room.is_short(), "soft-deleted topics are not purged yet");
+        assert_eq!(room.free_and_reserved(), (20 * GIB, 16 * GIB));
+        assert!(!room.is_low(), "soft-deleted topics are not purged yet");
         look(16 * GIB, -1);
-        assert!(room.is_full() && !room.has(1));
-        assert!(room.has_for_copy(1 << 29) && !room.has_for_copy((1 << 29) + 1));
+        assert!(room.is_full() && !room.fits(1));
+        assert!(room.fits_for_follower(1 << 29) && !room.fits_for_follower((1 << 29) + 1));
         look(16 * GIB, 7);
         assert!(
-            !room.is_full() && room.has_for_copy(usize::MAX),
+            !room.is_full() && room.fits_for_follower(usize::MAX),
             "an explicit config overrides the heuristic"
         );
     }
 
     #[test]
-    fn what_is_written_between_two_looks_counts() {
-        let room = Room::default();
-        assert!(room.has(usize::MAX >> 1), "no limit before the first measurement");
+    fn writes_between_measurements_are_subtracted() {
+        let room = FreeSpace::default();
+        assert!(room.fits(usize::MAX >> 1), "no limit before the first measurement");
         assert!(!room.update(Space { total: 1000, free: 300 }, 100), "still not full");
-        assert!(room.has(200) && !room.has(201));
+        assert!(room.fits(200) && !room.fits(201));
         room.subtract(150);
-        assert!(room.has(50) && !room.has(51));
+        assert!(room.fits(50) && !room.fits(51));
         room.subtract(1000);
-        assert!(!room.has(0));
+        assert!(!room.fits(0));
         assert!(room.update(Space { total: 1000, free: 100 }, 100), "full now");
         assert!(!room.update(Space { total: 1000, free: 10 }, 100), "still full");
-        assert!(!room.has(1) && room.is_full());
+        assert!(!room.fits(1) && room.is_full());
         assert!(room.update(Space { total: 1000, free: 1000 }, 100), "space is back");
-        assert!(room.has(900) && !room.is_full());
+        assert!(room.fits(900) && !room.is_full());
     }
 
     #[test]
     fn a_directory_that_refuses_records_is_full() {
-        let room = Room::default();
+        let room = FreeSpace::default();
         let look = |free| room.update(Space { total: 1000, free }, 100);
-        assert!(!look(300) && !room.has(201));
+        assert!(!look(300) && !room.fits(201));
         assert!(look(300) && room.is_full(), "some space, but not enough");
         assert!(!look(300), "still full");
         assert!(look(301) && !room.is_full(), "the rejected batch fits now");

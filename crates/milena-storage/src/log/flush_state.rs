@@ -9,7 +9,7 @@ use std::{
 };
 
 /// A log's pending flush requests, and the listener that is notified when a flush ends.
-pub(crate) struct FlushTurn {
+pub(crate) struct FlushState {
     /// Whether the log is queued for the next round.
     queued: AtomicBool,
     /// Whether the log's sealed segments are queued for a sync.
@@ -19,10 +19,10 @@ pub(crate) struct FlushTurn {
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
-impl Default for FlushTurn {
-    fn default() -> FlushTurn {
+impl Default for FlushState {
+    fn default() -> FlushState {
         let due_ms = AtomicU64::new(u64::MAX);
-        FlushTurn {
+        FlushState {
             queued: AtomicBool::default(),
             sealed: AtomicBool::default(),
             due_ms,
@@ -31,37 +31,37 @@ impl Default for FlushTurn {
     }
 }
 
-impl FlushTurn {
+impl FlushState {
     /// Marks the log as queued. Returns whether it already was.
-    pub(crate) fn asked(&self) -> bool {
+    pub(crate) fn mark_queued(&self) -> bool {
         self.queued.swap(true, Ordering::AcqRel)
     }
 
     /// Clears the queued flag when the log's round starts. Uses a swap, so that the round sees all appends
     /// made while the log was queued.
-    pub(crate) fn taken(&self) {
+    pub(crate) fn clear_queued(&self) {
         self.queued.swap(false, Ordering::AcqRel);
     }
 
     /// Marks the sealed segments as queued. Returns whether they already were.
-    pub(crate) fn asked_for_sealed(&self) -> bool {
+    pub(crate) fn mark_sealed_queued(&self) -> bool {
         self.sealed.swap(true, Ordering::AcqRel)
     }
 
     /// Clears the queued flag of the sealed segments.
-    pub(crate) fn sealed_taken(&self) {
+    pub(crate) fn clear_sealed_queued(&self) {
         self.sealed.swap(false, Ordering::AcqRel);
     }
 
     /// Lowers the deadline to `at_ms`. Returns whether it was already that early.
-    pub(crate) fn due_by(&self, at_ms: u64) -> bool {
+    pub(crate) fn lower_deadline(&self, at_ms: u64) -> bool {
         // Most appends find the deadline set. Loading first avoids writing to a shared cache line.
         self.due_ms.load(Ordering::Relaxed) <= at_ms
             || self.due_ms.fetch_min(at_ms, Ordering::AcqRel) <= at_ms
     }
 
     /// Clears the deadline once it has passed.
-    pub(crate) fn time_is_up(&self) {
+    pub(crate) fn clear_deadline(&self) {
         self.due_ms.store(u64::MAX, Ordering::Release);
     }
 
@@ -72,14 +72,14 @@ impl FlushTurn {
     }
 
     /// Notifies the listener that a round has ended.
-    pub(crate) fn announce_end(&self) {
+    pub(crate) fn notify_round_ended(&self) {
         if let Some(listener) = self.listener.get() {
             listener();
         }
     }
 }
 
-impl fmt::Debug for FlushTurn {
+impl fmt::Debug for FlushState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FlushTurn").field("queued", &self.queued).field("due_ms", &self.due_ms).finish()
     }

@@ -4,25 +4,25 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// How far a segment has been written back, and whether it is queued for the write-back thread.
 #[derive(Debug, Default)]
-pub(crate) struct WriteBackTurn {
+pub(crate) struct WriteBackState {
     queued: AtomicBool,
     up_to: AtomicU64,
 }
 
-impl WriteBackTurn {
+impl WriteBackState {
     /// Creates the state for a segment whose first `size` bytes are on disk or left to the kernel.
-    pub(crate) fn after(size: u64) -> WriteBackTurn {
-        WriteBackTurn { queued: AtomicBool::new(false), up_to: AtomicU64::new(size) }
+    pub(crate) fn after(size: u64) -> WriteBackState {
+        WriteBackState { queued: AtomicBool::new(false), up_to: AtomicU64::new(size) }
     }
 
     /// Marks the segment as queued. Returns whether it already was.
-    pub(crate) fn queued(&self) -> bool {
+    pub(crate) fn mark_queued(&self) -> bool {
         // Most appends find the flag set. Loading first avoids writing to a shared cache line.
         self.queued.load(Ordering::Relaxed) || self.queued.swap(true, Ordering::AcqRel)
     }
 
     /// Marks the segment as not queued.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn clear_queued(&self) {
         self.queued.swap(false, Ordering::AcqRel);
     }
 

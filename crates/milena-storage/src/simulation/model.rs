@@ -1,14 +1,14 @@
 //! The model: which batches a log must contain, and which it may contain after a crash.
 
-use super::{batches::Sent, faults::Crash};
+use super::{batches::SentBatch, faults::Crash};
 
 /// The expected state of a log.
 #[derive(Debug, Default)]
-pub(super) struct Expect {
+pub(super) struct Model {
     /// All acknowledged batches in order, including those below the log start offset.
-    pub(super) batches: Vec<Sent>,
+    pub(super) batches: Vec<SentBatch>,
     /// Later batches that were sent but not acknowledged. Any prefix of them may exist after a restart.
-    pub(super) doubtful: Vec<Sent>,
+    pub(super) unacknowledged: Vec<SentBatch>,
     /// Log start offset after the last full truncation.
     pub(super) origin: i64,
     /// Offset below which records survive a process crash. Equals the log end offset unless a truncation may
@@ -37,24 +37,24 @@ pub(super) struct Opened {
     pub(super) end: i64,
 }
 
-impl Expect {
+impl Model {
     /// Returns whether a truncation was started but not completed.
-    pub(super) fn is_being_cut(&self) -> bool {
+    pub(super) fn is_being_truncated(&self) -> bool {
         self.given_up || self.floor < self.end()
     }
 
     pub(super) fn end(&self) -> i64 {
-        self.batches.last().map_or(self.origin, Sent::end)
+        self.batches.last().map_or(self.origin, SentBatch::end)
     }
 
     /// Returns the batches that must be readable.
-    pub(super) fn live(&self) -> impl DoubleEndedIterator<Item = &Sent> {
+    pub(super) fn live(&self) -> impl DoubleEndedIterator<Item = &SentBatch> {
         self.batches.iter().filter(|batch| batch.end() > self.start)
     }
 
     /// Records an acknowledged batch.
-    pub(super) fn acknowledged(&mut self, batch: Sent) {
-        assert!(self.doubtful.is_empty(), "appended after a batch with an unknown outcome");
+    pub(super) fn acknowledged(&mut self, batch: SentBatch) {
+        assert!(self.unacknowledged.is_empty(), "appended after a batch with an unknown outcome");
         assert_eq!(batch.header.base_offset, self.end());
         self.batches.push(batch);
         self.floor = self.end();
@@ -76,7 +76,7 @@ impl Expect {
 
     /// Records that the log may have been truncated to `offset`.
     pub(super) fn may_be_truncated(&mut self, offset: i64) {
-        let kept = self.batches.iter().filter(|batch| batch.end() <= offset).map(Sent::end);
+        let kept = self.batches.iter().filter(|batch| batch.end() <= offset).map(SentBatch::end);
         let kept = kept.max().unwrap_or(self.origin);
         self.floor = self.floor.min(kept);
         self.durable = self.durable.min(kept);
@@ -85,13 +85,13 @@ impl Expect {
     /// Records a full truncation. The log continues at `offset`.
     pub(super) fn restarted(&mut self, offset: i64) {
         let (kept_start, seen_start) = (self.kept_start, self.seen_start);
-        *self = Expect {
+        *self = Model {
             origin: offset,
             floor: offset,
             start: offset,
             kept_start,
             seen_start,
-            ..Expect::default()
+            ..Model::default()
         };
     }
 
@@ -100,17 +100,17 @@ impl Expect {
         let least = if crash == Crash::Machine { self.durable.min(self.floor) } else { self.floor };
         let (before, promised, origin) = (self.end(), self.floor, self.origin);
         let mut found = std::mem::take(&mut self.batches);
-        found.append(&mut self.doubtful);
+        found.append(&mut self.unacknowledged);
         self.lost_marker |= found.iter().any(|batch| batch.end() > opened.end && batch.header.is_control());
         found.retain(|batch| batch.end() <= opened.end);
-        let end = found.last().map_or(origin, Sent::end);
+        let end = found.last().map_or(origin, SentBatch::end);
         // A log that ends before its start offset has no readable records, and restarts empty.
-        let anew = opened.start == opened.end && opened.end > end;
+        let restarted = opened.start == opened.end && opened.end > end;
         if self.given_up && opened.start == opened.end {
             return false;
         }
         assert!(
-            end == opened.end || (anew && opened.end <= self.start.max(self.kept_start)),
+            end == opened.end || (restarted && opened.end <= self.start.max(self.kept_start)),
             "the log ends at {}, which is not a batch boundary; the previous batch ends at {end}",
             opened.end
         );
@@ -132,7 +132,7 @@ impl Expect {
             opened.start
         );
         self.batches = found;
-        if anew {
+        if restarted {
             self.batches.clear();
             self.origin = opened.end;
         }

@@ -15,7 +15,7 @@ const MODES: [OpenMode; 3] = [OpenMode::Clean, OpenMode::SameBoot, OpenMode::Rec
 
 /// The maximum timestamp that a producer writes in the batch header.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Says {
+enum HeaderTimestamp {
     /// The correct value.
     Right,
     /// No timestamp, as with Sarama before 1.45.1.
@@ -25,27 +25,27 @@ enum Says {
 }
 
 /// Appends a batch of 2 records. The second has the timestamp `time`.
-fn append_saying(log: &mut Log, says: Says, codec: Compression, sequence: i32, time: i64) {
-    let first = if says == Says::Older { time - 30 * DAY } else { time - 1 };
+fn append_with_header(log: &mut Log, says: HeaderTimestamp, codec: Compression, sequence: i32, time: i64) {
+    let first = if says == HeaderTimestamp::Older { time - 30 * DAY } else { time - 1 };
     let mut builder = BatchBuilder::new(0).compression(codec).producer(7, 0, sequence);
     builder.append(first, Some(b"key"), Some(&[0; 90]), &[]).unwrap();
     builder.append(time, Some(b"key"), Some(&[1; 90]), &[]).unwrap();
     let bytes = builder.build().unwrap();
     let said = match says {
-        Says::Right => time,
-        Says::Nothing => -1,
-        Says::Older => first,
+        HeaderTimestamp::Right => time,
+        HeaderTimestamp::Nothing => -1,
+        HeaderTimestamp::Older => first,
     };
     let header = restamped_header(&bytes, TimestampType::CreateTime, said).unwrap();
     append(log, &[&header.to_bytes(), &bytes[HEADER_LEN..]].concat()).unwrap();
 }
 
 /// Writes 3 batches 1 second apart, closes the log cleanly, and reopens it in `mode`.
-fn stored(dir: &Path, codec: Compression, says: Says, mode: OpenMode) -> Log {
+fn stored(dir: &Path, codec: Compression, says: HeaderTimestamp, mode: OpenMode) -> Log {
     let config = Arc::new(LogConfig { retention_ms: 7 * DAY, ..LogConfig::default() });
     let mut log = Log::create(dir, None, config.clone(), NOW).unwrap();
     for (batch, time) in (0..3).zip((NOW..).step_by(1_000)) {
-        append_saying(&mut log, says, codec, batch * 2, time);
+        append_with_header(&mut log, says, codec, batch * 2, time);
     }
     log.close_clean().unwrap();
     drop(log);
@@ -54,7 +54,7 @@ fn stored(dir: &Path, codec: Compression, says: Says, mode: OpenMode) -> Log {
 
 fn each_case(check: impl Fn(Log, &str)) {
     for codec in CODECS {
-        for says in [Says::Nothing, Says::Older] {
+        for says in [HeaderTimestamp::Nothing, HeaderTimestamp::Older] {
             for mode in MODES {
                 let dir = scratch();
                 check(stored(dir.path(), codec, says, mode), &format!("{codec}, {says:?}, {mode:?}"));
@@ -64,7 +64,7 @@ fn each_case(check: impl Fn(Log, &str)) {
 }
 
 #[test]
-fn retention_goes_by_the_records() {
+fn retention_uses_record_timestamps() {
     each_case(|mut log, case| {
         let newest = NOW + 2_000;
         log.reader().prepare_retention(newest + 7 * DAY, 7 * DAY).unwrap();
@@ -74,7 +74,7 @@ fn retention_goes_by_the_records() {
 }
 
 #[test]
-fn look_ups_by_time_find_the_records() {
+fn timestamp_lookups_use_record_timestamps() {
     each_case(|log, case| {
         let reader = log.reader();
         let found =
@@ -87,11 +87,11 @@ fn look_ups_by_time_find_the_records() {
 }
 
 #[test]
-fn a_producer_without_times_stays_known() {
+fn producer_without_header_timestamps_does_not_expire_early() {
     for codec in CODECS {
         for mode in MODES {
             let dir = scratch();
-            let mut log = stored(dir.path(), codec, Says::Nothing, mode);
+            let mut log = stored(dir.path(), codec, HeaderTimestamp::Nothing, mode);
             log.expire_producers(NOW + DAY / 2);
             assert_eq!(log.producers().len(), 1, "{codec}, {mode:?}");
             log.expire_producers(NOW + 2 * DAY);
@@ -101,7 +101,7 @@ fn a_producer_without_times_stays_known() {
 }
 
 #[test]
-fn look_ups_are_right_in_segments_of_all_kinds_of_batches() {
+fn timestamp_lookups_work_with_mixed_headers() {
     let seed: u64 = rand::random();
     println!("seed {seed}");
     let mut state = seed;
@@ -115,8 +115,8 @@ fn look_ups_are_right_in_segments_of_all_kinds_of_batches() {
             Arc::new(LogConfig { segment_bytes: 4_000, index_interval_bytes: 300, ..LogConfig::default() });
         let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
         for (batch, time) in (0..100).zip((NOW..).step_by(10)) {
-            let says = [Says::Right, Says::Nothing, Says::Older][draw(3)];
-            append_saying(&mut log, says, CODECS[draw(4)], batch * 2, time);
+            let says = [HeaderTimestamp::Right, HeaderTimestamp::Nothing, HeaderTimestamp::Older][draw(3)];
+            append_with_header(&mut log, says, CODECS[draw(4)], batch * 2, time);
         }
         log.close_clean().unwrap();
         drop(log);

@@ -7,9 +7,9 @@ use milena_records::{Batches, RecordsError};
 
 use super::{
     CleanerLimits,
-    filter::{Filter, Kept, note_keys},
+    filter::{Filter, Retained, collect_batch_keys},
     offset_map::OffsetMap,
-    transactions::{Aborted, Met},
+    transactions::{AbortedRanges, SeenTransactions},
 };
 use crate::transactions::AbortedTransaction;
 
@@ -23,7 +23,7 @@ pub struct Compaction {
     end: i64,
     delete_retention_ms: i64,
     now_ms: i64,
-    met: Met,
+    seen_transactions: SeenTransactions,
 }
 
 impl Compaction {
@@ -37,7 +37,14 @@ impl Compaction {
         let records = usize::try_from(dirty.end.saturating_sub(dirty.start)).unwrap_or(0);
         let map = OffsetMap::new(limits.map_bytes, limits.map_load_percent, records);
         let (first_dirty, end) = (dirty.start, dirty.start);
-        Compaction { map, first_dirty, end, delete_retention_ms, now_ms, met: Met::default() }
+        Compaction {
+            map,
+            first_dirty,
+            end,
+            delete_retention_ms,
+            now_ms,
+            seen_transactions: SeenTransactions::default(),
+        }
     }
 
     /// First pass: adds the keys of dirty batches to the offset map. Batches must come in log order. Returns
@@ -45,11 +52,15 @@ impl Compaction {
     ///
     /// # Errors
     /// `batches` does not consist of complete batches.
-    pub fn learn(&mut self, batches: &[u8], aborted: &[AbortedTransaction]) -> Result<bool, RecordsError> {
-        let aborted = Aborted::of(aborted);
+    pub fn collect_keys(
+        &mut self,
+        batches: &[u8],
+        aborted: &[AbortedTransaction],
+    ) -> Result<bool, RecordsError> {
+        let aborted = AbortedRanges::of(aborted);
         for batch in Batches::new(batches) {
             let batch = batch?;
-            if note_keys(batch.bytes, self.first_dirty, Some(&aborted), &mut self.map).is_err() {
+            if collect_batch_keys(batch.bytes, self.first_dirty, Some(&aborted), &mut self.map).is_err() {
                 return Ok(false);
             }
             self.end = self.end.max(batch.header.next_offset());
@@ -58,7 +69,7 @@ impl Compaction {
     }
 
     /// Records that the first pass has seen every batch below `offset`.
-    pub fn note_learned_to(&mut self, offset: i64) {
+    pub fn mark_keys_collected_to(&mut self, offset: i64) {
         self.end = self.end.max(offset);
     }
 
@@ -79,33 +90,33 @@ impl Compaction {
         upper_bound: i64,
     ) -> Result<Option<Vec<u8>>, RecordsError> {
         // Producer state comes from snapshots here, so the last batch of a producer need not be retained.
-        let (last_records, settled) = (HashMap::new(), HashMap::new());
+        let (last_records, last_batches) = (HashMap::new(), HashMap::new());
         let mut filter = Filter {
             map: &self.map,
             end: self.end,
             upper_bound,
             now_ms: self.now_ms,
-            believed_ms: crate::clock::believed(self.now_ms),
+            trusted_now_ms: crate::clock::trusted_now_ms(self.now_ms),
             delete_retention_ms: Some(self.delete_retention_ms),
-            aborted: Some(Aborted::of(aborted)),
+            aborted: Some(AbortedRanges::of(aborted)),
             last_records: &last_records,
-            settled: &settled,
-            met: std::mem::take(&mut self.met),
-            ends: Vec::new(),
-            stay: Vec::new(),
+            last_batches: &last_batches,
+            seen_transactions: std::mem::take(&mut self.seen_transactions),
+            needed_markers: Vec::new(),
+            retained: Vec::new(),
         };
         let (mut left, mut has_changed) = (Vec::new(), false);
         for batch in Batches::new(batches) {
             let bytes = batch?.bytes;
             let kept = filter.batch(bytes)?;
-            has_changed |= kept != Kept::All;
+            has_changed |= kept != Retained::All;
             match kept {
-                Kept::All => left.extend_from_slice(bytes),
-                Kept::Some(rest) => left.extend(rest),
-                Kept::None => {}
+                Retained::All => left.extend_from_slice(bytes),
+                Retained::Some(rest) => left.extend(rest),
+                Retained::None => {}
             }
         }
-        self.met = filter.met;
+        self.seen_transactions = filter.seen_transactions;
         Ok(has_changed.then_some(left))
     }
 }

@@ -20,7 +20,7 @@ const WIDTH: usize = 160;
 /// Whether a directory still has the same files as when its broker last registered, judging by the directory
 /// alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Whereabouts {
+pub enum VolumeContinuity {
     /// The same files on a file system that stayed mounted. Nothing was restored.
     Stayed,
     /// Either the same volume or a block-level snapshot of it.
@@ -31,7 +31,7 @@ pub enum Whereabouts {
 
 /// The state that the broker's previous incarnation left in its directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastLife {
+pub struct LastIncarnation {
     /// Its broker epoch, or 0 if there was no previous incarnation.
     pub epoch: i32,
     /// Lowest log mark among the directories.
@@ -39,52 +39,52 @@ pub struct LastLife {
     /// Whether it shut down cleanly.
     pub clean: bool,
     /// Weakest guarantee among the directories.
-    pub whereabouts: Whereabouts,
+    pub whereabouts: VolumeContinuity,
 }
 
 /// The `log-mark` file of one directory.
 #[derive(Debug)]
-pub(super) struct Mark {
+pub(super) struct LogMark {
     /// The state found at startup.
-    found: (u64, Whereabouts),
+    found: (u64, VolumeContinuity),
     /// The value on disk.
     number: AtomicU64,
     /// Whether the broker has registered. Until then, the file is evidence of a restore and must not change.
-    is_kept: AtomicBool,
+    is_maintained: AtomicBool,
     /// Boot ID and mount ID. Empty if either is unknown.
-    mounting: String,
+    mount_key: String,
     writing: Mutex<()>,
 }
 
-impl Mark {
-    pub(super) fn read(dir: &Path, disk: &Disk, boot_id: &str) -> Result<Mark, StorageError> {
+impl LogMark {
+    pub(super) fn read(dir: &Path, disk: &Disk, boot_id: &str) -> Result<LogMark, StorageError> {
         let (path, mount_id) = (dir.join(FILE_NAME), disk.mount_id());
         let is_known = !boot_id.is_empty() && !mount_id.is_empty();
-        let mounting = if is_known { format!("{boot_id}/{mount_id}") } else { String::new() };
+        let mount_key = if is_known { format!("{boot_id}/{mount_id}") } else { String::new() };
         let bytes = fs::read_small(&path)?.unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
         let mut words = text.split_whitespace();
         let number = words.next().and_then(|number| number.parse().ok()).unwrap_or(0);
         let whereabouts = match (words.next(), std::fs::metadata(&path)) {
-            (Some(said), Ok(file)) => {
+            (Some(stored), Ok(file)) => {
                 // Inode numbers are reused quickly, so also compare times: a copy that preserves the mtime
                 // has a later ctime.
                 let is_touched = (file.mtime(), file.mtime_nsec()) != (file.ctime(), file.ctime_nsec());
-                if is_touched || said != identity(file.ino(), disk) {
-                    Whereabouts::Copied
-                } else if words.next() == Some(&mounting) {
-                    Whereabouts::Stayed
+                if is_touched || stored != identity(file.ino(), disk) {
+                    VolumeContinuity::Copied
+                } else if words.next() == Some(&mount_key) {
+                    VolumeContinuity::Stayed
                 } else {
-                    Whereabouts::Unknown
+                    VolumeContinuity::Unknown
                 }
             }
-            _ => Whereabouts::Unknown,
+            _ => VolumeContinuity::Unknown,
         };
-        Ok(Mark {
+        Ok(LogMark {
             found: (number, whereabouts),
             number: AtomicU64::new(number),
-            is_kept: AtomicBool::new(false),
-            mounting,
+            is_maintained: AtomicBool::new(false),
+            mount_key,
             writing: Mutex::new(()),
         })
     }
@@ -101,8 +101,8 @@ impl LogDir {
     }
 
     /// Starts maintaining the log mark. Called when the broker registers.
-    pub(super) fn keep_mark(&self) -> Result<(), StorageError> {
-        if self.mark.is_kept.swap(true, Ordering::AcqRel) { Ok(()) } else { self.write_mark(0) }
+    pub(super) fn start_maintaining_mark(&self) -> Result<(), StorageError> {
+        if self.mark.is_maintained.swap(true, Ordering::AcqRel) { Ok(()) } else { self.write_mark(0) }
     }
 
     /// Raises the log mark to `at_least` if it is lower, and writes it durably.
@@ -112,7 +112,7 @@ impl LogDir {
         let is_new = !path.exists();
         let file = fs::open_or_create(&path).map_err(fs::failed("open", &path))?;
         let inode = file.metadata().map_err(fs::failed("open", &path))?.ino();
-        let text = format!("{number} {} {}", identity(inode, &self.disk), self.mark.mounting);
+        let text = format!("{number} {} {}", identity(inode, &self.disk), self.mark.mount_key);
         fs::write_at(&file, 0, format!("{text:WIDTH$}").as_bytes(), b"\n")
             .map_err(fs::failed("write", &path))?;
         fs::sync_data(&file).map_err(fs::failed("sync", &path))?;
@@ -126,13 +126,13 @@ impl LogDir {
 
 impl LogDirs {
     /// Returns the state left by the previous incarnation, as found at startup. New directories are ignored.
-    pub fn last_life(&self) -> LastLife {
+    pub fn last_incarnation(&self) -> LastIncarnation {
         let used = || self.opened().iter().filter(|dir| dir.last_epoch > 0);
-        LastLife {
+        LastIncarnation {
             epoch: used().map(|dir| dir.last_epoch).max().unwrap_or(0),
             mark: used().map(|dir| dir.mark.found.0).min().unwrap_or(0),
             clean: used().all(|dir| dir.mode == crate::OpenMode::Clean),
-            whereabouts: used().map(|dir| dir.mark.found.1).max().unwrap_or(Whereabouts::Unknown),
+            whereabouts: used().map(|dir| dir.mark.found.1).max().unwrap_or(VolumeContinuity::Unknown),
         }
     }
 
@@ -155,6 +155,6 @@ impl LogDirs {
     }
 
     fn marked(&self) -> impl Iterator<Item = &std::sync::Arc<LogDir>> {
-        self.in_service().filter(|dir| dir.mark.is_kept.load(Ordering::Acquire))
+        self.in_service().filter(|dir| dir.mark.is_maintained.load(Ordering::Acquire))
     }
 }

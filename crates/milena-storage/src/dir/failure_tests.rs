@@ -1,0 +1,96 @@
+//! Tests of which I/O errors take a data directory offline.
+
+use std::{path::Path, sync::Arc};
+
+use milena_records::{Batch, BatchBuilder};
+use rustix::io::Errno;
+use uuid::Uuid;
+
+use crate::{
+    Log, LogConfig, LogDir, Origin, Owner, StorageError, TopicPartition,
+    fs::faulty::{Failure, Mounted, Op, Plan, mount},
+};
+
+const NOW: i64 = 1_700_000_000_000;
+
+struct Fixture {
+    mounted: Mounted,
+    dir: LogDir,
+    log: Log,
+    _folder: tempfile::TempDir,
+}
+
+/// Creates a directory with a one-batch log. The next `op` call fails with `errno`.
+fn failing(op: Op, errno: Errno) -> Fixture {
+    let folder = tempfile::tempdir().unwrap();
+    let mounted = mount(folder.path(), 1);
+    let dir = open(folder.path());
+    let config = Arc::new(LogConfig::default());
+    let mut log = dir.create_log(&TopicPartition::new("sample", 0), Uuid::from_u128(1), config, NOW).unwrap();
+    append(&mut log).unwrap();
+    log.close_idle_files();
+    log.close_idle_files();
+    mounted.disk(|disk| {
+        disk.plan(Plan { failure: Some(Failure { op, after: 0, errno }), ..Plan::default() });
+    });
+    Fixture { mounted, dir, log, _folder: folder }
+}
+
+fn open(path: &Path) -> LogDir {
+    LogDir::open(path, Owner { cluster_id: None, node_id: 1 }).unwrap()
+}
+
+fn append(log: &mut Log) -> Result<(), StorageError> {
+    let mut builder = BatchBuilder::new(0);
+    builder.append(NOW, None, Some(b"value"), &[]).unwrap();
+    let bytes = builder.build().unwrap();
+    log.append(&Batch::parse(&bytes).unwrap(), Origin::Client, 0, NOW).map(drop)
+}
+
+#[test]
+fn read_error_takes_the_directory_offline() {
+    for errno in [Errno::IO, Errno::NXIO] {
+        let fixture = failing(Op::Read, errno);
+        let error = fixture.log.reader().read(0, 1000, i64::MAX, true).unwrap_err();
+        assert!(matches!(error, StorageError::Io { .. }), "{error}");
+        assert!(!fixture.mounted.disk(|disk| disk.failed().is_empty()));
+        assert!(fixture.dir.failure().is_some_and(|why| why.contains("read")), "{:?}", fixture.dir.failure());
+        let refused = fixture.log.reader().check_writable();
+        assert!(matches!(refused, Err(StorageError::DirOffline { .. })), "{refused:?}");
+    }
+}
+
+#[test]
+fn descriptor_exhaustion_keeps_the_directory_online() {
+    let fixture = failing(Op::Open, Errno::MFILE);
+    fixture.log.reader().read(0, 1000, i64::MAX, true).unwrap_err();
+    assert_eq!(fixture.dir.failure(), None);
+    fixture.log.reader().read(0, 1000, i64::MAX, true).unwrap();
+}
+
+#[test]
+fn full_disk_is_fatal_for_a_sync_but_not_for_a_write() {
+    for errno in [Errno::NOSPC, Errno::DQUOT, Errno::IO] {
+        let mut fixture = failing(Op::Sync, errno);
+        fixture.log.flush().unwrap_err();
+        assert!(fixture.dir.failure().is_some(), "{errno:?}: acknowledged records may be lost");
+    }
+    for errno in [Errno::NOSPC, Errno::DQUOT] {
+        let mut fixture = failing(Op::Extend, errno);
+        let error = append(&mut fixture.log).unwrap_err();
+        assert!(matches!(error, StorageError::DiskFull { .. }), "{error}");
+        assert_eq!(fixture.dir.failure(), None);
+        append(&mut fixture.log).unwrap();
+    }
+}
+
+#[test]
+fn reported_sendfile_error_takes_the_directory_offline() {
+    let fixture = failing(Op::Allocate, Errno::NOSPC);
+    let file = std::fs::canonicalize(fixture.log.dir()).unwrap().join("00000000000000000000.log");
+    fixture.dir.read_failed(&file, &Errno::PIPE.into());
+    fixture.dir.read_failed(Path::new("/elsewhere/00000000000000000000.log"), &Errno::IO.into());
+    assert_eq!(fixture.dir.failure(), None, "a disconnected client and a file elsewhere are ignored");
+    fixture.dir.read_failed(&file, &Errno::IO.into());
+    assert!(fixture.dir.failure().is_some_and(|why| why.contains("00000000000000000000.log")));
+}

@@ -1,6 +1,6 @@
 //! Log compaction (`cleanup.policy=compact`): as in Kafka, only the newest record of each key is kept.
 //!
-//! A cleaner run has three steps. Only the first and the last block appends:
+//! A cleaner run has three steps. Appends are blocked only during steps 1 and 3:
 //!
 //! 1. [`Log::clean_task`] selects the sealed segments.
 //! 2. [`CleanTask::run`] writes new segments next to them.

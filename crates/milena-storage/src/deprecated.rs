@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::{
     AbortedTransaction, CheckpointedOffsets, Cleanable, Compaction, LastIncarnation, Log, LogDir, LogDirs,
-    PartitionDir, SnapshotRestore, StorageError, TopicPartition, VolumeContinuity,
+    PartitionDir, SnapshotRestore, StorageError, TopicPartition,
 };
 
 /// Renamed to [`CheckpointedOffsets`].
@@ -21,10 +21,6 @@ pub type LastLife = LastIncarnation;
 /// Renamed to [`SnapshotRestore`].
 #[deprecated(note = "renamed to `SnapshotRestore`")]
 pub type PutBack = SnapshotRestore;
-
-/// Renamed to [`VolumeContinuity`].
-#[deprecated(note = "renamed to `VolumeContinuity`")]
-pub type Whereabouts = VolumeContinuity;
 
 impl Cleanable {
     /// Renamed to [`Cleanable::cmp_by_dirty_ratio`].

@@ -45,7 +45,10 @@ mod writeback;
 pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Compaction, Pace, Throttle};
 pub use config::{LogConfig, TierConfig};
 #[allow(deprecated)]
-pub use deprecated::{Bounds, LastLife, PutBack, Whereabouts};
+pub use deprecated::{Bounds, LastLife, PutBack};
+// A re-export, because enum variants cannot be imported through a type alias.
+#[doc(hidden)]
+pub use dir::VolumeContinuity as Whereabouts;
 pub use dir::{
     CheckpointedOffsets, Generation, LastIncarnation, LogDir, LogDirs, Owner, PartitionDir, SnapshotRestore,
     Space, TopicPartition, VolumeContinuity, node_id,

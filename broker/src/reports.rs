@@ -11,7 +11,8 @@ use milena_crds::{
     partition::{PartitionKey, Recollection, Report},
 };
 use milena_internal::{
-    Question, disk_topics, disk_topics::DiskTopic, known_states, known_states::Asked, log_ends, mirrors,
+    Request, disk_topics, disk_topics::DiskTopic, known_states, known_states::PartitionRequest, log_ends,
+    mirrors,
 };
 use milena_node::node::Node;
 use milena_replicas::View;
@@ -25,23 +26,23 @@ use crate::{
 };
 
 /// The frame of the answer to a question.
-pub fn answer(broker: &Broker, question: &Question) -> Vec<u8> {
+pub fn answer(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
-        Question::LogEnds(question) => {
-            log_ends::Answer { broker: id, reports: log_ends(node, &question.partitions) }.encode()
+        Request::LogEnds(question) => {
+            log_ends::Response { broker: id, reports: log_ends(node, &question.partitions) }.encode()
         }
-        Question::KnownStates(question) => {
+        Request::KnownStates(question) => {
             let (partitions, generation) = (known_states(node, &question.partitions), generation(&node.dirs));
-            known_states::Answer { broker: id, generation, partitions }.encode()
+            known_states::Response { broker: id, generation, partitions }.encode()
         }
-        Question::DiskTopics(question) => {
+        Request::DiskTopics(question) => {
             let (epoch, generation) = (node.epoch(), generation(&node.dirs));
             let topics = block_in_place(|| disk_topics(node, question.after));
-            disk_topics::Answer { broker: id, epoch, generation, topics, more: false }.encode()
+            disk_topics::Response { broker: id, epoch, generation, topics, more: false }.encode()
         }
-        Question::Usage(_) => block_in_place(|| usage::measure(node)).encode(),
-        Question::Mirrors(_) => mirrors::Answer { broker: id, mirrors: mirror_reports(broker) }.encode(),
+        Request::Usage(_) => block_in_place(|| usage::measure(node)).encode(),
+        Request::Mirrors(_) => mirrors::Response { broker: id, mirrors: mirror_reports(broker) }.encode(),
     }
 }
 
@@ -118,13 +119,17 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
 
 /// The newest states that this broker remembers of these partitions. Where it is to refuse all of that from then on
 /// it answers only once it sees that the partition is held: a question that is late must not stop a leader that has gone on.
-fn known_states(node: &Node, asked: &BTreeMap<PartitionKey, Asked>) -> BTreeMap<PartitionKey, Recollection> {
+fn known_states(
+    node: &Node,
+    asked: &BTreeMap<PartitionKey, PartitionRequest>,
+) -> BTreeMap<PartitionKey, Recollection> {
     let view = node.view();
-    let recall = |(key, asked): (&PartitionKey, &Asked)| Some((*key, recall(node, &view, key, *asked)?));
+    let recall =
+        |(key, asked): (&PartitionKey, &PartitionRequest)| Some((*key, recall(node, &view, key, *asked)?));
     asked.iter().filter_map(recall).collect()
 }
 
-fn recall(node: &Node, view: &View, key: &PartitionKey, asked: Asked) -> Option<Recollection> {
+fn recall(node: &Node, view: &View, key: &PartitionKey, asked: PartitionRequest) -> Option<Recollection> {
     if asked.refuse && !view.image.held.contains(key) {
         return None;
     }

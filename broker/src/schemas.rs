@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use milena_internal::schemas::{Answer, Question};
+use milena_internal::schemas::{Request as SchemaRequest, Response as SchemaResponse};
 use milena_node::{
     auth::Requester,
     memory::MemoryError,
@@ -90,21 +90,21 @@ impl Schemas {
     }
 
     /// Answers the operator, or this process itself, which may do everything.
-    pub async fn answer(&self, question: Question) -> Answer {
+    pub async fn answer(&self, question: SchemaRequest) -> SchemaResponse {
         let Reply { status, body } = self.answer_client(&question, None).await;
-        Answer { status, body }
+        SchemaResponse { status, body }
     }
 
     /// Answers a client within its rights.
-    pub async fn answer_client(&self, question: &Question, requester: Option<&Requester>) -> Reply {
+    pub async fn answer_client(&self, question: &SchemaRequest, requester: Option<&Requester>) -> Reply {
         self.serve(question, requester).await.unwrap_or_else(Reply::from)
     }
 
     /// Answers a broker that passes a write on. It has checked the rights, and tries again by itself.
-    pub async fn answer_broker(&self, question: Question) -> Answer {
+    pub async fn answer_broker(&self, question: SchemaRequest) -> SchemaResponse {
         let written = async { self.write_here(&parse(&question)?).await };
         let Reply { status, body } = written.await.unwrap_or_else(Reply::from);
-        Answer { status, body }
+        SchemaResponse { status, body }
     }
 
     /// Counts an answer of the port.
@@ -117,7 +117,7 @@ impl Schemas {
         self.metrics.requests.get_or_create(&[("status", class)]).inc();
     }
 
-    async fn serve(&self, question: &Question, requester: Option<&Requester>) -> Result<Reply, Error> {
+    async fn serve(&self, question: &SchemaRequest, requester: Option<&Requester>) -> Result<Reply, Error> {
         let (request, deadline) = (parse(question)?, Instant::now() + REQUEST_TIMEOUT);
         loop {
             let is_last = Instant::now() >= deadline;
@@ -137,7 +137,7 @@ impl Schemas {
 
     async fn attempt(
         &self,
-        question: &Question,
+        question: &SchemaRequest,
         request: &Request,
         requester: Option<&Requester>,
         is_last: bool,
@@ -181,7 +181,7 @@ impl Schemas {
     }
 }
 
-fn parse(question: &Question) -> Result<Request, Error> {
+fn parse(question: &SchemaRequest) -> Result<Request, Error> {
     Request::parse(&question.method, &question.target, question.body.as_bytes())
 }
 

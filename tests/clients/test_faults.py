@@ -262,7 +262,7 @@ def test_what_a_start_cuts_is_there_for_a_person(start_broker, admin_of, name, t
     assert len(admin.read_all(name)) == 4
     [kept] = path.parent.glob("*.cut")
     assert kept.read_bytes() == lost
-    broker.says("cut the end of a log", kept.name)
+    broker.says("truncated the log during recovery", kept.name)
     wait.until(lambda: f"milena_set_aside_bytes {len(lost)}\n" in text_of(f"http://{figures}/metrics"), "the figure")
     # As the documentation has people look into it.
     copy = tmp_path / f"{kept.name.split('.')[0]}.log"

@@ -68,7 +68,7 @@ def test_a_broker_whose_only_disk_fails_says_so_and_ends(start_broker, admin_of,
     status = wait.until(broker.process.poll, "the end of the broker")
     assert status == 1, "an error, so that its supervisor knows"
     output = broker.output()
-    assert output.count("LOG DIRECTORY OUT OF SERVICE") == 1, "said once"
+    assert output.count("LOG DIRECTORY OFFLINE") == 1, "said once"
     assert "milena-broker: no log directory is left: " in output
     disk.unmount()
     disk.mount_again()
@@ -121,7 +121,7 @@ def test_a_disk_that_fails_takes_only_its_partitions(three_disks, admin_of, name
     found = describe(broker)
     assert found[paths[1]] == ("KafkaStorageException", set(), set())
     assert [found[path][0] for path in (paths[0], paths[2])] == [None, None]
-    assert broker.says("LOG DIRECTORY OUT OF SERVICE").count("LOG DIRECTORY OUT OF SERVICE") == 1
+    assert broker.says("LOG DIRECTORY OFFLINE").count("LOG DIRECTORY OFFLINE") == 1
     admin.create(f"{name}-new", partitions=4)
     found = describe(broker)
     assert all(any(part.startswith(f"{name}-new-") for part in found[paths[index]][1]) for index in (0, 2))
@@ -355,5 +355,5 @@ def test_a_disk_that_cannot_be_read_gives_its_leadership_up(three_brokers, admin
     disk.fail()
     read = admin.consume(name, partitions=range(partitions), count=records)
     assert sorted(record.value for record in read) == sorted(record.value for record in values)
-    assert broker.says("LOG DIRECTORY OUT OF SERVICE").count("LOG DIRECTORY OUT OF SERVICE") == 1
+    assert broker.says("LOG DIRECTORY OFFLINE").count("LOG DIRECTORY OFFLINE") == 1
     assert broker.process.poll() is None

@@ -5,7 +5,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use milena_archive_io::answer_restore_point;
-use milena_internal::{Member, Question, lag, restore_points, schemas};
+use milena_internal::{Member, Request, lag, restore_points, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use milena_node::{
     auth::Requester,
@@ -133,17 +133,17 @@ async fn serve_member(
             Member::Broker(follower) if wire::is_exchange(&frame) => {
                 return session::serve(connection, frame, follower, broker.peers.clone(), stop).await;
             }
-            _ if schemas::is_question(&frame) => {
+            _ if schemas::is_request(&frame) => {
                 answer_for_registry(&connection, &frame, member, &broker).await?
             }
-            Member::Broker(_) if restore_points::is_question(&frame) => {
-                let question = restore_points::Question::decode(&frame).map_err(invalid)?;
+            Member::Broker(_) if restore_points::is_request(&frame) => {
+                let question = restore_points::Request::decode(&frame).map_err(invalid)?;
                 let answer = Box::pin(answer_restore_point(&broker.archive_services(), &question)).await;
                 connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await?;
             }
             Member::Broker(_) => answer_broker(&connection, frame, &broker).await?,
-            Member::Operator if lag::is_question(&frame) => {
-                let question = lag::Question::decode(&frame).map_err(invalid)?;
+            Member::Operator if lag::is_request(&frame) => {
+                let question = lag::Request::decode(&frame).map_err(invalid)?;
                 let answer = Box::pin(answer_on_lag(&broker.coordinators, question)).await;
                 connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await?;
             }
@@ -172,7 +172,7 @@ async fn answer_for_registry(
     member: Member,
     broker: &Broker,
 ) -> io::Result<()> {
-    let question = schemas::Question::decode(frame).map_err(invalid)?;
+    let question = schemas::Request::decode(frame).map_err(invalid)?;
     let answer = match member {
         Member::Broker(_) => Box::pin(broker.schemas.answer_broker(question)).await,
         Member::Operator => Box::pin(broker.schemas.answer(question)).await,
@@ -181,7 +181,7 @@ async fn answer_for_registry(
 }
 
 async fn answer_operator(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
-    let question = Question::decode(frame).ok_or_else(|| invalid("the operator asks what is no question"))?;
+    let question = Request::decode(frame).ok_or_else(|| invalid("the operator asks what is no question"))?;
     let answer = reports::answer(broker, &question.map_err(invalid)?);
     connection.write_all(&mut [io::IoSlice::new(&answer)]).await
 }

@@ -11,7 +11,7 @@ use milena_crds::deleted::DeletedTopic;
 use milena_node::node::Node;
 use milena_node::retention;
 use milena_replicas::{Hosted, Partition, View};
-use milena_storage::{Bounds, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
+use milena_storage::{CheckpointedOffsets, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
@@ -22,7 +22,10 @@ pub fn put_away(replica: &Partition, dir: &LogDir) {
     let log_start_offset = log.log_start_offset();
     let tp = TopicPartition::new(replica.topic.clone(), replica.index);
     let closed = log.close_clean().and_then(|recovery_point| {
-        dir.put_away(&tp, Bounds { recovery_point, log_start_offset, high_watermark, cleaned_to })
+        dir.mark_soft_deleted(
+            &tp,
+            CheckpointedOffsets { recovery_point, log_start_offset, high_watermark, cleaned_to },
+        )
     });
     match closed {
         Ok(()) => info!(partition = %tp, topic_id = %replica.topic_id, "put away: its topic was deleted"),
@@ -65,7 +68,7 @@ pub fn give_places(
     let mut found = HashMap::new();
     for (tp, id) in wanted {
         if let Some((dir, log)) = lying.remove(&(*id, tp.partition())) {
-            dir.give_place(&log, tp)?;
+            dir.rename_to_partition(&log, tp)?;
             info!(partition = %tp, topic_id = %id, from = %log.path.display(), "the log is found and has its place again");
             found.insert(tp.clone(), dir.clone());
         }
@@ -117,7 +120,7 @@ pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageE
 /// deleted first, on all brokers.
 pub fn make_room(dirs: &LogDirs, node: &Node) {
     let view = node.view();
-    let mut short = dirs.in_service().filter(|dir| dir.is_short_of_room()).peekable();
+    let mut short = dirs.in_service().filter(|dir| dir.is_low_on_space()).peekable();
     // What was to go just now may not have given its room back yet.
     if view.image.away.is_empty() || short.peek().is_none() || retention::is_being_removed() {
         return;

@@ -142,7 +142,7 @@ impl Pool {
                 Err(error) => self.failed(replica, &error, metrics),
             }
         }
-        due.sort_by(|(a, _), (b, _)| a.by_need(b));
+        due.sort_by(|(a, _), (b, _)| a.cmp_by_dirty_ratio(b));
         *self.queue.lock() = due.into_iter().map(|(_, replica)| replica).collect();
         metrics.max_dirty_percent.set(i64::try_from(dirtiest / 10_000).unwrap_or(100));
         let uncleanable = self.uncleanable.lock().len();

@@ -35,9 +35,10 @@ impl Housekeeping {
     /// Looks at the clock and at the disks, before logs are opened.
     pub fn begin(node: &Node) -> Housekeeping {
         doubts::resume(&node.dirs, clock::now_ms());
-        node.metrics.restored_from_snapshot.set(node.dirs.were_put_back().into());
+        node.metrics.restored_from_snapshot.set(node.dirs.were_restored().into());
         for dir in node.dirs.in_service().filter(|_| std::env::var_os(IN_POD).is_some()) {
-            if let Some(percent) = dir.leave_room_for_kubelet(Path::new(OF_KUBELET), Path::new(OF_IMAGES)) {
+            if let Some(percent) = dir.reserve_space_for_kubelet(Path::new(OF_KUBELET), Path::new(OF_IMAGES))
+            {
                 info!(
                     directory = %dir.path().display(), percent,
                     "on the node's own file system: what the kubelet wants free stays free, unless log.dir.reserved.bytes is set"
@@ -97,11 +98,11 @@ impl Housekeeping {
     fn watch_clock(&mut self, node: &Node, passed: Duration) {
         let now_ms = clock::now_ms();
         self.since_time_noted += passed;
-        if doubts::look(now_ms) || self.since_time_noted >= NOTE_TIME {
+        if doubts::observe(now_ms) || self.since_time_noted >= NOTE_TIME {
             self.since_time_noted = Duration::ZERO;
-            doubts::note(&node.dirs);
+            doubts::persist(&node.dirs);
         }
-        node.metrics.clock_doubted.set(now_ms.saturating_sub(doubts::believed(now_ms)) / 1000);
+        node.metrics.clock_doubted.set(now_ms.saturating_sub(doubts::trusted_now_ms(now_ms)) / 1000);
         node.metrics.clock_ahead.set(doubts::lead_ms() / 1000);
     }
 

@@ -48,7 +48,7 @@ pub fn unserved(
     image: &ClusterImage,
     hosted: &Hosted,
 ) -> Result<Vec<PartitionDir>, StorageError> {
-    dir.partitions_but(is_open(image, hosted))
+    dir.partitions_except(is_open(image, hosted))
 }
 
 fn is_open(image: &ClusterImage, hosted: &Hosted) -> impl Fn(&TopicPartition) -> bool {
@@ -83,7 +83,7 @@ fn sort_out_one(
             continue;
         }
         // The next checkpoints will say nothing of it.
-        dir.put_away_unopened(&topic_partition)?;
+        dir.mark_unopened_soft_deleted(&topic_partition)?;
         if image.known.contains(&id) {
             leftovers.lying.insert(id);
             continue;

@@ -172,7 +172,7 @@ fn show(hosted: &mut Hosted, openings: Vec<(Opening, Opened)>) -> Vec<Arc<Partit
         if let Opened::Open(partition) = opened {
             let partition = partition.share();
             topic.failed.remove(&opening.index);
-            if opening.dir.is_some_and(|dir| dir.has_returned(&tp)) {
+            if opening.dir.is_some_and(|dir| dir.was_soft_deleted(&tp)) {
                 returned.push(partition.clone());
             }
             topic.open.insert(opening.index, partition);

@@ -52,11 +52,11 @@ impl<'a> Placement<'a> {
         state: &PartitionState,
         wished: Option<&Arc<LogDir>>,
     ) -> Result<Arc<LogDir>, String> {
-        if let ([only], false) = (self.choices.as_slice(), self.dirs.misses_some()) {
+        if let ([only], false) = (self.choices.as_slice(), self.dirs.has_unavailable_dirs()) {
             return Ok(only.dir.clone());
         }
         match self.dirs.holding(tp).as_slice() {
-            [] if self.dirs.misses_some() && promises(me, state) => {
+            [] if self.dirs.has_unavailable_dirs() && promises(me, state) => {
                 Err("its log is in a log directory that is not there: bring the directory back, or delete the topic"
                     .to_owned())
             }
@@ -168,7 +168,7 @@ mod tests {
         drop(LogDirs::open(&paths(&folder), OWNER).unwrap());
         std::fs::remove_dir_all(folder.path().join("b")).unwrap();
         let dirs = LogDirs::open(&paths(&folder), OWNER).unwrap();
-        assert!(dirs.misses_some(), "an empty directory is in the place of a lost one");
+        assert!(dirs.has_unavailable_dirs(), "an empty directory is in the place of a lost one");
         let tp = TopicPartition::new("sample", 0);
         let mut placement = Placement::new(&dirs, &Hosted::default());
         for (text, is_refused) in [

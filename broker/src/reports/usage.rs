@@ -3,14 +3,14 @@
 use std::{os::unix::fs::MetadataExt as _, sync::Arc, time::Instant};
 
 use milena_config::ReplicaSelector;
-use milena_internal::usage::{Answer, Disk, Origin, PartitionUsage, heaviest, notable};
+use milena_internal::usage::{Disk, Origin, PartitionUsage, Response, heaviest, notable};
 use milena_node::node::{Geography, Node};
 use milena_replicas::{Partition, TrafficRates};
 use milena_storage::LogDirs;
 
 /// The figures as they are, and the traffic since the last call. Asks the file systems.
-pub fn measure(node: &Node) -> Answer {
-    let mut answer = Answer { broker: node.id, epoch: node.epoch(), ..Answer::default() };
+pub fn measure(node: &Node) -> Response {
+    let mut answer = Response { broker: node.id, epoch: node.epoch(), ..Response::default() };
     if !node.is_ready() {
         return answer;
     }

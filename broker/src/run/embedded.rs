@@ -88,7 +88,7 @@ pub async fn serve(
         let trouble = first.out_of_service().find(|(path, _)| *path == main_path).map(|(_, why)| why);
         format!("{}; this log directory has the topics' objects", trouble.unwrap_or_default())
     })?;
-    if first.lost_some() && !has_objects(main_path) {
+    if first.has_missing_dirs() && !has_objects(main_path) {
         return Err(format!(
             "the topics' objects are in a log directory that is missing; name all of them in --data-dir. If its disk is \
              lost, make the folder {}: the topics that are left begin with default settings then",

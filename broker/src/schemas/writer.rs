@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_internal::schemas::{Answer, Question};
+use milena_internal::schemas::{Request as SchemaRequest, Response as SchemaResponse};
 use milena_node::{peers::Unanswered, topics};
 use milena_records::BatchBuilder;
 use milena_registry::{Error, Outcome, Record, Reply, Request, TOPIC};
@@ -22,7 +22,7 @@ impl Schemas {
     /// Commits what was decided on that snapshot, or has the leader decide anew.
     pub(super) async fn write(
         &self,
-        question: &Question,
+        question: &SchemaRequest,
         request: &Request,
         snapshot: &SchemaSnapshot,
         outcome: Outcome,
@@ -47,7 +47,8 @@ impl Schemas {
                     undecided(&format!("broker {}, which may run an earlier release: {why}", source.leader))
                 }
             })?;
-        let Answer { status, body } = Answer::decode(&frame).map_err(|error| undecided(&error))?;
+        let SchemaResponse { status, body } =
+            SchemaResponse::decode(&frame).map_err(|error| undecided(&error))?;
         if status < 500 {
             return Ok(Reply { status, body });
         }

@@ -122,9 +122,9 @@ impl Scene {
     }
 
     /// What a broker says that lies in its log directories and is not served.
-    pub async fn disk_topics(&self, port: u16) -> Result<disk_topics::Answer, String> {
-        let frame = self.ask_as_operator(port, &disk_topics::Question::default().encode()).await?;
-        Ok(disk_topics::Answer::decode(&frame).unwrap())
+    pub async fn disk_topics(&self, port: u16) -> Result<disk_topics::Response, String> {
+        let frame = self.ask_as_operator(port, &disk_topics::Request::default().encode()).await?;
+        Ok(disk_topics::Response::decode(&frame).unwrap())
     }
 
     /// What broker 1 answers to the operator, which has told it its key.

@@ -14,7 +14,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 use milena_crds::{KafkaCluster, KafkaTopic, listeners::LISTENERS_KEY, names};
-use milena_internal::schemas::{Answer, Question};
+use milena_internal::schemas::{Request, Response};
 use milena_test_support::{control_plane, wire::free_ports};
 use serde_json::{Value, from_value, json};
 
@@ -87,9 +87,9 @@ async fn a_service_account_has_the_subjects_of_its_topics() {
 
     let schema = |kind: &str| json!({"schema": json!(kind).to_string()}).to_string();
     let target = "/subjects/salaries-value/versions".to_owned();
-    let question = Question { method: "POST".to_owned(), target, body: schema("long") }.encode();
+    let question = Request { method: "POST".to_owned(), target, body: schema("long") }.encode();
     wait_for("the operator has registered a schema", async || {
-        let answer = Answer::decode(&scene.ask_as_operator(internal_port, &question).await?).unwrap();
+        let answer = Response::decode(&scene.ask_as_operator(internal_port, &question).await?).unwrap();
         if answer.status == 200 { Ok(()) } else { Err(answer.body) }
     })
     .await;

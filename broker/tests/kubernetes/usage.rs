@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
 };
 use kube::ResourceExt as _;
 use milena_crds::{KafkaTopic, names};
-use milena_internal::usage::{Answer, Question};
+use milena_internal::usage::{Request, Response};
 use milena_test_support::wire::{Client, batch, free_ports, produce};
 
 use crate::scene::{Scene, wait_for};
@@ -38,9 +38,8 @@ impl Scene {
         // Which partitions have traffic since the last question, and the answer.
         let ask = async || {
             let frame =
-                wait_for("it answers", async || self.ask_as_operator(port, &Question {}.encode()).await)
-                    .await;
-            let answer = Answer::decode(&frame).unwrap();
+                wait_for("it answers", async || self.ask_as_operator(port, &Request {}.encode()).await).await;
+            let answer = Response::decode(&frame).unwrap();
             let busy = answer.partitions.iter().filter(|one| one.traffic > 0);
             assert_eq!(busy.clone().map(|one| one.traffic).sum::<u64>(), answer.traffic);
             (busy.map(|one| one.partition).collect::<Vec<_>>(), answer)

@@ -6,7 +6,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
-use milena_internal::usage::{Answer, Question};
+use milena_internal::usage::{Request, Response};
 use milena_test_support::wire::{Client, batch, produce};
 use serde_json::json;
 use uuid::Uuid;
@@ -27,8 +27,8 @@ impl Scene {
         self.api::<KafkaPartitions>().create(&PostParams::default(), &members).await.unwrap();
         let origin = wait_for("it knows the producer's zone", async || {
             produce(client, topic, 1, batch(100_000));
-            let frame = self.ask_as_operator(port, &Question {}.encode()).await;
-            let answer = frame.map(|frame| Answer::decode(&frame).unwrap());
+            let frame = self.ask_as_operator(port, &Request {}.encode()).await;
+            let answer = frame.map(|frame| Response::decode(&frame).unwrap());
             answer.as_ref().ok().and_then(|answer| answer.origins.first().cloned()).ok_or(answer)
         })
         .await;

@@ -112,12 +112,12 @@ fn a_stranger_on_every_port_learns_nothing_and_changes_nothing() {
     writer.write(&three);
     let partition = known(&three);
     let key = PartitionKey { topic_id: partition.topic, partition: 0 };
-    let asked = known_states::Asked { leader_epoch: partition.epoch + 5, refuse: true };
+    let asked = known_states::PartitionRequest { leader_epoch: partition.epoch + 5, refuse: true };
     let messages = [
         follower_leaves(&partition, (partition.leader + 1) % 3),
-        log_ends::Question { partitions: [(key, partition.epoch + 5)].into() }.encode(),
-        known_states::Question { partitions: [(key, asked)].into() }.encode(),
-        disk_topics::Question::default().encode(),
+        log_ends::Request { partitions: [(key, partition.epoch + 5)].into() }.encode(),
+        known_states::Request { partitions: [(key, asked)].into() }.encode(),
+        disk_topics::Request::default().encode(),
         Introduction { from: Member::Operator, to: partition.leader, encrypt: false }.encode(),
     ];
     let ports = ports(&three);

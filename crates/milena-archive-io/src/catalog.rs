@@ -16,9 +16,9 @@ use milena_crds::{
     partition::PartitionKey,
     settings::{effective, topic_setting},
 };
-use milena_internal::restore_points::{Answer, Question};
+use milena_internal::restore_points::{Request, Response};
 use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use milena_storage::clock::believed;
+use milena_storage::clock::trusted_now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
@@ -107,7 +107,7 @@ async fn write_without_cut(storage: &Storage, broker: &Services) -> Result<(), S
 async fn expire(storage: &Storage, broker: &Services) -> Result<(), String> {
     let (node, mut points) = (&broker.node, storage.restore_points.lock().await);
     let brokers = if takes_cuts(broker) { live_brokers(&node.view().image) } else { Vec::new() };
-    let (now_ms, retention_ms) = (believed(now_ms()), node.config().backup_retention_ms);
+    let (now_ms, retention_ms) = (trusted_now_ms(now_ms()), node.config().backup_retention_ms);
     points
         .expire(&Brokers(broker), &brokers, now_ms, retention_ms)
         .await
@@ -150,11 +150,11 @@ impl Cluster for Brokers<'_> {
         Ok(metadata)
     }
 
-    async fn ask(&self, broker: i32, question: &Question) -> Answer {
+    async fn ask(&self, broker: i32, question: &Request) -> Response {
         if broker == self.0.node.id {
             return answer_restore_point(self.0, question).await;
         }
-        let timeout = if matches!(question, Question::Save(_)) { SAVE_TIMEOUT } else { STEP_TIMEOUT };
+        let timeout = if matches!(question, Request::Save(_)) { SAVE_TIMEOUT } else { STEP_TIMEOUT };
         let frame = Bytes::from(question.encode()).split_off(size_of::<u32>());
         let answer = tokio::select! {
             answer = self.0.peers.ask_frame(broker, frame, timeout) => answer.map_err(|error| error.to_string()),
@@ -164,8 +164,8 @@ impl Cluster for Brokers<'_> {
             }
         };
         answer
-            .and_then(|frame| Answer::decode(&frame).map_err(|error| error.to_string()))
-            .unwrap_or_else(Answer::Failed)
+            .and_then(|frame| Response::decode(&frame).map_err(|error| error.to_string()))
+            .unwrap_or_else(Response::Failed)
     }
 
     async fn group_offsets(&self) -> Result<BTreeMap<String, GroupOffsets>, String> {

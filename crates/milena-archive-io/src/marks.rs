@@ -10,7 +10,7 @@ use milena_archive::{
     tier::{Bounds, Mark, Scope},
 };
 use milena_crds::mirror::ReadyPartition;
-use milena_internal::restore_points::{Answer, LedPartition, Question};
+use milena_internal::restore_points::{LedPartition, Request, Response};
 use milena_node::{coordinators::Coordinators, node::Node};
 use milena_replicas::{Partition, Reach};
 use tokio::{
@@ -42,30 +42,30 @@ pub(super) struct Attempt {
 }
 
 /// Carries out one step for the broker that takes a restore point.
-pub async fn answer_restore_point(broker: &Services, question: &Question) -> Answer {
+pub async fn answer_restore_point(broker: &Services, question: &Request) -> Response {
     let Some(storage) = Storage::of(&broker.node) else {
-        return Answer::Failed("it has no object storage".to_owned());
+        return Response::Failed("it has no object storage".to_owned());
     };
     let none = |()| Vec::<LedPartition>::new();
     let outcome = match question {
-        Question::Prepare => block_in_place(|| prepare(broker)).map(none),
-        Question::Pause(sequence) => pause(storage, &broker.coordinators, *sequence).await,
-        Question::Mark(sequence) => block_in_place(|| mark(storage, &broker.node, *sequence)),
-        Question::Resume(sequence) => resume(&broker.coordinators, *sequence),
-        Question::Save(sequence) => save(storage, *sequence).await.map(none),
-        Question::Cancel(sequence) => {
+        Request::Prepare => block_in_place(|| prepare(broker)).map(none),
+        Request::Pause(sequence) => pause(storage, &broker.coordinators, *sequence).await,
+        Request::Mark(sequence) => block_in_place(|| mark(storage, &broker.node, *sequence)),
+        Request::Resume(sequence) => resume(&broker.coordinators, *sequence),
+        Request::Save(sequence) => save(storage, *sequence).await.map(none),
+        Request::Cancel(sequence) => {
             take_marks(storage, *sequence);
             Ok(Vec::new())
         }
-        Question::Retain(sequences) => {
+        Request::Retain(sequences) => {
             retain(storage, &broker.node, sequences);
             Ok(Vec::new())
         }
     };
     match outcome {
-        Ok(partitions) => Answer::Done(partitions),
-        Err(CutError::Superseded(sequence)) => Answer::Superseded(sequence),
-        Err(CutError::Failed(reason)) => Answer::Failed(reason),
+        Ok(partitions) => Response::Done(partitions),
+        Err(CutError::Superseded(sequence)) => Response::Superseded(sequence),
+        Err(CutError::Failed(reason)) => Response::Failed(reason),
     }
 }
 

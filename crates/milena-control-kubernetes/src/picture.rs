@@ -15,7 +15,7 @@ use milena_control::{
 };
 use milena_controller::{
     Liveness,
-    lease::{Instant, Leases, Sight, Verdict},
+    lease::{Instant, LeaseSnapshot, Leases, Verdict},
 };
 use milena_crds::{
     KafkaCluster, KafkaTopic, KafkaUser, credentials::UserCredentials, mirror::MIRRORS_KEY, names,
@@ -333,7 +333,7 @@ impl Picture {
         let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         let duration = seconds.map_or(record::DURATION, Duration::from_secs);
         // What is seen first may come from a list, and be old.
-        self.leases.observe(id, &Sight { epoch, stamp: &stamp, duration }, false, now);
+        self.leases.observe(id, &LeaseSnapshot { epoch, stamp: &stamp, duration }, false, now);
         let gone = record::says_gone(lease);
         if gone {
             self.leases.gone(id, epoch);

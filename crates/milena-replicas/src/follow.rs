@@ -5,8 +5,8 @@ use std::sync::{Arc, atomic::Ordering};
 use milena_crds::partition::{Member, PartitionKey};
 use milena_protocol::Records;
 use milena_replication::{
-    Belief, Change, FollowerFetch, FollowerStep, Leader, LeaderAnswer, Outcome, Refusal, Replica, Served,
-    Successor,
+    Change, FollowerFetch, FollowerStep, Leader, LeaderResponse, Outcome, PeerHealth, Refusal, Replica,
+    Served, Successor,
 };
 use milena_storage::{Log, StorageError};
 use tracing::{debug, info, warn};
@@ -47,7 +47,7 @@ impl Partition {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
             // The follower would take this empty log for the partition's.
             return Served {
-                answer: LeaderAnswer::Refused(Refusal::NotLeader),
+                answer: LeaderResponse::Refused(Refusal::NotLeader),
                 moved: false,
                 may_join: false,
             };
@@ -58,7 +58,7 @@ impl Partition {
         let moved = self.note_ends(&mut replica, &reader);
         let served = replica.fetch(fetch, &Seen(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
-        if matches!(served.answer, LeaderAnswer::Refused(Refusal::HigherEpoch { .. })) {
+        if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
             warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower knows a newer leader epoch: no longer led from here");
             self.leadership.end();
             drop(replica);
@@ -140,7 +140,7 @@ impl Partition {
         self.flush_waiters.add(waiter);
         self.with_log(|log| {
             // What was there before the start was never asked for.
-            log.ask_for_flush();
+            log.request_flush();
             is_behind(log)
         })
         .unwrap_or(false)
@@ -157,16 +157,17 @@ impl Partition {
     }
 
     /// Takes the leader's answer to `asked`.
-    pub fn take_answer(&self, asked: &FollowerFetch, answer: &LeaderAnswer, records: &[u8]) -> Taken {
+    pub fn take_answer(&self, asked: &FollowerFetch, answer: &LeaderResponse, records: &[u8]) -> Taken {
         watched(|| self.take_watched(asked, answer, records))
     }
 
-    fn take_watched(&self, asked: &FollowerFetch, answer: &LeaderAnswer, records: &[u8]) -> Taken {
+    fn take_watched(&self, asked: &FollowerFetch, answer: &LeaderResponse, records: &[u8]) -> Taken {
         let mut log = self.log.lock();
         let Some(log) = &mut *log else { return Taken::Nothing };
         let reader = self.reader();
-        let step =
-            |replica: &mut Replica| Some(replica.follower_mut()?.apply_answer(asked, answer, &Seen(&reader)));
+        let step = |replica: &mut Replica| {
+            Some(replica.follower_mut()?.apply_response(asked, answer, &Seen(&reader)))
+        };
         let step = step(&mut self.replica.lock()).unwrap_or(FollowerStep::Ignore);
         let now_ms = clock::now_ms();
         let (before, began) = (log.log_end_offset(), log.log_start_offset());
@@ -198,7 +199,7 @@ impl Partition {
         let mut replica = self.replica.lock();
         let Some(follower) = replica.follower_mut() else { return Taken::Nothing };
         let watermark = match *answer {
-            LeaderAnswer::Records { high_watermark, .. } => high_watermark,
+            LeaderResponse::Records { high_watermark, .. } => high_watermark,
             _ => follower.high_watermark(),
         };
         follower.truncated(end);
@@ -211,7 +212,9 @@ impl Partition {
         match done {
             // A request that deletes records waits to hear of it.
             Ok(())
-                if matches!(answer, LeaderAnswer::Records { .. }) && records.is_empty() && !begins_later =>
+                if matches!(answer, LeaderResponse::Records { .. })
+                    && records.is_empty()
+                    && !begins_later =>
             {
                 Taken::Nothing
             }
@@ -225,7 +228,7 @@ impl Partition {
     }
 
     /// The change of the ISR that is due, if one is (rules 1, 5 and 7).
-    pub fn propose(&self, max_lag_ms: i64, belief: impl Fn(i32) -> Belief) -> Option<Change> {
+    pub fn propose(&self, max_lag_ms: i64, belief: impl Fn(i32) -> PeerHealth) -> Option<Change> {
         self.isr_queued.store(false, Ordering::Release);
         let change = self.replica.lock().leader_mut()?.propose(clock::steady_ms(), max_lag_ms, belief)?;
         debug!(partition = %self.name(), state = %change.new, "proposing in-sync replicas");
@@ -287,7 +290,7 @@ impl Partition {
 /// Appends what a leader sent, and lets go of what the leader has let go of.
 fn copy_from_leader(
     log: &mut Log,
-    answer: &LeaderAnswer,
+    answer: &LeaderResponse,
     records: &[u8],
     now_ms: i64,
 ) -> Result<(), StorageError> {
@@ -305,7 +308,7 @@ fn copy_from_leader(
             }
         }
     }
-    if let LeaderAnswer::Records { log_start, high_watermark } = *answer
+    if let LeaderResponse::Records { log_start, high_watermark } = *answer
         && log_start > log.log_start_offset()
     {
         let known = log_start.min(high_watermark).min(log.log_end_offset());

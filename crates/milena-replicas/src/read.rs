@@ -365,7 +365,7 @@ impl Partition {
         if reach == Reach::LogEnd {
             return Ok(true);
         }
-        self.replica.lock().leader().map(Leader::tells_latest).ok_or_else(|| self.not_leader())
+        self.replica.lock().leader().map(Leader::can_report_latest_offset).ok_or_else(|| self.not_leader())
     }
 
     fn too_new(&self) -> PartitionError {

@@ -89,7 +89,7 @@ impl Partition {
         }
         debug!(partition = %self.name(), epoch, log_end, "leading");
         // What came as a follower may wait for the disk, and nothing else would ask for that.
-        log.ask_for_flush();
+        log.request_flush();
         self.publish(replica, true);
     }
 
@@ -111,7 +111,7 @@ mod tests {
     use futures::poll;
     use kafka_protocol::ResponseError;
     use milena_records::Batch;
-    use milena_replication::{Belief, FollowerFetch};
+    use milena_replication::{FollowerFetch, PeerHealth};
     use milena_storage::Origin;
 
     use super::*;
@@ -161,7 +161,7 @@ mod tests {
         thread::spawn(move || {
             let before = others.acknowledgement(&produced, Acks::All);
             others.serve_follower(&ask(2));
-            others.propose(10_000, |_| Belief::Well);
+            others.propose(10_000, |_| PeerHealth::Well);
             others.latest_offset(Reach::HighWatermark).unwrap();
             done.send((before, others.acknowledgement(&produced, Acks::All))).unwrap();
         });

@@ -199,7 +199,7 @@ impl LocalLog for Partition {
             let mut replica = self.replica.lock();
             self.durable_end.store(offset, Ordering::Release);
             self.high_watermark.store(offset, Ordering::Release);
-            replica.leader_mut().into_iter().for_each(|leader| leader.go_on_from(offset));
+            replica.leader_mut().into_iter().for_each(|leader| leader.restart_log_at(offset));
             true
         };
         let went_on = self.with_log(go_on).unwrap_or(false);

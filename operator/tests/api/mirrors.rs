@@ -158,8 +158,8 @@ impl World {
             .await;
         };
         says(json!({ "secrets": ["../../kube-system/secrets/other"] }), "no name of a Secret").await;
-        says(json!({ "config": { "ssl.keystore.location": "/etc/key" } }), "names a file").await;
-        says(json!({ "secrets": ["login"] }), "no Secret login").await;
+        says(json!({ "config": { "ssl.keystore.location": "/etc/key" } }), "refers to a file").await;
+        says(json!({ "secrets": ["login"] }), "Secret login does not exist").await;
         self.is_told("KafkaMirror", "InvalidSource").await;
         self.put_login("first").await;
         self.ready("old", "BrokersTooOld").await;

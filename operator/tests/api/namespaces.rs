@@ -166,7 +166,7 @@ async fn a_deleted_topic_comes_back_to_its_own_object_alone(world: &World) {
 
     world.topic("billing/private", json!({ names::TOPIC_ID: id })).await;
     let is_told =
-        |topic: &Value| message(topic, "Ready").is_some_and(|text| text.contains("can be brought back"));
+        |topic: &Value| message(topic, "Ready").is_some_and(|text| text.contains("can be restored"));
     assert_ne!(world.once(TOPIC, "billing/private", "is another", is_told).await["status"]["topicId"], id);
     world.delete(TOPIC, "billing/private").await;
     world.topic("shop/private", json!({ names::TOPIC_ID: id })).await;

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use milena_crds::partition::{Generation, PartitionKey, Report};
-use milena_internal::log_ends::{Answer, Question};
-use milena_internal::{Introduction, Member, Reception};
+use milena_internal::log_ends::{Request, Response};
+use milena_internal::{Introduction, IntroductionResponse, Member};
 use milena_records::{Batch, BatchBuilder, Codec, Compression, MessageFormat, RecordsError, down_convert};
 use milena_storage::{Log, LogDir, Origin, Owner, StorageError, TopicPartition};
 use uuid::Uuid;
@@ -36,17 +36,17 @@ pub fn requests() -> Vec<Vec<u8>> {
 /// A question about logs, its answer, and elections.
 pub fn inquiries() -> Vec<Vec<u8>> {
     let key = |partition| PartitionKey { topic_id: Uuid::from_u128(7), partition };
-    let question = Question { partitions: [(key(0), 3), (key(1), 9)].into() };
+    let question = Request { partitions: [(key(0), 3), (key(1), 9)].into() };
     let generation = Generation { disk: 0xa, unclean_starts: 2 };
     let report = Report { generation, last_epoch: 3, log_start: 0, log_end: 70, refuses: 5 };
-    let answer = Answer { broker: 1, reports: [(key(5), report)].into() };
+    let answer = Response { broker: 1, reports: [(key(5), report)].into() };
     let body = |frame: Vec<u8>| frame.get(4..).unwrap_or_default().to_vec();
     let key = "5c".repeat(32);
     vec![
         body(question.encode()),
         body(answer.encode()),
         body(Introduction { from: Member::Broker(1), to: 2, encrypt: false }.encode()),
-        body(Reception { broker: 2, encrypt: true, refused: None }.encode()),
+        body(IntroductionResponse { broker: 2, encrypt: true, refused: None }.encode()),
         format!("epoch=1 port=9091 key={key}").into_bytes(),
         b"preferred:0@3,unclean:5".to_vec(),
     ]

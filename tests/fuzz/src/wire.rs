@@ -7,7 +7,9 @@ use milena_coordinators::Replay as _;
 use milena_coordinators::groups::{Config, Effects, Replay};
 use milena_crds::elections;
 use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_internal::{Endpoint, Introduction, Question, Reception, disk_topics, known_states, log_ends};
+use milena_internal::{
+    Endpoint, Introduction, IntroductionResponse, Request, disk_topics, known_states, log_ends,
+};
 use milena_protocol::{
     ApiKey, FetchAnswer, FetchedPartition, FetchedTopic, FramePiece, LeaderEndpoint, ProduceRequest, Records,
     RequestHead,
@@ -42,17 +44,17 @@ fn produce(version: i16, body: Bytes) {
 /// What brokers and the operator say to each other, and what a KafkaTopic asks of elections.
 pub fn inquiry(input: &[u8]) {
     let _ = Introduction::decode(input);
-    let _ = Reception::decode(input);
+    let _ = IntroductionResponse::decode(input);
     if let Some(endpoint) = std::str::from_utf8(input).ok().and_then(|text| Endpoint::read(text, 1)) {
         assert_eq!(Endpoint::read(&endpoint.annotation(1), 1), Some(endpoint), "what is read can be written");
     }
-    let _ = Question::decode(input);
-    let _ = log_ends::Answer::decode(input);
-    let _ = milena_internal::restore_points::Question::decode(input);
-    let _ = milena_internal::restore_points::Answer::decode(input);
-    let _ = known_states::Answer::decode(input);
-    let _ = disk_topics::Answer::decode(input);
-    let _ = milena_internal::usage::Answer::decode(input);
+    let _ = Request::decode(input);
+    let _ = log_ends::Response::decode(input);
+    let _ = milena_internal::restore_points::Request::decode(input);
+    let _ = milena_internal::restore_points::Response::decode(input);
+    let _ = known_states::Response::decode(input);
+    let _ = disk_topics::Response::decode(input);
+    let _ = milena_internal::usage::Response::decode(input);
     if let Ok(wishes) =
         std::str::from_utf8(input).map_err(|_| ()).and_then(|text| elections::parse(text).map_err(|_| ()))
     {

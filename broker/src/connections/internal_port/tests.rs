@@ -144,7 +144,7 @@ async fn a_stranger_learns_nothing_and_changes_nothing() {
         assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "a broker's key is not the operator's");
     };
     // Without any key, in plain text.
-    let question = log_ends::Question::default().encode();
+    let question = log_ends::Request::default().encode();
     let plain = async {
         for said in [scene.forged(), question.clone(), b"GET / HTTP/1.1\r\n\r\n".to_vec()] {
             let heard = hear(scene.connect().await, &said).await;
@@ -188,10 +188,10 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
             break operator.unwrap();
         }
     };
-    operator.write_all(&known_states::Question::default().encode()).await.unwrap();
+    operator.write_all(&known_states::Request::default().encode()).await.unwrap();
     operator.flush().await.unwrap();
     let answer = read_frame(&mut operator, 1024).await.unwrap();
-    assert_eq!(known_states::Answer::decode(&answer).unwrap().broker, 0);
+    assert_eq!(known_states::Response::decode(&answer).unwrap().broker, 0);
     // Another operator works by now.
     let next = KeyPair::generate().unwrap().public();
     scene.register(0, BrokerInfo { operator: Some(next), ..info(Some((1, scene.keys[0].public()))) });

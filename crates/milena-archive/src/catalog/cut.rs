@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use milena_internal::restore_points::{Answer, LedPartition, Question};
+use milena_internal::restore_points::{LedPartition, Request, Response};
 use uuid::Uuid;
 
 use super::{Catalog, GroupOffsets};
@@ -21,7 +21,7 @@ pub trait Cluster {
     /// A partition that the cut needs has no leader.
     fn metadata(&self) -> Result<ClusterMetadata, String>;
     /// Sends one step to a broker.
-    fn ask(&self, broker: i32, question: &Question) -> impl Future<Output = Answer>;
+    fn ask(&self, broker: i32, question: &Request) -> impl Future<Output = Response>;
     /// Reads the committed offsets of all groups.
     fn group_offsets(&self) -> impl Future<Output = Result<BTreeMap<String, GroupOffsets>, String>>;
     /// Returns the time in milliseconds since the Unix epoch.
@@ -61,11 +61,11 @@ impl From<BucketError> for CutError {
 /// Takes a cut and saves its records. Returns its catalog and a time that is later than all of its records.
 pub(super) async fn take(cluster: &impl Cluster, sequence: u64) -> Result<(Catalog, i64), CutError> {
     let before = cluster.metadata().map_err(CutError::Failed)?;
-    ask_all(cluster, &before.brokers, Question::Prepare).await?;
+    ask_all(cluster, &before.brokers, Request::Prepare).await?;
     let taken = mark_and_save(cluster, sequence, &before).await;
     if taken.is_err() {
         // Marks expire by themselves on a broker that does not get this request.
-        let _ = ask_all(cluster, &before.brokers, Question::Cancel(sequence)).await;
+        let _ = ask_all(cluster, &before.brokers, Request::Cancel(sequence)).await;
     }
     taken
 }
@@ -77,12 +77,12 @@ async fn mark_and_save(
 ) -> Result<(Catalog, i64), CutError> {
     let brokers = &before.brokers;
     let while_paused = async {
-        let paused = ask_all(cluster, brokers, Question::Pause(sequence)).await?;
+        let paused = ask_all(cluster, brokers, Request::Pause(sequence)).await?;
         let groups = cluster.group_offsets().await.map_err(CutError::Failed)?;
-        Ok::<_, CutError>((paused, groups, ask_all(cluster, brokers, Question::Mark(sequence)).await?))
+        Ok::<_, CutError>((paused, groups, ask_all(cluster, brokers, Request::Mark(sequence)).await?))
     };
     let outcome = while_paused.await;
-    let resumed = ask_all(cluster, brokers, Question::Resume(sequence)).await;
+    let resumed = ask_all(cluster, brokers, Request::Resume(sequence)).await;
     let ((paused, groups, marked), resumed) = (outcome?, resumed?);
     let (time_ms, after) = (cluster.now_ms(), cluster.metadata().map_err(CutError::Failed)?);
 
@@ -92,7 +92,7 @@ async fn mark_and_save(
     }
     let mut catalog = Catalog { groups, sequence: Some(sequence), ..after.catalog };
     set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
-    ask_all(cluster, brokers, Question::Save(sequence)).await?;
+    ask_all(cluster, brokers, Request::Save(sequence)).await?;
     Ok((catalog, time_ms))
 }
 
@@ -131,16 +131,16 @@ fn set_ends(
 pub(super) async fn ask_all(
     cluster: &impl Cluster,
     brokers: &[i32],
-    question: Question,
+    question: Request,
 ) -> Result<Vec<LedPartition>, CutError> {
     let requests: Vec<_> = brokers.iter().map(|broker| cluster.ask(*broker, &question)).collect();
     let answers = join_all(requests).await;
     let mut all = Vec::new();
     for (broker, answer) in brokers.iter().zip(answers) {
         match answer {
-            Answer::Done(partitions) => all.extend(partitions),
-            Answer::Failed(reason) => return Err(CutError::Failed(format!("broker {broker}: {reason}"))),
-            Answer::Superseded(sequence) => return Err(CutError::Superseded(sequence)),
+            Response::Done(partitions) => all.extend(partitions),
+            Response::Failed(reason) => return Err(CutError::Failed(format!("broker {broker}: {reason}"))),
+            Response::Superseded(sequence) => return Err(CutError::Superseded(sequence)),
         }
     }
     all.sort_unstable();

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use milena_internal::restore_points::Question;
+use milena_internal::restore_points::Request;
 use uuid::Uuid;
 
 use super::{
@@ -122,7 +122,7 @@ impl RestorePoints {
         }
         let mut retained: Vec<u64> = self.points.values().filter_map(|point| point.sequence).collect();
         retained.sort_unstable();
-        cut::ask_all(cluster, brokers, Question::Retain(retained)).await.map(drop)
+        cut::ask_all(cluster, brokers, Request::Retain(retained)).await.map(drop)
     }
 
     /// Returns the deleted topics that no restore point has, as of the last call to [`RestorePoints::expire`].

@@ -102,13 +102,13 @@ impl Keeper {
             let (object, index) = self.log.open(manifest, segment).await?;
             for chunk in object.chunks(&index, first_dirty) {
                 let batches = self.log.archive.read_served(&object, chunk, first_dirty).await?;
-                if !aside(|| compaction.learn(&batches, &index.aborted))
+                if !aside(|| compaction.collect_keys(&batches, &index.aborted))
                     .map_err(|error| object.damaged(error))?
                 {
                     return Ok(());
                 }
             }
-            compaction.note_learned_to(segment.end);
+            compaction.mark_keys_collected_to(segment.end);
         }
         Ok(())
     }

@@ -104,7 +104,8 @@ impl OnDisk {
             // All that there is of it may be in a directory that is away.
             let may_be_away = || {
                 let mut partitions = topic.partitions.values();
-                dirs.misses_some() && partitions.any(|one| me.is_some_and(|me| one.replicas.contains(&me)))
+                dirs.has_unavailable_dirs()
+                    && partitions.any(|one| me.is_some_and(|me| one.replicas.contains(&me)))
             };
             if here.contains(&id) || may_be_away() {
                 adoption.topics.push(self.adopt_topic(me, id, topic)?);

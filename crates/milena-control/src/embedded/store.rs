@@ -12,7 +12,7 @@ use std::{
 
 use k8s_openapi::{apimachinery::pkg::api::resource::Quantity, jiff::Timestamp};
 use kafka_protocol::ResponseError;
-use milena_controller::{Answer, Broker, ChunkWrite, Cluster, Controller, Liveness, Note, Plan};
+use milena_controller::{Broker, ChunkWrite, Cluster, Controller, HandledAnnotation, Liveness, Note, Plan};
 use milena_crds::{
     KafkaCluster, KafkaClusterSpec, KafkaPartitions, KafkaTopic, KafkaUser,
     cluster::Storage,
@@ -378,7 +378,7 @@ impl Store {
                 object.metadata.annotations.iter_mut().for_each(|all| drop(all.remove(names::ELECT_LEADERS)));
                 self.put_topic(object)?;
             }
-            self.controller.wishes_done(&done.name);
+            self.controller.election_request_done(&done.name);
         }
         plan.notes.iter().for_each(tell);
         Ok(())
@@ -403,7 +403,7 @@ impl Store {
     }
 
     /// Takes the annotation of a request that is carried out from its KafkaTopic.
-    fn take_out(&mut self, answer: &Answer) -> Result<(), FileError> {
+    fn take_out(&mut self, answer: &HandledAnnotation) -> Result<(), FileError> {
         let Some(object) = self.topics.get(&answer.topic) else { return Ok(()) };
         let mut object = object.as_ref().clone();
         let says = |all: &BTreeMap<String, String>| all.get(answer.annotation) == Some(&answer.value);

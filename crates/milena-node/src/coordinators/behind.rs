@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use milena_internal::lag::{Answer, GroupName, Position, Question};
+use milena_internal::lag::{GroupName, Position, Request, Response};
 use milena_records::Batches;
 use milena_replicas::{FetchFrom, Partition, PartitionError, Reach, ReadLimits};
 use ring::digest::{SHA256, digest};
@@ -27,15 +27,15 @@ const BUCKET_RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 
 /// Answers one question.
-pub async fn answer_on_lag(coordinators: &Coordinators, question: Question) -> Answer {
+pub async fn answer_on_lag(coordinators: &Coordinators, question: Request) -> Response {
     let answer = match question {
-        Question::Offsets { group, topic } => offsets(coordinators, &group, topic.as_deref()),
-        Question::Behind { positions, with_age } => behind(&coordinators.node, &positions, with_age).await,
+        Request::Offsets { group, topic } => offsets(coordinators, &group, topic.as_deref()),
+        Request::Behind { positions, with_age } => behind(&coordinators.node, &positions, with_age).await,
     };
-    answer.unwrap_or_else(Answer::Unknown)
+    answer.unwrap_or_else(Response::Unknown)
 }
 
-fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) -> Result<Answer, String> {
+fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) -> Result<Response, String> {
     let mut found = None;
     let looked = coordinators.groups.each(|coordinator| {
         let Some(group) = find_group(coordinator, name) else { return };
@@ -51,7 +51,7 @@ fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) ->
         found = Some((coordinator.kind_of(&group) == Some("share"), group, topics));
     });
     let Some((is_share_group, group, topics)) = found else {
-        return looked.map(|()| Answer::NoGroup).map_err(|_| "it is loading groups".to_owned());
+        return looked.map(|()| Response::NoGroup).map_err(|_| "it is loading groups".to_owned());
     };
     let (view, mut positions) = (coordinators.node.view(), Vec::new());
     for (topic, committed) in topics {
@@ -63,7 +63,7 @@ fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) ->
             offset: committed.get(&partition).copied(),
         }));
     }
-    Ok(Answer::Offsets { group, is_share_group, positions })
+    Ok(Response::Offsets { group, is_share_group, positions })
 }
 
 fn find_group(coordinator: &GroupCoordinator, name: &GroupName) -> Option<String> {
@@ -82,7 +82,7 @@ fn sha256(text: &str) -> String {
     })
 }
 
-async fn behind(node: &Node, positions: &[Position], with_age: bool) -> Result<Answer, String> {
+async fn behind(node: &Node, positions: &[Position], with_age: bool) -> Result<Response, String> {
     let (mut records, mut oldest_ms) = (0_i64, i64::MAX);
     for Position { topic, partition, offset, .. } in positions {
         let failed = |why: &str| format!("partition {partition} of {topic}: {why}");
@@ -101,7 +101,7 @@ async fn behind(node: &Node, positions: &[Position], with_age: bool) -> Result<A
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let age_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX).saturating_sub(oldest_ms).max(0);
-    Ok(Answer::Behind { records, age_ms })
+    Ok(Response::Behind { records, age_ms })
 }
 
 /// The timestamp of the first record from `offset` on that a consumer gets. Markers and aborted transactions do not count: a group

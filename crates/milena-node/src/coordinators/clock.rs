@@ -24,7 +24,7 @@ pub fn ahead_ms() -> i64 {
 /// How much of the day's time, which is `ahead_ms` ahead, does not count for what expires.
 pub fn doubted_ms(ahead_ms: i64) -> i64 {
     let day_ms = now_ms().saturating_add(ahead_ms);
-    day_ms.saturating_sub(milena_storage::clock::believed(day_ms))
+    day_ms.saturating_sub(milena_storage::clock::trusted_now_ms(day_ms))
 }
 
 /// How long it is until then.

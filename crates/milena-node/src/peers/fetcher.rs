@@ -13,7 +13,7 @@ use futures::future::OptionFuture;
 use milena_internal::Member;
 use milena_net::{Connection, FairShare};
 use milena_replicas::{Partition, Taken, Waiter};
-use milena_replication::{FollowerFetch, LeaderAnswer, Successor};
+use milena_replication::{FollowerFetch, LeaderResponse, Successor};
 use tokio::{
     sync::mpsc::UnboundedReceiver,
     time::{Instant, sleep, sleep_until, timeout},
@@ -360,7 +360,7 @@ impl Fetcher {
                     self.stuck.push(told.slot);
                 }
                 Taken::Nothing
-                    if matches!(told.answer, LeaderAnswer::Refused(_)) || !told.records.is_empty() =>
+                    if matches!(told.answer, LeaderResponse::Refused(_)) || !told.records.is_empty() =>
                 {
                     self.failed.insert(told.slot);
                 }

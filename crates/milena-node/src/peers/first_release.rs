@@ -5,7 +5,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use milena_internal::{Member, Question};
+use milena_internal::{Member, Request};
 use milena_net::Connection;
 use tokio::{sync::watch, time::timeout};
 
@@ -41,8 +41,8 @@ pub async fn serve_first_release(
 
 /// The question in a frame that came by the clients' port, where an operator of the first release works: it can ask nowhere
 /// else.
-pub fn question_of_first_release(peers: &Peers, frame: &[u8]) -> Option<io::Result<Question>> {
-    let question = Question::decode(frame)?;
+pub fn question_of_first_release(peers: &Peers, frame: &[u8]) -> Option<io::Result<Request>> {
+    let question = Request::decode(frame)?;
     let works = peers.node.control.image().borrow().has_first_operator();
     works.then(|| question.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)))
 }

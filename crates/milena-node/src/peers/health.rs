@@ -10,7 +10,7 @@ use std::{
 
 use milena_control::cluster::ClusterImage;
 use milena_crds::partition::{Offline, PartitionKey};
-use milena_replication::Belief;
+use milena_replication::PeerHealth;
 use tokio::time::Instant;
 
 /// A follower that was heard and fell silent may be unheard of for so long by a new leader. Others have to find it first.
@@ -206,25 +206,25 @@ impl Health {
     }
 
     /// What a leader believes of a broker, for a partition.
-    pub fn belief(&self, broker: i32, key: &PartitionKey) -> Belief {
-        let Some(record) = self.brokers.get(&broker) else { return Belief::Dead };
+    pub fn belief(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
+        let Some(record) = self.brokers.get(&broker) else { return PeerHealth::Dead };
         match (&record.lease, record.death) {
             (Lease::Renewed(offline), None) if !offline.contains(key) => self.silence_of(record),
-            (_, Some(Death::LeftToOperator(_))) => Belief::Well,
-            _ => Belief::Dead,
+            (_, Some(Death::LeftToOperator(_))) => PeerHealth::Well,
+            _ => PeerHealth::Dead,
         }
     }
 
-    fn silence_of(&self, record: &Record) -> Belief {
+    fn silence_of(&self, record: &Record) -> PeerHealth {
         match self.silence {
             Some(Silence { rounds, patience_ms })
                 if record.heard.silent_rounds >= rounds && !self.keeps_silent =>
             {
                 let unheard_ms =
                     if record.heard.once { patience_ms.min(FELL_SILENT_MS) } else { patience_ms };
-                Belief::Silent { patience_ms, unheard_ms }
+                PeerHealth::Silent { patience_ms, unheard_ms }
             }
-            _ => Belief::Well,
+            _ => PeerHealth::Well,
         }
     }
 

@@ -5,8 +5,8 @@ use std::{io, time::Duration};
 
 use milena_config::SecurityProtocol;
 use milena_internal::{
-    Introduction, KeyPair, Member, PublicKey, Reception, Tls, introduce, introduction::MAX_INTRODUCTION,
-    read_frame, tls::proven_key,
+    Introduction, IntroductionResponse, KeyPair, Member, PublicKey, Tls, introduce,
+    introduction::MAX_INTRODUCTION, read_frame, tls::proven_key,
 };
 use milena_net::Connection;
 use tokio::time::timeout;
@@ -55,7 +55,7 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
     let frame = timeout(INTRODUCTION_STEP_TIMEOUT, read_frame(&mut connection, MAX_INTRODUCTION)).await??;
     let Introduction { from, to, encrypt } = Introduction::decode(&frame).map_err(invalid)?;
     let refused = (!is_known(peers, from, key).await).then(|| format!("{from} is known by another key"));
-    let reception = Reception {
+    let reception = IntroductionResponse {
         // Only a member of the cluster is told this broker's id.
         broker: if refused.is_some() { to } else { peers.node.id },
         encrypt: encrypt || encrypts(peers),

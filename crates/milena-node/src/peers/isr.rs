@@ -12,7 +12,7 @@ use std::{
 use milena_control::{IsrChange, cluster::ClusterImage};
 use milena_crds::partition::Offline;
 use milena_replicas::{Partition, View};
-use milena_replication::{Belief, Change, Outcome};
+use milena_replication::{Change, Outcome, PeerHealth};
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
     time::{Instant, MissedTickBehavior, interval, sleep_until},
@@ -126,7 +126,7 @@ fn expected(view: &View, me: i32) -> BTreeSet<i32> {
 /// Whether a broker is in sync that is believed dead.
 fn has_dead(partition: &Partition, health: &Health) -> bool {
     let (state, key) = (partition.state(), partition.key());
-    state.isr.iter().any(|member| health.belief(member.broker, &key) == Belief::Dead)
+    state.isr.iter().any(|member| health.belief(member.broker, &key) == PeerHealth::Dead)
 }
 
 fn led_partitions(view: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
@@ -185,7 +185,7 @@ fn taken_for_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTr
     for (partition, Change { old, new }) in proposed {
         let key = partition.key();
         let removed = old.isr.iter().map(|member| member.broker).filter(|id| new.in_isr(*id).is_none());
-        dead.extend(removed.filter(|id| health.belief(*id, &key) == Belief::Dead));
+        dead.extend(removed.filter(|id| health.belief(*id, &key) == PeerHealth::Dead));
     }
     dead
 }

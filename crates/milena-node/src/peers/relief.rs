@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use milena_replicas::View;
-use milena_replication::Belief;
+use milena_replication::PeerHealth;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -74,9 +74,9 @@ pub fn followers_heard(view: &View, health: &Health, me: i32) -> Heard {
         let key = partition.key();
         for member in partition.state().isr.iter().filter(|member| member.broker != me) {
             match health.belief(member.broker, &key) {
-                Belief::Silent { .. } => silent.insert(member.broker),
-                Belief::Well => return Heard::One,
-                Belief::Dead => return Heard::Unclear,
+                PeerHealth::Silent { .. } => silent.insert(member.broker),
+                PeerHealth::Well => return Heard::One,
+                PeerHealth::Dead => return Heard::Unclear,
             };
         }
     }

@@ -291,7 +291,7 @@ mod tests {
         Partition,
         testing::{leads, one_record},
     };
-    use milena_replication::{FollowerFetch, LeaderAnswer, Source};
+    use milena_replication::{FollowerFetch, LeaderResponse, Source};
 
     use super::*;
     use crate::testing;
@@ -324,7 +324,7 @@ mod tests {
         /// Listens until it knows that so much is committed.
         async fn hears_of(&mut self, offset: i64) {
             let tells = |told: wire::PartitionAnswer<Bytes>| match told.answer {
-                LeaderAnswer::Records { high_watermark, .. } => high_watermark == offset,
+                LeaderResponse::Records { high_watermark, .. } => high_watermark == offset,
                 _ => false,
             };
             loop {

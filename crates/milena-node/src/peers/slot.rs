@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use milena_protocol::Records;
 use milena_replicas::{FollowerSlot, Partition};
-use milena_replication::{FollowerFetch, LeaderAnswer, Refusal};
+use milena_replication::{FollowerFetch, LeaderResponse, Refusal};
 use milena_storage::StorageError;
 use tracing::debug;
 use uuid::Uuid;
@@ -45,7 +45,7 @@ enum State {
     /// The position counts; records go out as they come.
     Ready,
     /// The follower has to be told this.
-    Say(LeaderAnswer),
+    Say(LeaderResponse),
     /// The follower has something to do, and then asks anew.
     Told,
 }
@@ -146,8 +146,8 @@ impl Slot {
             peers.replication.check_isr(&partition);
         }
         match served.answer {
-            LeaderAnswer::Refused(Refusal::NotLeader | Refusal::HigherEpoch { .. }) => self.sent.clear(),
-            LeaderAnswer::Records { high_watermark, log_start } => {
+            LeaderResponse::Refused(Refusal::NotLeader | Refusal::HigherEpoch { .. }) => self.sent.clear(),
+            LeaderResponse::Records { high_watermark, log_start } => {
                 self.state = State::Ready;
                 if self.next_offset() < partition.reader().log_end_offset() {
                     self.news.urgent();
@@ -229,7 +229,7 @@ impl Slot {
             }
             records
         });
-        Some(told(LeaderAnswer::Records { high_watermark, log_start }, records))
+        Some(told(LeaderResponse::Records { high_watermark, log_start }, records))
     }
 }
 

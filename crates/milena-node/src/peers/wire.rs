@@ -16,7 +16,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use milena_crds::partition::{Generation, Member};
 use milena_protocol::{EncodeError, FrameWriter, Records, ResponseFrame};
-use milena_replication::{FollowerFetch, LeaderAnswer, Refusal, Successor};
+use milena_replication::{FollowerFetch, LeaderResponse, Refusal, Successor};
 use uuid::Uuid;
 
 /// API key of the first request: far above Kafka's own.
@@ -257,7 +257,7 @@ pub struct PartitionAnswer<R> {
     /// Leader epoch and offset of the fetch that is answered.
     pub leader_epoch: i32,
     pub offset: i64,
-    pub answer: LeaderAnswer,
+    pub answer: LeaderResponse,
     pub records: R,
 }
 
@@ -281,17 +281,17 @@ pub fn encode_answers(all: Vec<PartitionAnswer<Records>>) -> Result<ResponseFram
         head.put_i32(told.leader_epoch);
         head.put_i64(told.offset);
         match told.answer {
-            LeaderAnswer::Refused(_) => head.put_u8(REFUSED),
-            LeaderAnswer::Diverging { epoch, end_offset } => {
+            LeaderResponse::Refused(_) => head.put_u8(REFUSED),
+            LeaderResponse::Diverging { epoch, end_offset } => {
                 head.put_u8(DIVERGING);
                 head.put_i32(epoch);
                 head.put_i64(end_offset);
             }
-            LeaderAnswer::StartsLater { log_start } => {
+            LeaderResponse::StartsLater { log_start } => {
                 head.put_u8(STARTS_LATER);
                 head.put_i64(log_start);
             }
-            LeaderAnswer::Records { high_watermark, log_start } => {
+            LeaderResponse::Records { high_watermark, log_start } => {
                 head.put_u8(RECORDS);
                 head.put_i64(high_watermark);
                 head.put_i64(log_start);
@@ -317,11 +317,11 @@ pub fn decode_answers(mut frame: Bytes) -> Result<Vec<PartitionAnswer<Bytes>>, W
         let mut records = Bytes::new();
         let answer = match frame.try_get_u8()? {
             // Why does not matter to a follower: it learns of states elsewhere.
-            REFUSED => LeaderAnswer::Refused(Refusal::NotLeader),
+            REFUSED => LeaderResponse::Refused(Refusal::NotLeader),
             DIVERGING => {
-                LeaderAnswer::Diverging { epoch: frame.try_get_i32()?, end_offset: frame.try_get_i64()? }
+                LeaderResponse::Diverging { epoch: frame.try_get_i32()?, end_offset: frame.try_get_i64()? }
             }
-            STARTS_LATER => LeaderAnswer::StartsLater { log_start: frame.try_get_i64()? },
+            STARTS_LATER => LeaderResponse::StartsLater { log_start: frame.try_get_i64()? },
             RECORDS => {
                 let high_watermark = frame.try_get_i64()?;
                 let log_start = frame.try_get_i64()?;
@@ -330,7 +330,7 @@ pub fn decode_answers(mut frame: Bytes) -> Result<Vec<PartitionAnswer<Bytes>>, W
                     return Err(WireError::Short);
                 }
                 records = frame.split_to(len);
-                LeaderAnswer::Records { high_watermark, log_start }
+                LeaderResponse::Records { high_watermark, log_start }
             }
             other => return Err(WireError::Strange(other.into())),
         };
@@ -388,11 +388,11 @@ mod tests {
         assert_eq!(decode_asks(encode_sign_of_life().freeze(), member()).unwrap(), []);
 
         let answers = [
-            (LeaderAnswer::Refused(Refusal::NotLeader), ""),
-            (LeaderAnswer::Diverging { epoch: -1, end_offset: 3 }, ""),
-            (LeaderAnswer::Records { high_watermark: 8, log_start: 1 }, "batches"),
-            (LeaderAnswer::StartsLater { log_start: 2 }, ""),
-            (LeaderAnswer::Records { high_watermark: 9, log_start: 1 }, ""),
+            (LeaderResponse::Refused(Refusal::NotLeader), ""),
+            (LeaderResponse::Diverging { epoch: -1, end_offset: 3 }, ""),
+            (LeaderResponse::Records { high_watermark: 8, log_start: 1 }, "batches"),
+            (LeaderResponse::StartsLater { log_start: 2 }, ""),
+            (LeaderResponse::Records { high_watermark: 9, log_start: 1 }, ""),
         ];
         let told = answers.map(|(answer, records)| PartitionAnswer {
             slot: 1,
@@ -419,7 +419,7 @@ mod tests {
 
     #[test]
     fn every_cut_is_noticed_and_a_count_reserves_nothing() {
-        let answer = LeaderAnswer::Records { high_watermark: 8, log_start: 1 };
+        let answer = LeaderResponse::Records { high_watermark: 8, log_start: 1 };
         let whole = encoded(&[PartitionAnswer {
             slot: 1,
             leader_epoch: 4,

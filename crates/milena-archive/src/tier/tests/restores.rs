@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use milena_internal::restore_points::{Answer, LedPartition, Question};
+use milena_internal::restore_points::{LedPartition, Request, Response};
 use milena_storage::Pace;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use tokio::sync::Mutex;
@@ -253,7 +253,7 @@ impl World {
         }
     }
 
-    fn coordinators(&self, broker: i32) -> Answer {
+    fn coordinators(&self, broker: i32) -> Response {
         let leader_epoch = self.coordinator_epoch;
         let led = LedPartition {
             topic_id: COORDINATOR_TOPIC,
@@ -262,10 +262,10 @@ impl World {
             end: 0,
             is_consistent: true,
         };
-        Answer::Done((broker == 0).then_some(led).into_iter().collect())
+        Response::Done((broker == 0).then_some(led).into_iter().collect())
     }
 
-    fn mark(&mut self, broker: i32) -> Answer {
+    fn mark(&mut self, broker: i32) -> Response {
         let mut led = Vec::new();
         let zombies = self.zombies.iter().map(|(topic, zombie)| (topic, zombie));
         for (topic, Leader { node, .. }) in
@@ -276,7 +276,7 @@ impl World {
                 Some(Bounds::of(&node.log.lock(), offsets))
             };
             let Some(mark) = Mark::new(&node.archived, node.clone(), Scope::Committed, bounds) else {
-                return Answer::Failed("a leader has no manifest".to_owned());
+                return Response::Failed("a leader has no manifest".to_owned());
             };
             let (topic_id, leader_epoch) = (folder(*topic).topic_id, mark.leader_epoch());
             led.push(LedPartition {
@@ -290,13 +290,13 @@ impl World {
                 self.marks.push((broker, mark));
             }
         }
-        Answer::Done(led)
+        Response::Done(led)
     }
 
-    async fn answer(&mut self, broker: i32, question: &Question) -> Answer {
+    async fn answer(&mut self, broker: i32, question: &Request) -> Response {
         match question {
-            Question::Prepare => {}
-            Question::Pause(sequence) if broker == 0 => {
+            Request::Prepare => {}
+            Request::Pause(sequence) if broker == 0 => {
                 self.end_pause();
                 self.pause = Some(*sequence);
                 let answer = self.coordinators(broker);
@@ -305,34 +305,34 @@ impl World {
                 }
                 return answer;
             }
-            Question::Resume(sequence) if broker == 0 => {
+            Request::Resume(sequence) if broker == 0 => {
                 if self.pause != Some(*sequence) {
                     self.count("a pause was interrupted");
-                    return Answer::Failed("the pause was interrupted".to_owned());
+                    return Response::Failed("the pause was interrupted".to_owned());
                 }
                 self.end_pause();
                 return self.coordinators(broker);
             }
-            Question::Pause(_) | Question::Resume(_) => {}
-            Question::Mark(_) => return self.mark(broker),
-            Question::Save(sequence) => {
+            Request::Pause(_) | Request::Resume(_) => {}
+            Request::Mark(_) => return self.mark(broker),
+            Request::Save(sequence) => {
                 let marks: Vec<_> = self.marks.extract_if(.., |(of, _)| *of == broker).collect();
                 for (_, mark) in marks {
                     let now_ms = self.clock.load(SeqCst);
                     match tokio::join!(mark.save(*sequence, now_ms), self.run(8)).0 {
                         Ok(()) => {}
-                        Err(CutError::Failed(reason)) => return Answer::Failed(reason),
-                        Err(CutError::Superseded(sequence)) => return Answer::Superseded(sequence),
+                        Err(CutError::Failed(reason)) => return Response::Failed(reason),
+                        Err(CutError::Superseded(sequence)) => return Response::Superseded(sequence),
                     }
                 }
             }
-            Question::Cancel(_) => self.marks.retain(|(of, _)| *of != broker),
-            Question::Retain(sequences) => {
+            Request::Cancel(_) => self.marks.retain(|(of, _)| *of != broker),
+            Request::Retain(sequences) => {
                 let all = self.leaders.values().chain(self.zombies.iter().map(|(_, zombie)| zombie));
                 all.for_each(|leader| leader.node.archived.archive.set_retained(sequences));
             }
         }
-        Answer::Done(Vec::new())
+        Response::Done(Vec::new())
     }
 }
 
@@ -359,7 +359,7 @@ impl Cluster for Simulation {
         })
     }
 
-    async fn ask(&self, broker: i32, question: &Question) -> Answer {
+    async fn ask(&self, broker: i32, question: &Request) -> Response {
         let mut world = self.world.lock().await;
         world.run(6).await;
         world.answer(broker, question).await

@@ -105,7 +105,7 @@ impl Store {
                 .values()
                 .any(|object| object.topic_id() == Some(id) && object.topic_name() == tp.topic())
         };
-        for partition in dir.take_back(known)? {
+        for partition in dir.restore_strays(known)? {
             info!(%partition, "was set aside, and is back");
         }
         Ok(())

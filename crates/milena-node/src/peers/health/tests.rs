@@ -108,21 +108,21 @@ fn a_follower_that_is_not_heard_for_its_time_is_silent_until_it_is_heard() {
         health.on_round(&both, ROUND, SILENCE);
         health.on_heard(1);
     }
-    assert_eq!(health.belief(2, &key(0)), Belief::Well);
+    assert_eq!(health.belief(2, &key(0)), PeerHealth::Well);
     health.on_round(&both, ROUND, SILENCE);
-    let never_heard = Belief::Silent { patience_ms: 2_000, unheard_ms: 2_000 };
+    let never_heard = PeerHealth::Silent { patience_ms: 2_000, unheard_ms: 2_000 };
     assert_eq!(health.belief(2, &key(0)), never_heard);
-    assert_eq!(health.belief(1, &key(0)), Belief::Well);
+    assert_eq!(health.belief(1, &key(0)), PeerHealth::Well);
     health.keeps_silent = true;
-    assert_eq!(health.belief(2, &key(0)), Belief::Well);
+    assert_eq!(health.belief(2, &key(0)), PeerHealth::Well);
     health.keeps_silent = false;
     health.on_heard(2);
     health.on_round(&both, ROUND, SILENCE);
-    assert_eq!(health.belief(2, &key(0)), Belief::Well);
+    assert_eq!(health.belief(2, &key(0)), PeerHealth::Well);
     for _ in 0..3 {
         health.on_round(&both, ROUND, SILENCE);
     }
-    let fell_silent = Belief::Silent { patience_ms: 2_000, unheard_ms: 1_000 };
+    let fell_silent = PeerHealth::Silent { patience_ms: 2_000, unheard_ms: 1_000 };
     assert_eq!(health.belief(2, &key(0)), fell_silent);
     health.on_goodbye(2);
     health.on_round(&both, ROUND, SILENCE);
@@ -135,7 +135,7 @@ fn a_follower_that_had_no_reason_to_call_is_not_silent() {
     let mut rounds = |expected: &[i32], count: usize| {
         let expected = expected.iter().copied().collect();
         (0..count).for_each(|_| health.on_round(&expected, ROUND, SILENCE));
-        health.belief(1, &key(0)) == Belief::Well
+        health.belief(1, &key(0)) == PeerHealth::Well
     };
     assert!(rounds(&[], 9) && rounds(&[1], 3), "its time begins with what it follows");
     assert!(rounds(&[2], 1) && rounds(&[1], 3), "and anew when it was away");
@@ -150,9 +150,9 @@ fn a_broker_that_cannot_serve_a_partition_is_dead_there() {
     let mut health = Health::default();
     health.on_picture(&image, now);
     assert!(health.has_losses());
-    assert_eq!(health.belief(2, &key(3)), Belief::Dead);
-    assert_eq!(health.belief(2, &key(4)), Belief::Well);
-    assert_eq!(health.belief(3, &key(4)), Belief::Dead, "there is no such broker");
+    assert_eq!(health.belief(2, &key(3)), PeerHealth::Dead);
+    assert_eq!(health.belief(2, &key(4)), PeerHealth::Well);
+    assert_eq!(health.belief(3, &key(4)), PeerHealth::Dead, "there is no such broker");
 }
 
 #[test]
@@ -165,15 +165,15 @@ fn the_dead_are_left_to_the_operator_for_a_moment() {
         health.on_no_process(1, &led_by(1, &[1, 2]), begun)
             && !health.on_no_process(1, &led_by(1, &[1, 2]), begun)
     );
-    assert_eq!(health.belief(1, &key(0)), Belief::Well);
+    assert_eq!(health.belief(1, &key(0)), PeerHealth::Well);
     let due = health.next_due().unwrap();
     assert_eq!(due, begun + OPERATOR_FIRST);
     health.on_time(due);
-    assert_eq!((health.belief(1, &key(0)), health.next_due()), (Belief::Dead, None));
+    assert_eq!((health.belief(1, &key(0)), health.next_due()), (PeerHealth::Dead, None));
     // It has called, and is gone again: that is another death.
     assert!(health.on_call(1, due));
     health.on_no_process(1, &led_by(1, &[1, 2]), due);
-    assert_eq!(health.belief(1, &key(0)), Belief::Well);
+    assert_eq!(health.belief(1, &key(0)), PeerHealth::Well);
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_broker_that_is_taken_out_of_the_cluster_while_it_is_dead_is_not_waited_for(
     health.on_picture(&ClusterImage::default(), now);
     health.on_time(now + OPERATOR_FIRST);
     assert_eq!(health.next_due(), None);
-    assert_eq!([1, 2].map(|id| health.belief(id, &key(0))), [Belief::Dead; 2]);
+    assert_eq!([1, 2].map(|id| health.belief(id, &key(0))), [PeerHealth::Dead; 2]);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn what_the_operator_has_left_is_due_a_moment_after_its_elections() {
     health.on_picture(&led_by(2, &[0, 2]), elected + ELECTED / 2);
     assert_eq!(health.next_due(), Some(elected + ELECTED));
     health.on_time(elected + ELECTED);
-    assert_eq!(health.belief(1, &key(0)), Belief::Dead);
+    assert_eq!(health.belief(1, &key(0)), PeerHealth::Dead);
 }
 
 #[test]

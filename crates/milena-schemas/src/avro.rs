@@ -7,6 +7,8 @@ mod logical;
 mod parse;
 mod print;
 
+use std::collections::BTreeSet;
+
 pub use compare::compare;
 
 use crate::json::{Json, Members};
@@ -113,6 +115,16 @@ impl Type {
     fn label(&self) -> &str {
         if self.name.is_empty() { self.kind.name() } else { &self.name }
     }
+
+    /// Returns whether `name` selects this branch of a union in JSON.
+    fn has_label(&self, name: &str) -> bool {
+        name == self.label() || (!name.is_empty() && name == split_name(&self.name).1)
+    }
+
+    /// Returns whether values of this type are JSON objects.
+    fn is_object(&self) -> bool {
+        matches!(self.kind, Kind::Record { .. } | Kind::Map(_))
+    }
 }
 
 impl Schema {
@@ -126,6 +138,21 @@ impl Schema {
             logical: None,
         };
         self.types.get(id).unwrap_or(&NULL)
+    }
+
+    /// Returns the JSON types that a decoded record can have.
+    pub fn root_types(&self) -> BTreeSet<&'static str> {
+        let roots =
+            if let Kind::Union(branches) = &self.get(self.root).kind { branches } else { &[self.root][..] };
+        let json_type = |id: &Id| match (&self.get(*id).kind, self.get(*id).logical) {
+            (Kind::Null, _) => "null",
+            (Kind::Boolean, _) => "boolean",
+            (Kind::Int | Kind::Long | Kind::Float | Kind::Double, None) => "number",
+            (Kind::Array(_), _) => "array",
+            (Kind::Record { .. } | Kind::Map(_), _) => "object",
+            _ => "string",
+        };
+        roots.iter().map(json_type).collect()
     }
 
     pub fn name(&self) -> Option<&str> {

@@ -1,5 +1,7 @@
 //! Integers of variable length and slices, as both Avro and Protobuf write them.
 
+use prost::encoding::{decode_varint, encode_varint};
+
 use crate::Error;
 
 /// The bytes that are still to be read.
@@ -24,43 +26,24 @@ impl<'a> Reader<'a> {
     }
 
     pub fn varint(&mut self) -> Result<u64, Error> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let [byte] = self.array()?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
+        match self.0 {
+            [] => Err(cut_short()),
+            _ => {
+                decode_varint(&mut self.0).map_err(|_| Error("a varint is truncated or too long".to_owned()))
             }
         }
-        Err(Error("an integer is longer than 10 bytes".to_owned()))
     }
 
     pub fn zigzag(&mut self) -> Result<i64, Error> {
-        self.varint().map(unzigzag)
+        self.varint().map(|value| (value >> 1).cast_signed() ^ -(value & 1).cast_signed())
     }
-}
-
-pub fn unzigzag(value: u64) -> i64 {
-    (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
-}
-
-pub fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)).cast_unsigned()
-}
-
-pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push((value & 0x7f) as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push((value & 0x7f) as u8);
 }
 
 pub fn put_zigzag(out: &mut Vec<u8>, value: i64) {
-    put_varint(out, zigzag(value));
+    encode_varint(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
 }
 
 /// A length or an index, as Avro and the message indexes have them.
 pub fn put_count(out: &mut Vec<u8>, count: usize) {
-    put_varint(out, (count as u64) << 1);
+    encode_varint((count as u64) << 1, out);
 }

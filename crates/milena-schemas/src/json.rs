@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::fmt::{self, Write};
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use serde_json::value::{Map, RawValue, Value};
 
 use crate::Error;
 use crate::decimal::Decimal;
-use crate::limits::check_depth;
+use crate::limits::{check_depth, shorten};
 
 pub type Members = Vec<(String, Json)>;
 
@@ -155,6 +155,25 @@ impl Json {
         self
     }
 
+    /// Converts the value for libraries. Numbers with more than 64 bits are rounded.
+    pub fn to_value(&self) -> Result<Value, Error> {
+        Ok(match self {
+            Self::Null => Value::Null,
+            Self::Bool(flag) => (*flag).into(),
+            Self::Number(digits) => read(digits)
+                .map_err(|_| Error(format!("the number {} is out of range", shorten(digits, 60))))?,
+            Self::String(text) => text.as_str().into(),
+            Self::Array(items) => items.iter().map(Self::to_value).collect::<Result<_, _>>()?,
+            Self::Object(members) => {
+                let mut object = Map::new();
+                for (name, value) in members {
+                    object.insert(name.clone(), value.to_value()?);
+                }
+                object.into()
+            }
+        })
+    }
+
     pub fn to_line(&self) -> String {
         let mut out = String::new();
         self.write(&mut out, None);
@@ -206,6 +225,18 @@ fn respell_plainly(digits: &str) -> Option<String> {
     parse_integer(digits)
         .map(|whole| whole.to_string())
         .or_else(|| Some(format!("{:e}", digits.parse::<f64>().ok()?)))
+}
+
+/// Returns the JSON Schema name of the type of a valid JSON text.
+pub fn type_of(text: &str) -> &'static str {
+    match text.trim_start().as_bytes().first() {
+        Some(b'{') => "object",
+        Some(b'[') => "array",
+        Some(b'"') => "string",
+        Some(b'n') => "null",
+        Some(b't' | b'f') => "boolean",
+        _ => "number",
+    }
 }
 
 pub fn parse_integer(digits: &str) -> Option<i128> {

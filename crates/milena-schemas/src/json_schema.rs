@@ -3,7 +3,9 @@
 //! The original registry compares schemas in the shape that its library gives them, and its verdicts follow from
 //! that shape: one node for each kind of keyword, several joined by `allOf`, a list of types as `anyOf`.
 
+mod bundle;
 mod compare;
+mod java_pattern;
 mod load;
 mod locate;
 mod rules;
@@ -23,6 +25,10 @@ use crate::memory::{check_memory, estimate_json};
 
 /// Bytes of a compiled pattern that count as one step of a [`Budget`].
 const PATTERN_BYTES_PER_STEP: usize = 32;
+/// Maximum size of one compiled automaton, in bytes.
+const MAX_PATTERN_BYTES: usize = 1 << 20;
+/// Maximum number of backtracking steps in one match.
+const MAX_BACKTRACKS: usize = 20_000;
 
 /// The place of a node in [`Schema::nodes`].
 type Id = usize;
@@ -30,8 +36,12 @@ type Id = usize;
 #[derive(Debug)]
 pub struct Schema {
     json: Json,
+    /// The referenced documents with their names.
+    references: Members,
     nodes: Vec<Node>,
     root: Id,
+    /// Compiled for the first record that is encoded.
+    validator: OnceLock<Result<Box<jsonschema::Validator>, Error>>,
 }
 
 #[derive(Debug)]
@@ -51,11 +61,8 @@ enum Kind {
     Enum(BTreeSet<String>),
     Const(String),
     Not(Id),
-    Conditional {
-        test: Option<Id>,
-        then: Option<Id>,
-        otherwise: Option<Id>,
-    },
+    /// The `then` and `else` branches.
+    Conditional(Vec<Id>),
     /// `implied` if the schema has no keyword for it.
     Combined {
         how: Combination,
@@ -78,20 +85,16 @@ struct Typed {
     /// `number` for integers, too.
     name: &'static str,
     is_integer: bool,
-    /// Without `type`, values of other types pass.
-    is_demanded: bool,
     /// Keywords with a number or a boolean, such as `maxLength`.
     limits: Members,
     pattern: Option<Pattern>,
     properties: BTreeMap<String, Id>,
     pattern_properties: Vec<(Pattern, Id)>,
-    property_names: Option<Id>,
     required: BTreeSet<String>,
     dependent_required: BTreeMap<String, BTreeSet<String>>,
     dependent_schemas: BTreeMap<String, Id>,
     every_item: Option<Id>,
     first_items: Vec<Id>,
-    contains: Option<Id>,
     /// Properties or items that nothing above names.
     additional: Additional,
     unevaluated: Option<Id>,
@@ -123,36 +126,44 @@ impl Pattern {
         let compiled = match self.compiled.get() {
             Some(compiled) => compiled,
             None => {
-                let compiled = self.compile(budget)?;
+                let compiled = compile_pattern(&self.text, budget, |bytes| {
+                    let regex = RegexBuilder::new(&self.text)
+                        .backtrack_limit(MAX_BACKTRACKS)
+                        .delegate_size_limit(bytes)
+                        .build();
+                    regex.ok().map(Box::new)
+                })?;
                 self.compiled.get_or_init(|| compiled)
             }
         };
         let Some(regex) = compiled else { return Ok(None) };
         let found = regex.is_match(text).ok();
-        budget.spend(if found.is_some() { 0 } else { 20_000 })?;
+        budget.spend(if found.is_some() { 0 } else { MAX_BACKTRACKS })?;
         Ok(found)
     }
+}
 
-    /// Compiles the pattern within the smallest size limit that is enough. The result is kept, so its size counts against
-    /// the budget: a pattern of a few bytes can compile to a megabyte.
-    fn compile(&self, budget: &mut Budget) -> Result<Option<Box<Regex>>, Error> {
-        // Look-around, word boundaries and back references split a pattern into several automata, and the size limit applies
-        // to each of them.
-        let is_split = |pair: &[u8]| {
-            matches!(pair, [b'\\', b'b' | b'B' | b'k' | b'1'..=b'9'] | [b'?', b'=' | b'!' | b'<' | b'>'])
-        };
-        let automata = 1 + 2 * self.text.as_bytes().windows(2).filter(|pair| is_split(pair)).count();
-        budget.spend(5000 + self.text.len() * 16)?;
-        for size_limit in [16_usize << 10, 128 << 10, 1 << 20] {
-            budget.spend(size_limit / PATTERN_BYTES_PER_STEP * automata)?;
-            let regex =
-                RegexBuilder::new(&self.text).backtrack_limit(20_000).delegate_size_limit(size_limit).build();
-            if let Ok(regex) = regex {
-                return Ok(Some(Box::new(regex)));
-            }
+/// Calls `build` with growing size limits until it succeeds. The result is kept, so its size counts against the budget: a
+/// pattern of a few bytes can compile to a megabyte.
+fn compile_pattern<T>(
+    text: &str,
+    budget: &mut Budget,
+    build: impl Fn(usize) -> Option<T>,
+) -> Result<Option<T>, Error> {
+    // Look-around, word boundaries and back references split a pattern into several automata, and the size limit applies to
+    // each of them.
+    let is_split = |pair: &[u8]| {
+        matches!(pair, [b'\\', b'b' | b'B' | b'k' | b'1'..=b'9'] | [b'?', b'=' | b'!' | b'<' | b'>'])
+    };
+    let automata = 1 + 2 * text.as_bytes().windows(2).filter(|pair| is_split(pair)).count();
+    budget.spend(5000 + text.len() * 16)?;
+    for size_limit in [16 << 10, 128 << 10, MAX_PATTERN_BYTES] {
+        budget.spend(size_limit / PATTERN_BYTES_PER_STEP * automata)?;
+        if let Some(compiled) = build(size_limit) {
+            return Ok(Some(compiled));
         }
-        Ok(None)
     }
+    Ok(None)
 }
 
 impl Typed {
@@ -169,6 +180,23 @@ impl Schema {
 
     pub fn print(&self, normalize: bool) -> String {
         if normalize { self.json.sorted().to_line() } else { self.json.to_line() }
+    }
+
+    /// Returns the JSON types that the schema has keywords for at the top level of a record.
+    pub fn root_types(&self) -> BTreeSet<&'static str> {
+        let (mut types, mut seen, mut pending) = (BTreeSet::new(), BTreeSet::new(), vec![self.root]);
+        while let Some(id) = pending.pop() {
+            match &self.get(id).kind {
+                _ if !seen.insert(id) => {}
+                Kind::Typed(typed) => types.extend([typed.name]),
+                Kind::Enum(values) => types.extend(values.iter().map(|value| json::type_of(value))),
+                Kind::Const(value) => types.extend([json::type_of(value)]),
+                Kind::Combined { parts, .. } | Kind::Conditional(parts) => pending.extend(parts),
+                Kind::Ref(target) => pending.push(*target),
+                Kind::Anything | Kind::Nothing | Kind::Not(_) => {}
+            }
+        }
+        types
     }
 
     pub fn title(&self) -> Option<&str> {

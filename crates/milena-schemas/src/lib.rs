@@ -170,6 +170,30 @@ impl Schema {
         }
     }
 
+    /// Applies the checks that a new schema has to pass: [`Self::check_defaults`], and the patterns and keyword types of a
+    /// JSON Schema. [`Self::parse`] skips them so that stored schemas stay readable.
+    pub fn check_new(&self) -> Result<(), Error> {
+        match &self.parsed {
+            Parsed::Json(schema) => schema.check_keywords(),
+            Parsed::Avro(_) | Parsed::Protobuf(_) => self.check_defaults(),
+        }
+    }
+
+    /// Returns whether `text` can be meant as a string without quotes, as opposed to a JSON value that does not match the
+    /// schema. This requires that the schema describes strings, and does not describe the JSON type that `text` has.
+    pub fn accepts_unquoted(&self, text: &str) -> bool {
+        let types = match &self.parsed {
+            Parsed::Avro(schema) => schema.root_types(),
+            Parsed::Json(schema) => schema.root_types(),
+            Parsed::Protobuf(_) => return false,
+        };
+        if serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
+            return types.contains("string") && !types.contains(json::type_of(text));
+        }
+        // Text that starts like an object or an array is malformed JSON.
+        !text.trim_start().starts_with(['{', '[']) && (types.contains("string") || types.is_empty())
+    }
+
     /// A record's payload, which is what [`wire::split`] leaves after the id, as one line of JSON.
     ///
     /// Fields keep the schema's order, unions have no wrapper, and times, decimals and UUIDs are as people

@@ -85,7 +85,8 @@ pub fn count_json_tokens(text: &[u8]) -> usize {
 
 /// Estimates the full names of a `.proto` file's types, each of which repeats the package, in bytes.
 fn estimate_full_names(text: &str) -> usize {
-    let names = text.split(|character: char| !character.is_ascii_alphanumeric() && !"_.".contains(character));
+    let names =
+        text.split(|character: char| !character.is_ascii_alphanumeric() && !"_.-".contains(character));
     let longest = names.map(str::len).max().unwrap_or(0).min(MAX_NAME);
     text.matches('{').count().saturating_mul(longest * COPIES_PER_NAME)
 }

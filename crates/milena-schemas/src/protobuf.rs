@@ -1,5 +1,6 @@
 //! Protocol Buffers. A schema arrives as a `.proto` file or as a descriptor, and is stored as a file.
 
+mod codec;
 mod compare;
 mod decode;
 mod encode;
@@ -13,9 +14,12 @@ mod source;
 mod well_known;
 
 use std::collections::HashMap;
+use std::sync::OnceLock;
 
 pub use compare::compare;
 
+use crate::Error;
+use codec::Codec;
 use options::Options;
 
 /// The highest number of a field.
@@ -33,7 +37,9 @@ pub struct Schema {
     /// The full names of extensions, and whether each is repeated.
     extensions: HashMap<String, bool>,
     /// The files of references by their paths. `file` may pass one on with `import public`.
-    others: Vec<(String, Scope)>,
+    others: Vec<(String, File)>,
+    /// One codec per entry of `messages`, built for the first record.
+    codecs: OnceLock<Result<Vec<Codec>, Error>>,
 }
 
 #[derive(Debug, Default)]
@@ -75,7 +81,7 @@ struct Message {
     scope: Scope,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Field {
     name: String,
     number: i32,
@@ -185,7 +191,7 @@ impl Schema {
     fn record_scope(&self) -> &Scope {
         let passed_on = || {
             let (path, _) = self.file.imports.iter().find(|(_, is_public)| *is_public)?;
-            self.others.iter().find(|(name, _)| name == path).map(|(_, scope)| scope)
+            self.others.iter().find(|(name, _)| name == path).map(|(_, file)| &file.scope)
         };
         passed_on().filter(|_| self.file.scope.messages.is_empty()).unwrap_or(&self.file.scope)
     }
@@ -197,6 +203,15 @@ impl Schema {
     /// The messages that the text declares, which are those that message indexes count.
     fn declared<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Message> {
         self.messages_of(scope).filter(|message| !message.is_implied)
+    }
+
+    /// Returns the IDs of the messages that [`Self::declared`] returns.
+    fn declared_ids<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = usize> {
+        scope
+            .messages
+            .iter()
+            .copied()
+            .filter(|id| self.messages.get(*id).is_some_and(|message| !message.is_implied))
     }
 
     fn enums_of<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Enum> {
@@ -227,6 +242,12 @@ impl Schema {
 impl Field {
     fn is_repeated(&self) -> bool {
         self.label == Some(Label::Repeated)
+    }
+
+    /// Returns whether a record distinguishes the unset field from its default value.
+    fn has_presence(&self) -> bool {
+        let is_message = matches!(self.kind, Kind::Message(_) | Kind::Unknown);
+        !self.is_repeated() && (self.label.is_some() || self.oneof.is_some() || is_message)
     }
 }
 

@@ -108,4 +108,17 @@ fn compiled_patterns_are_bounded() {
     let mut reasons = Vec::new();
     let measured = peak(|| reasons = find_incompatibilities(Level::Backward, &new, &[(1, &old)]));
     assert!(reasons.concat().contains("too complex") && measured < 64 << 20, "{measured} bytes");
+    let measured = peak(|| assert!(new.encode(1, "{}", None).unwrap_err().0.contains("too complex")));
+    assert!(measured < 64 << 20, "{measured} bytes");
+}
+
+#[test]
+fn compiling_a_validator_stays_within_its_estimate() {
+    let property = |n| format!(r#""field_{n}":{{"type":"string","maxLength":9}}"#);
+    let schema =
+        Schema::parse(Format::Json, &format!(r#"{{"properties":{{{}}}}}"#, join(property, ",")), &[])
+            .unwrap();
+    let first = peak(|| drop(schema.encode(1, "{}", None).unwrap()));
+    let second = peak(|| drop(schema.encode(1, "{}", None).unwrap()));
+    assert!(first < COUNT * (8 << 10) && second < 16 << 10, "{first} and {second} bytes");
 }

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use milena_schemas::{Format, Schema};
-use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{Part, SubjectVersion};
@@ -63,19 +62,17 @@ impl Encoder {
         self.schema.format() == Format::Protobuf
     }
 
-    /// JSON as a whole key or value. A schema of a text alone takes it without quotes, too. `message` chooses one of a Protobuf
-    /// file other than its first.
+    /// Encodes JSON as a complete key or value. If the schema describes strings, the quotes may be omitted. `message` selects a
+    /// message of a Protobuf file other than the first.
     ///
     /// # Errors
-    /// Why it does not fit.
+    /// Returns the reason if the input does not match the schema.
     pub fn encode(&self, typed: &[u8], message: Option<&str>) -> std::result::Result<Bytes, String> {
         let refused = |why: &dyn std::fmt::Display| format!("does not fit {}: {why}", self.name);
         let text = str::from_utf8(typed).map_err(|_| refused(&"it is no text, and so no JSON"))?;
-        let is_broken_json =
-            || text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_err();
         match self.schema.encode(self.id, text, message) {
             Ok(bytes) => Ok(bytes.into()),
-            Err(error) if is_broken_json() => Err(refused(&error)),
+            Err(error) if !self.schema.accepts_unquoted(text) => Err(refused(&error)),
             Err(error) => {
                 let quoted = self.schema.encode(self.id, &Value::from(text).to_string(), message);
                 quoted.map(Bytes::from).map_err(|_| refused(&error))

@@ -3,14 +3,19 @@
 use super::{Id, Kind, Schema, Type};
 use crate::Error;
 use crate::binary::Reader;
-use crate::json::{put, put_comma, put_float, put_name, put_string};
-use crate::limits::{check_depth, check_growth};
+use crate::json::{Json, put, put_comma, put_float, put_name, put_string};
+use crate::limits::{Budget, check_depth, check_growth};
 use crate::misfit::Misfit;
 
 impl Schema {
     pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
-        let mut decoder =
-            Decoder { schema: self, input: Reader(payload), size: payload.len(), out: String::new() };
+        let mut decoder = Decoder {
+            schema: self,
+            input: Reader(payload),
+            size: payload.len(),
+            budget: Budget::new(),
+            out: String::new(),
+        };
         let root = self.get(self.root);
         // Serialisers write the schema "bytes" without a length.
         if matches!(root.kind, Kind::Bytes) {
@@ -29,6 +34,8 @@ struct Decoder<'a> {
     schema: &'a Schema,
     input: Reader<'a>,
     size: usize,
+    /// Limits the work of deciding which union values need a wrapper.
+    budget: Budget,
     out: String,
 }
 
@@ -40,8 +47,14 @@ impl<'a> Decoder<'a> {
         let this = self.schema.get(id);
         match &this.kind {
             Kind::Union(branches) => {
-                let branch = *self.choose(branches)?;
+                let (branch, start) = (*self.choose(branches)?, self.out.len());
                 self.decode(branch, depth + 1)?;
+                if self.needs_wrapper(id, branches, branch, start) {
+                    let mut name = String::from("{");
+                    put_name(&mut name, self.schema.get(branch).label());
+                    self.out.insert_str(start, &name);
+                    self.out.push('}');
+                }
             }
             Kind::Array(of) => {
                 self.out.push('[');
@@ -64,6 +77,33 @@ impl<'a> Decoder<'a> {
             _ => self.decode_simple(this)?,
         }
         Ok(())
+    }
+
+    /// Returns whether the union value that begins at `start` in the output has to name its branch in order to be encoded
+    /// with that branch again.
+    fn needs_wrapper(&mut self, union: Id, branches: &[Id], branch: Id, start: usize) -> bool {
+        let (schema, json) = (self.schema, self.out.get(start..).unwrap_or_default());
+        let this = schema.get(branch);
+        if matches!(this.kind, Kind::Null | Kind::Boolean | Kind::Array(_)) {
+            return false;
+        }
+        // A wrapper is always correct, so it is also the fallback when the budget is spent.
+        if self.budget.spend(branches.len() / 16).is_err() {
+            return true;
+        }
+        let mut others = branches.iter().filter(|other| **other != branch).map(|other| schema.get(*other));
+        if this.is_object() {
+            // An edit could make the value match another record, and a first field named like a branch looks like a wrapper.
+            let first_name = json.split('"').nth(1).unwrap_or_default();
+            return this.has_label(first_name)
+                || others.any(|other| other.is_object() || other.has_label(first_name));
+        }
+        if others.all(|other| matches!(other.kind, Kind::Null)) {
+            return false;
+        }
+        let chosen =
+            Json::parse(json).ok().and_then(|value| schema.choose_branch(union, &value, &mut self.budget));
+        chosen.and_then(|index| branches.get(usize::try_from(index).ok()?)) != Some(&branch)
     }
 
     fn decode_simple(&mut self, this: &Type) -> Result<(), Error> {

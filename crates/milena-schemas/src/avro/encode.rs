@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use super::{Field, Id, Kind, Schema, Type, split_name};
+use super::{Field, Id, Kind, Schema, Type};
 use crate::Error;
-use crate::binary::{put_count, put_zigzag};
+use crate::binary::{Reader, put_count, put_zigzag};
 use crate::json::Json;
 use crate::limits::{Budget, check_growth};
 use crate::misfit::{Misfit, list};
@@ -12,7 +12,7 @@ use crate::misfit::{Misfit, list};
 impl Schema {
     pub fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
         let size = value.to_line().len();
-        let mut encoder = Encoder { schema: self, out, size, budget: Budget::new(), in_default: false };
+        let mut encoder = Encoder { schema: self, out, size, budget: &mut Budget::new(), in_default: false };
         let root = self.get(self.root);
         // Serialisers write the schema "bytes" without a length.
         if matches!(root.kind, Kind::Bytes) {
@@ -21,6 +21,15 @@ impl Schema {
             return Ok(());
         }
         Ok(encoder.encode(self.root, value, 0)?)
+    }
+
+    /// Returns the index of the branch that the encoder chooses for `value` in the union `id`.
+    pub(super) fn choose_branch(&self, id: Id, value: &Json, budget: &mut Budget) -> Option<i64> {
+        let mut out = Vec::new();
+        Encoder { schema: self, out: &mut out, size: usize::MAX, budget, in_default: false }
+            .encode(id, value, 0)
+            .ok()?;
+        Reader(&out).zigzag().ok()
     }
 
     /// What a value of this type is, to follow "expected".
@@ -51,7 +60,7 @@ struct Encoder<'a> {
     schema: &'a Schema,
     out: &'a mut Vec<u8>,
     size: usize,
-    budget: Budget,
+    budget: &'a mut Budget,
     /// The default of a decimal is its bytes, also where they look like digits.
     in_default: bool,
 }
@@ -170,7 +179,8 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Takes `{"string": "a"}` for the branch that it names, and any other value for the first that it fits.
+    /// Encodes `{"string": "a"}` with the branch that it names, and any other value with the first branch that it matches.
+    /// An object that matches several branches is rejected, because the choice would decide which kind of event it is.
     fn encode_union(&mut self, id: Id, branches: &[Id], value: &Json, depth: usize) -> Result<(), Misfit> {
         let schema = self.schema;
         let mut attempts: Vec<_> =
@@ -182,28 +192,48 @@ impl Encoder<'_> {
             (Kind::Float | Kind::Bytes | Kind::Fixed(_), None) => 2,
             _ => 0,
         });
+        let mut is_named = false;
         if let [(name, inner)] = value.members() {
-            let is_named = |of: Id| {
-                [schema.get(of).label(), split_name(&schema.get(of).name).1].contains(&name.as_str())
-            };
-            if let Some((index, of, _)) = attempts.iter().find(|(_, of, _)| is_named(*of)).copied() {
+            let exact = attempts.iter().find(|(_, of, _)| schema.get(*of).label() == name);
+            let short = || attempts.iter().find(|(_, of, _)| schema.get(*of).has_label(name));
+            if let Some((index, of, _)) = exact.or_else(short).copied() {
+                // A map would accept the wrapper itself if the named record does not match.
+                if matches!(schema.get(of).kind, Kind::Record { .. }) {
+                    attempts.retain(|(_, of, _)| !matches!(schema.get(*of).kind, Kind::Map(_)));
+                }
                 attempts.insert(0, (index, of, inner));
+                is_named = true;
             }
         }
-        let start = self.out.len();
-        let mut closest: Option<Misfit> = None;
-        for (index, of, value) in attempts {
+        let (mut matched, mut closest) = (None, None::<Misfit>);
+        for (attempt, (index, of, value)) in attempts.into_iter().enumerate() {
+            let (branch, start) = (schema.get(of), self.out.len());
+            if matched.is_some() && !branch.is_object() {
+                continue;
+            }
             put_count(self.out, index);
-            match self.encode(of, value, depth + 1) {
-                Err(misfit) if !self.budget.is_spent() => {
+            match (self.encode(of, value, depth + 1), matched) {
+                (Ok(()), _) if !branch.is_object() || self.in_default || (is_named && attempt == 0) => {
+                    return Ok(());
+                }
+                (Ok(()), None) => matched = Some(branch.label()),
+                (Ok(()), Some(first)) => {
+                    let second = branch.label();
+                    return Err(Misfit::new(format!(
+                        "the value matches both {first} and {second}; name the type, as in {{\"{second}\": {{...}}}}"
+                    )));
+                }
+                (Err(misfit), _) if self.budget.is_spent() => return Err(misfit),
+                (Err(misfit), _) => {
                     self.out.truncate(start);
                     if misfit.reach() > closest.as_ref().map_or(0, Misfit::reach) {
                         closest = Some(misfit);
                     }
                 }
-                result => return result,
             }
         }
-        Err(closest.unwrap_or_else(|| Misfit::expected(&schema.describe(id), value)))
+        matched
+            .map(drop)
+            .ok_or_else(|| closest.unwrap_or_else(|| Misfit::expected(&schema.describe(id), value)))
     }
 }

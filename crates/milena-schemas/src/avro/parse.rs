@@ -34,7 +34,30 @@ impl Schema {
         let json = Json::parse(&blank_comments(text)).map_err(|error| Error(format!("not JSON: {error}")))?;
         let json = json.respell_numbers(&respell_as_java);
         self.first_own = self.types.len();
-        self.root = Parser { schema: self, names, defined: HashMap::new(), budget }.parse_type(&json, "")?;
+        let mut parser = Parser {
+            schema: self,
+            names,
+            defined: HashMap::new(),
+            forward: HashMap::new(),
+            field: None,
+            budget,
+        };
+        let root = parser.parse_type(&json, "")?;
+        if let Some(undefined) = parser
+            .forward
+            .iter()
+            .filter(|(name, _)| !parser.defined.contains_key(*name))
+            .map(|(_, first_use)| first_use)
+            .min_by_key(|first_use| first_use.id)
+        {
+            return Err(undefined.to_error());
+        }
+        let has_forward_references = !parser.forward.is_empty();
+        self.root = root;
+        // The stored text defines each type at its first use, so it can be nested more deeply than this one.
+        if has_forward_references {
+            Json::parse(&self.print(false))?;
+        }
         Ok(())
     }
 
@@ -104,12 +127,37 @@ impl Schema {
     }
 }
 
+/// The first use of a name that was not defined at that point.
+struct ForwardReference<'a> {
+    /// The placeholder that the definition replaces.
+    id: Id,
+    name: &'a str,
+    field: Option<&'a str>,
+}
+
+impl ForwardReference<'_> {
+    fn to_error(&self) -> Error {
+        let advice = match self.name {
+            "array" | "map" | "record" | "enum" | "fixed" => {
+                format!("write it as an object, {{\"type\": \"{}\", ...}}", self.name)
+            }
+            _ => "it is not a primitive type, and neither the schema nor a reference defines it".to_owned(),
+        };
+        let field = self.field.map(|field| format!("field {field}: ")).unwrap_or_default();
+        Error(format!("{field}Undefined name \"{}\": {advice}", shorten(self.name, 200)))
+    }
+}
+
 struct Parser<'a> {
     schema: &'a mut Schema,
     /// The named types of all documents so far.
     names: &'a mut HashMap<String, Id>,
     /// Those of this document, as they were written.
     defined: HashMap<String, &'a Json>,
+    /// Names that this document uses before it defines them.
+    forward: HashMap<String, ForwardReference<'a>>,
+    /// Name of the innermost field that is being parsed.
+    field: Option<&'a str>,
     /// Shared by all documents.
     budget: &'a mut Budget,
 }
@@ -147,18 +195,17 @@ impl<'a> Parser<'a> {
         Ok(self.add(Type { logical: Logical::find(&kind, json), kind, properties, ..Type::default() }))
     }
 
-    fn find_named(&self, name: &str, namespace: &str) -> Result<Id, Error> {
-        let found = self.names.get(&qualify(name, namespace)).or_else(|| self.names.get(name));
-        found.copied().ok_or_else(|| {
-            let advice = match name {
-                "array" | "map" | "record" | "enum" | "fixed" => {
-                    format!("write it as an object, {{\"type\": \"{name}\", ...}}")
-                }
-                _ => "it is no primitive type, and neither the schema nor a reference defines it before"
-                    .to_owned(),
-            };
-            Error(format!("Undefined name \"{}\": {advice}", shorten(name, 200)))
-        })
+    /// Returns the type with this name, or a placeholder if it is not defined yet.
+    fn find_named(&mut self, name: &'a str, namespace: &str) -> Result<Id, Error> {
+        let full = qualify(name, namespace);
+        if let Some(id) = self.names.get(&full).or_else(|| self.names.get(name)) {
+            return Ok(*id);
+        }
+        self.budget.spend(full.len() / 2)?;
+        let id = self.add(Type { name: full.clone(), ..Type::default() });
+        self.names.insert(full.clone(), id);
+        self.forward.insert(full, ForwardReference { id, name, field: self.field });
+        Ok(id)
     }
 
     fn parse_union(&mut self, json: &'a [Json], namespace: &str) -> Result<Id, Error> {
@@ -188,20 +235,27 @@ impl<'a> Parser<'a> {
             return Err(Error(format!("{name} is a primitive type and cannot name another")));
         }
         match self.defined.insert(name.clone(), json) {
-            Some(earlier) if earlier == json => return self.find_named(&name, ""),
+            Some(earlier) if earlier == json => return self.find_named(written, namespace),
             Some(_) => return Err(Error(format!("Can't redefine {name}: refer to it by its name"))),
             None => {}
         }
         let aliases = parse_aliases(json)?;
         // Each alias gets a copy of the namespace, which the estimate of memory does not cover.
         self.budget.spend(aliases.len() * namespace.len() / 2)?;
-        let id = self.add(Type {
+        let new = Type {
             name: name.clone(),
             aliases: aliases.iter().map(|alias| qualify(alias, namespace)).collect(),
             doc: json.get_str("doc").map(str::to_owned),
             properties: collect_properties(json, TYPE_KEYWORDS),
             ..Type::default()
-        });
+        };
+        let id = match self.forward.get(&name) {
+            Some(first_use) => first_use.id,
+            None => self.add(Type::default()),
+        };
+        if let Some(slot) = self.schema.types.get_mut(id) {
+            *slot = new;
+        }
         self.names.insert(name.clone(), id);
         let kind = match keyword {
             "enum" => parse_enum(json, &name)?,
@@ -231,7 +285,9 @@ impl<'a> Parser<'a> {
                 return Err(Error(format!("{record_name} has the field {name} twice")));
             }
             let of = json.get("type").ok_or_else(|| Error(format!("the field {name} has no \"type\"")))?;
+            let outer_field = self.field.replace(name);
             let of = self.parse_type(of, split_name(record_name).0);
+            self.field = outer_field;
             let of = of.map_err(|error| Error(format!("field {name}: {error}")))?;
             let order =
                 json.get_str("order").map(str::to_ascii_lowercase).filter(|order| order != "ascending");

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
+use std::sync::OnceLock;
 
 use super::locate::{Index, Place};
-use super::{Additional, Combination, Id, Kind, Node, Pattern, Schema, Typed};
+use super::{Additional, Combination, Id, Kind, Node, Pattern, Schema, Typed, java_pattern};
 use crate::json::Json;
-use crate::limits::Budget;
+use crate::limits::{Budget, shorten};
 use crate::misfit::Misfit;
 use crate::{Error, Reference};
 
 /// Each type, its keywords that hold a number or a boolean, and its others.
-const TYPES: [(&str, &[&str], &[&str]); 6] = [
+pub const TYPES: [(&str, &[&str], &[&str]); 6] = [
     (
         "array",
         &["minItems", "maxItems", "uniqueItems", "minContains", "maxContains"],
@@ -48,31 +49,130 @@ const MODERN: &[&str] = &[
     "dependentSchemas",
     "unevaluatedProperties",
     "$dynamicRef",
+    "$recursiveRef",
 ];
 /// Keywords that later ones ignore.
 const CLASSIC: &[&str] = &["dependencies", "format"];
+
+/// The draft that `$schema` names. Draft 7 is the default, and also stands for draft 6.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub enum Dialect {
+    Draft4,
+    Draft7,
+    Draft2019,
+    Draft2020,
+}
+
+impl Dialect {
+    pub fn of(root: &Json) -> Self {
+        let url = root.get_str("$schema").unwrap_or_default();
+        let drafts = [("2020-12", Self::Draft2020), ("2019-09", Self::Draft2019), ("draft-04", Self::Draft4)];
+        drafts.into_iter().find(|(name, _)| url.contains(name)).map_or(Self::Draft7, |(_, draft)| draft)
+    }
+
+    pub fn is_modern(self) -> bool {
+        self >= Self::Draft2019
+    }
+
+    fn id_keyword(self) -> &'static str {
+        if self == Self::Draft4 { "id" } else { "$id" }
+    }
+
+    pub fn has_keyword(self, keyword: &str) -> bool {
+        !(if self.is_modern() { CLASSIC } else { MODERN }).contains(&keyword)
+    }
+
+    /// Returns the value of `keyword`, unless this draft ignores it.
+    pub fn get<'a>(self, json: &'a Json, keyword: &str) -> Option<&'a Json> {
+        json.get(keyword).filter(|_| self.has_keyword(keyword))
+    }
+
+    /// Rejects keyword values that Java deserializers cannot load. This is less strict than the meta-schema, because
+    /// Confluent's registry accepts other violations, such as `examples` that is not an array.
+    fn check_keywords(self, json: &Json) -> Result<(), Misfit> {
+        let is_draft4 = self == Self::Draft4;
+        if is_draft4 && matches!(json, Json::Bool(_)) {
+            return Err(Misfit::expected("an object, because draft 4 has no boolean schemas", json));
+        }
+        if !self.is_modern() && json.get("$ref").is_some() {
+            return Ok(());
+        }
+        for (keyword, value) in json.members() {
+            let (is_string, is_bool) = (value.as_str().is_some(), matches!(value, Json::Bool(_)));
+            let expected = match keyword.as_str() {
+                "title" | "description" | "format" if !is_string => "a string",
+                id if id == self.id_keyword() && !is_string => "a string",
+                "readOnly" | "writeOnly" if !is_draft4 && !is_bool => "true or false",
+                "deprecated" if self.is_modern() && !is_bool => "true or false",
+                "exclusiveMinimum" | "exclusiveMaximum" if is_draft4 && !is_bool => {
+                    "true or false in draft 4"
+                }
+                "exclusiveMinimum" | "exclusiveMaximum" if !is_draft4 && is_bool => "a number after draft 4",
+                "minLength" | "maxLength" | "minItems" | "maxItems" | "minProperties" | "maxProperties"
+                    if value.as_integer().is_none() =>
+                {
+                    "an integer"
+                }
+                "items" if self == Self::Draft2020 && matches!(value, Json::Array(_)) => {
+                    "a schema, because draft 2020-12 lists the items of a tuple in prefixItems"
+                }
+                _ => continue,
+            };
+            return Err(malformed(keyword, expected, value));
+        }
+        let names = json.get("patternProperties").map_or(&[][..], Json::members);
+        let names = names.iter().map(|(name, _)| ("patternProperties", name.as_str()));
+        for (keyword, pattern) in names.chain(json.get_str("pattern").map(|pattern| ("pattern", pattern))) {
+            java_pattern::check(pattern).map_err(|problem| {
+                Misfit::new(format!("invalid regular expression {}: {problem}", shorten(pattern, 100)))
+                    .in_field(keyword)
+            })?;
+        }
+        Ok(())
+    }
+}
 
 impl Schema {
     pub fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
         let json = Json::parse(text).map_err(|error| Error(format!("not JSON: {error}")))?;
         let mut documents = Vec::new();
         for Reference { name, text } in references {
-            documents.push(Json::parse(text).map_err(|error| Error(format!("reference {name}: {error}")))?);
+            let document = Json::parse(text).map_err(|error| Error(format!("reference {name}: {error}")))?;
+            documents.push((name.clone(), document));
         }
-        let draft = json.get_str("$schema").unwrap_or_default();
+        let mut schema =
+            Self { json, references: documents, nodes: Vec::new(), root: 0, validator: OnceLock::new() };
+        (schema.nodes, schema.root) = schema.load(false)?;
+        Ok(schema)
+    }
+
+    /// Applies the checks that only a new schema has to pass.
+    pub fn check_keywords(&self) -> Result<(), Error> {
+        self.load(true).map(drop)
+    }
+
+    pub(super) fn index(&self, dialect: Dialect, budget: &mut Budget) -> Result<Index<'_>, Error> {
+        let mut index = Index::new(dialect.id_keyword());
+        index.add_document("", &self.json, budget)?;
+        for (name, document) in self.references.iter().filter(|(name, _)| !name.is_empty()) {
+            index.add_document(name, document, budget)?;
+        }
+        Ok(index)
+    }
+
+    /// Returns the nodes and the ID of the root.
+    fn load(&self, is_strict: bool) -> Result<(Vec<Node>, Id), Error> {
+        let (dialect, mut budget) = (Dialect::of(&self.json), Budget::new());
         let mut loader = Loader {
-            is_modern: draft.contains("2019-09") || draft.contains("2020-12"),
-            index: Index::new(if draft.contains("draft-04") { "id" } else { "$id" }),
+            dialect,
+            is_strict,
+            index: self.index(dialect, &mut budget)?,
             nodes: Vec::new(),
             loaded: HashMap::new(),
             unresolved: Vec::new(),
-            budget: Budget::new(),
+            budget,
         };
-        loader.index.add_document("", &json, &mut loader.budget)?;
-        for (reference, document) in references.iter().zip(&documents).filter(|(to, _)| !to.name.is_empty()) {
-            loader.index.add_document(&reference.name, document, &mut loader.budget)?;
-        }
-        let root = loader.load(&json, &"".into())?;
+        let root = loader.load(&self.json, &"".into())?;
         // In a loop, since a chain of `$ref` may be longer than the stack is deep.
         while let Some((id, (target, base))) = loader.unresolved.pop() {
             let target = loader.load(target, &base)?;
@@ -80,13 +180,14 @@ impl Schema {
                 node.kind = Kind::Ref(target);
             }
         }
-        let nodes = loader.nodes;
-        Ok(Self { json, nodes, root })
+        Ok((loader.nodes, root))
     }
 }
 
 struct Loader<'a> {
-    is_modern: bool,
+    dialect: Dialect,
+    /// Whether to apply [`Dialect::check_keywords`].
+    is_strict: bool,
     index: Index<'a>,
     nodes: Vec<Node>,
     loaded: HashMap<*const Json, Id>,
@@ -112,15 +213,14 @@ impl<'a> Loader<'a> {
         self.nodes.len() - 1
     }
 
-    fn get(&self, json: &'a Json, keyword: &str) -> Option<&'a Json> {
-        json.get(keyword).filter(|_| !(if self.is_modern { CLASSIC } else { MODERN }).contains(&keyword))
-    }
-
     fn load(&mut self, json: &'a Json, outer: &Rc<str>) -> Result<Id, Misfit> {
         if let Some(id) = self.loaded.get(&std::ptr::from_ref(json)) {
             return Ok(*id);
         }
         self.budget.spend(8)?;
+        if self.is_strict {
+            self.dialect.check_keywords(json)?;
+        }
         let id = match json {
             Json::Bool(true) => self.add(Kind::Anything),
             Json::Bool(false) => self.add(Kind::Nothing),
@@ -149,7 +249,7 @@ impl<'a> Loader<'a> {
     }
 
     fn load_keyword(&mut self, json: &'a Json, keyword: &str, base: &Rc<str>) -> Result<Option<Id>, Misfit> {
-        let Some(inner) = self.get(json, keyword) else { return Ok(None) };
+        let Some(inner) = self.dialect.get(json, keyword) else { return Ok(None) };
         self.load(inner, base).map(Some).map_err(|misfit| misfit.in_field(keyword))
     }
 
@@ -163,7 +263,7 @@ impl<'a> Loader<'a> {
     }
 
     fn get_members(&self, json: &'a Json, keyword: &str) -> Result<&'a [(String, Json)], Misfit> {
-        match self.get(json, keyword) {
+        match self.dialect.get(json, keyword) {
             None => Ok(&[]),
             Some(Json::Object(members)) => Ok(members),
             Some(other) => Err(malformed(keyword, "an object", other)),
@@ -173,13 +273,15 @@ impl<'a> Loader<'a> {
     /// The nodes that a value has to satisfy all of.
     fn load_parts(&mut self, json: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Misfit> {
         let mut parts = Vec::new();
-        if let Some(reference) = self.get(json, "$ref").or_else(|| self.get(json, "$dynamicRef")) {
+        if let Some(reference) =
+            self.dialect.get(json, "$ref").or_else(|| self.dialect.get(json, "$dynamicRef"))
+        {
             let reference = reference.as_str().ok_or_else(|| malformed("$ref", "a string", reference))?;
             let target = self.index.find(reference, base, &mut self.budget)?;
             let id = self.add(Kind::Anything);
             self.unresolved.push((id, target));
             parts.push(id);
-            if !self.is_modern {
+            if !self.dialect.is_modern() {
                 return Ok(parts);
             }
         }
@@ -208,7 +310,7 @@ impl<'a> Loader<'a> {
         let (then, otherwise) =
             (self.load_keyword(json, "then", base)?, self.load_keyword(json, "else", base)?);
         if test.or(then).or(otherwise).is_some() {
-            parts.push(self.add(Kind::Conditional { test, then, otherwise }));
+            parts.push(self.add(Kind::Conditional(then.into_iter().chain(otherwise).collect())));
         }
         Ok(parts)
     }
@@ -221,7 +323,7 @@ impl<'a> Loader<'a> {
         {
             match self.nodes.get(id).map(|node| &node.kind) {
                 Some(Kind::Combined { how: Combination::All, parts: inner, implied: true })
-                    if self.is_modern && how == Combination::All =>
+                    if self.dialect.is_modern() && how == Combination::All =>
                 {
                     parts.extend(inner);
                 }
@@ -239,7 +341,7 @@ impl<'a> Loader<'a> {
         };
         let mut demanded = Vec::new();
         for name in &named {
-            demanded.push(self.load_type(json, name, true, base)?);
+            demanded.push(self.load_type(json, name, base)?);
         }
         if matches!(json.get("type"), Some(Json::Array(_))) {
             demanded =
@@ -248,20 +350,16 @@ impl<'a> Loader<'a> {
         parts.extend(demanded);
         for (name, limits, others) in TYPES {
             let is_named = named.contains(name) || (name == "number" && named.contains("integer"));
-            if !is_named && limits.iter().chain(others).any(|keyword| self.get(json, keyword).is_some()) {
-                parts.push(self.load_type(json, name, false, base)?);
+            if !is_named
+                && limits.iter().chain(others).any(|keyword| self.dialect.get(json, keyword).is_some())
+            {
+                parts.push(self.load_type(json, name, base)?);
             }
         }
         Ok(())
     }
 
-    fn load_type(
-        &mut self,
-        json: &'a Json,
-        name: &str,
-        is_demanded: bool,
-        base: &Rc<str>,
-    ) -> Result<Id, Misfit> {
+    fn load_type(&mut self, json: &'a Json, name: &str, base: &Rc<str>) -> Result<Id, Misfit> {
         let is_integer = name == "integer";
         let Some((name, limits, _)) =
             TYPES.into_iter().find(|row| row.0 == if is_integer { "number" } else { name })
@@ -272,9 +370,9 @@ impl<'a> Loader<'a> {
                 &Json::text(name),
             ));
         };
-        let mut typed = Box::new(Typed { name, is_integer, is_demanded, ..Typed::default() });
+        let mut typed = Box::new(Typed { name, is_integer, ..Typed::default() });
         for keyword in limits {
-            let Some(value) = self.get(json, keyword) else { continue };
+            let Some(value) = self.dialect.get(json, keyword) else { continue };
             match (*keyword, value) {
                 ("uniqueItems" | "exclusiveMinimum" | "exclusiveMaximum", Json::Bool(_)) => {}
                 ("uniqueItems", _) => return Err(malformed(keyword, "true or false", value)),
@@ -329,19 +427,19 @@ impl<'a> Loader<'a> {
         if let Some(required) = json.get("required") {
             typed.required = collect_names("required", required)?;
         }
-        typed.property_names = self.load_keyword(json, "propertyNames", base)?;
+        self.load_keyword(json, "propertyNames", base)?;
         typed.additional = self.load_additional(json, "additionalProperties", base)?;
         typed.unevaluated = self.load_keyword(json, "unevaluatedProperties", base)?;
         Ok(())
     }
 
     fn load_array(&mut self, json: &'a Json, typed: &mut Typed, base: &Rc<str>) -> Result<(), Misfit> {
-        match (self.get(json, "prefixItems"), json.get("items")) {
+        match (self.dialect.get(json, "prefixItems"), json.get("items")) {
             (Some(first), _) => {
                 typed.first_items = self.load_list("prefixItems", first, base)?;
                 typed.additional = self.load_additional(json, "items", base)?;
             }
-            (None, Some(Json::Bool(_))) if self.is_modern => {
+            (None, Some(Json::Bool(_))) if self.dialect.is_modern() => {
                 typed.additional = self.load_additional(json, "items", base)?
             }
             (None, Some(first @ Json::Array(_))) => {
@@ -350,13 +448,13 @@ impl<'a> Loader<'a> {
             }
             (None, _) => {
                 typed.every_item = self.load_keyword(json, "items", base)?;
-                if !self.is_modern {
+                if !self.dialect.is_modern() {
                     typed.additional = self.load_additional(json, "additionalItems", base)?;
                 }
             }
         }
-        typed.contains = self.load_keyword(json, "contains", base)?;
-        if self.is_modern && typed.contains.is_some() && typed.limit("minContains").is_none() {
+        let contains = self.load_keyword(json, "contains", base)?;
+        if self.dialect.is_modern() && contains.is_some() && typed.limit("minContains").is_none() {
             typed.limits.push(("minContains".to_owned(), Json::Number("1".to_owned())));
         }
         typed.unevaluated = self.load_keyword(json, "unevaluatedItems", base)?;

@@ -10,6 +10,9 @@ use crate::limits::{Budget, check_name_length, shorten};
 /// A schema, with the URL that its own `$id` and `$ref` are relative to.
 pub type Place<'a> = (&'a Json, Rc<str>);
 
+/// Stands in for the meta-schemas, which are not bundled.
+static EMPTY_SCHEMA: Json = Json::Object(Vec::new());
+
 pub struct Index<'a> {
     /// `$id`, or `id` in draft 4.
     id_keyword: &'static str,
@@ -61,7 +64,7 @@ impl<'a> Index<'a> {
             self.places.get(&url).or_else(|| self.places.get(&join("", written))).cloned()
         else {
             if url.split_once("://").is_some_and(|(_, rest)| rest.starts_with("json-schema.org/")) {
-                return Ok((&Json::Bool(true), url.into()));
+                return Ok((&EMPTY_SCHEMA, url.into()));
             }
             let written = shorten(written, 200);
             return Err(Error(format!(

@@ -1,212 +1,237 @@
-//! From a record's message indexes and message to JSON.
-
-use std::collections::HashMap;
+//! Decodes a record's message indexes and message to JSON.
+//!
+//! `prost-reflect` decodes the message and formats the well-known types. Fields are written here, because the library's
+//! serializer unpacks nested `Any` values without a depth limit and does not know Confluent's decimals.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use jiff::Timestamp;
+use prost_reflect::{DynamicMessage, Value};
 
-use super::raw::{self, Raw, Value, low_half};
-use super::well_known::{Form, find_form};
-use super::{Field, Kind, Message, Scalar, Schema};
-use crate::binary::{Reader, unzigzag};
+use super::raw::{self, Raw};
+use super::well_known::{ANY, DECIMAL, NULL_VALUE, has_special_json};
+use super::{Field, Kind, Scalar, Schema};
+use crate::binary::Reader;
 use crate::json::{put, put_comma, put_float, put_name, put_string};
-use crate::limits::{check_depth, check_growth};
+use crate::limits::{Budget, check_growth};
 use crate::misfit::Misfit;
-use crate::{Error, decimal};
+use crate::{Error, check_memory, decimal};
+
+/// Estimated memory of a decoded message that has at least one field, in bytes.
+const BYTES_PER_MESSAGE: usize = 1024;
+/// Estimated memory of a decoded value, in bytes.
+const BYTES_PER_VALUE: usize = 128;
 
 impl Schema {
     pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
         let mut input = Reader(payload);
-        let message = self.read_indexes(&mut input)?;
-        let mut decoder = Decoder { schema: self, size: payload.len(), out: String::new() };
-        decoder.decode_message(message, &[Value::Bytes(input.0)], 0)?;
+        let id = self.read_indexes(&mut input)?;
+        let mut decoder = Decoder {
+            schema: self,
+            size: payload.len(),
+            memory: 0,
+            budget: Budget::new(),
+            out: String::new(),
+        };
+        let message = decoder.parse(id, input.0, 0)?;
+        decoder.write_message(id, &message, 0)?;
         Ok(decoder.out)
     }
 
-    fn read_indexes(&self, input: &mut Reader<'_>) -> Result<&Message, Error> {
+    fn read_indexes(&self, input: &mut Reader<'_>) -> Result<usize, Error> {
         let unknown = || Error("the record names a message that its schema does not have".to_owned());
         let mut scope = self.record_scope();
-        let mut found = self.declared(scope).next();
+        let mut found = self.declared_ids(scope).next();
         for _ in 0..input.zigzag()?.cast_unsigned() {
             let index = usize::try_from(input.zigzag()?).map_err(|_| unknown())?;
-            // Generated code counts the entries of maps, too, which the text of the schema may not declare.
-            let generated = || self.messages_of(scope).nth(index);
-            let message = self.declared(scope).nth(index).or_else(generated).ok_or_else(unknown)?;
-            (found, scope) = (Some(message), &message.scope);
+            // Generated code also counts map entries, which the schema text may not declare.
+            found = self.declared_ids(scope).nth(index).or(scope.messages.get(index).copied());
+            scope = &found.and_then(|id| self.messages.get(id)).ok_or_else(unknown)?.scope;
         }
         found.ok_or_else(unknown)
     }
 }
 
-pub(super) fn find_wire_type(kind: Kind) -> u64 {
-    match kind {
-        Kind::Scalar(Scalar::Double | Scalar::Fixed64 | Scalar::Sfixed64) => raw::FIXED64,
-        Kind::Scalar(Scalar::Float | Scalar::Fixed32 | Scalar::Sfixed32) => raw::FIXED32,
-        Kind::Scalar(Scalar::String | Scalar::Bytes) | Kind::Message(_) | Kind::Unknown => raw::BYTES,
-        Kind::Scalar(_) | Kind::Enum(_) => raw::VARINT,
-    }
-}
-
 struct Decoder<'a> {
     schema: &'a Schema,
+    /// Size of the record in bytes.
     size: usize,
+    /// Estimated memory of all decoded messages, in bytes.
+    memory: usize,
+    budget: Budget,
     out: String,
 }
 
 impl Decoder<'_> {
-    /// A message that is there several times is all of its `parts` merged.
-    fn decode_message(&mut self, message: &Message, parts: &[Value<'_>], depth: usize) -> Result<(), Misfit> {
-        check_depth(depth)?;
-        let mut raw = Raw::default();
-        for part in parts {
-            raw.0.extend(Raw::parse(part.bytes())?.0);
+    fn parse(&mut self, id: usize, bytes: &[u8], depth: usize) -> Result<DynamicMessage, Misfit> {
+        self.check_limits(id, bytes, depth)?;
+        DynamicMessage::decode(self.schema.codec(id)?.1.descriptor.clone(), bytes)
+            .map_err(|error| Misfit::new(error.to_string()))
+    }
+
+    /// Checks depth, work and memory before the library allocates: a decoded message can be 500 times larger than its bytes.
+    fn check_limits(&mut self, id: usize, bytes: &[u8], depth: usize) -> Result<(), Misfit> {
+        self.budget.descend(depth)?;
+        let codec = self.schema.codec(id)?.1;
+        self.memory += if bytes.is_empty() { 0 } else { BYTES_PER_MESSAGE };
+        for (number, value) in Raw::parse(bytes)?.0 {
+            let field = codec.field_by_number(number);
+            // Setting one field of a oneof clears all the others.
+            self.budget.spend(field.and_then(|field| field.oneof).map_or(0, |_| codec.fields.len() / 64))?;
+            let memory_per_byte = match field.map(|field| (field, field.kind)) {
+                Some((field, Kind::Message(inner))) => {
+                    self.check_limits(inner, value.bytes(), depth + 2)
+                        .map_err(|error| error.in_field(&field.name))?;
+                    0
+                }
+                Some((_, Kind::Scalar(Scalar::String | Scalar::Bytes) | Kind::Unknown)) => 1,
+                // Packed numbers and unknown groups can hold one value per byte.
+                _ => BYTES_PER_VALUE / 2,
+            };
+            if let Some((field, descriptor)) = field.zip(codec.descriptor.get_field(number.cast_unsigned()))
+                && value.wire_type() != descriptor.kind().wire_type() as u64
+                && !(field.is_repeated() && value.wire_type() == raw::BYTES)
+            {
+                let problem = format!(
+                    "expected the type {}; the record was written with another schema",
+                    field.type_name
+                );
+                return Err(Misfit::new(problem).in_field(&field.name));
+            }
+            self.memory += BYTES_PER_VALUE + value.bytes().len() * memory_per_byte;
+            check_memory(self.memory)?;
         }
-        let form = find_form(&message.name);
-        if let Some(text) = form.and_then(|form| format_text(form, &raw, parts)) {
-            put_string(&mut self.out, &text);
-            return Ok(());
-        }
-        let mut values: HashMap<i32, (usize, Vec<Value<'_>>)> = HashMap::new();
-        for (place, (number, value)) in raw.0.into_iter().enumerate() {
-            let (last, all) = values.entry(number).or_default();
-            *last = place;
-            all.push(value);
-        }
-        // Of a oneof, the field that came last.
-        let mut chosen = HashMap::new();
-        for field in &message.fields {
-            if let Some((oneof, (place, _))) = field.oneof.zip(values.get(&field.number)) {
-                let last = chosen.entry(oneof).or_insert((*place, field.number));
-                *last = (*place, field.number).max(*last);
+        Ok(())
+    }
+
+    fn write_message(&mut self, id: usize, message: &DynamicMessage, depth: usize) -> Result<(), Misfit> {
+        self.budget.descend(depth)?;
+        let special = match self.schema.codec(id)?.0.name.as_str() {
+            ANY if self.write_any(message, depth)? => return Ok(()),
+            DECIMAL => format_decimal(message),
+            name if has_special_json(name) => serde_json::to_string(message).ok(),
+            _ => None,
+        };
+        // A value that has no special form, such as a timestamp out of range, is shown by its fields.
+        match special {
+            Some(json) => self.out.push_str(&json),
+            None => {
+                self.out.push('{');
+                self.write_fields(id, message, depth)?;
+                self.out.push('}');
             }
         }
-        check_growth(self.size, self.out.len() + message.fields.len())?;
-        let values_of = |field: &Field| values.get(&field.number).map_or(&[][..], |(_, all)| all);
-        // A field that cannot be told from its default is shown with that.
-        let mut shown = message.fields.iter().filter(|field| match field.oneof {
-            Some(oneof) => chosen.get(&oneof).is_some_and(|(_, number)| *number == field.number),
-            None if field.is_repeated() || values.contains_key(&field.number) => true,
-            None => field.label.is_none() && !matches!(field.kind, Kind::Message(_) | Kind::Unknown),
-        });
-        if matches!(form, Some(Form::Wrapper | Form::Value)) {
-            match shown.next() {
-                Some(field) => self.decode_field(field, values_of(field), depth + 1)?,
-                None => self.out.push_str("null"),
-            }
-            return Ok(());
+        Ok(())
+    }
+
+    /// Returns `false` without writing if the schema does not define the packed type.
+    fn write_any(&mut self, any: &DynamicMessage, depth: usize) -> Result<bool, Misfit> {
+        let [url, bytes] = [1, 2].map(|number| any.get_field_by_number(number));
+        let (Some(Value::String(url)), Some(Value::Bytes(bytes))) = (url.as_deref(), bytes.as_deref()) else {
+            return Ok(false);
+        };
+        if url.is_empty() && bytes.is_empty() {
+            self.out.push_str("{}");
+            return Ok(true);
         }
+        let Some(id) = self.schema.resolve_type_url(url) else { return Ok(false) };
+        let message = self.parse(id, bytes, depth + 2)?;
+        self.out.push_str("{\"@type\":");
+        put_string(&mut self.out, url);
+        let name = &self.schema.codec(id)?.0.name;
+        if name == ANY || has_special_json(name) {
+            put_name(&mut self.out, "value");
+            self.write_message(id, &message, depth + 2)?;
+        } else {
+            self.write_fields(id, &message, depth + 2)?;
+        }
+        self.out.push('}');
+        Ok(true)
+    }
+
+    fn write_fields(&mut self, id: usize, message: &DynamicMessage, depth: usize) -> Result<(), Misfit> {
+        let fields = &self.schema.codec(id)?.1.fields;
+        self.budget.spend(fields.len() / 64)?;
+        for field in fields {
+            let number = field.number.cast_unsigned();
+            // An unset field is shown if it cannot be distinguished from its default. Extensions are not.
+            let shows_default = !field.has_presence() && !field.name.starts_with('[');
+            if (shows_default || message.has_field_by_number(number))
+                && let Some(value) = message.get_field_by_number(number)
+            {
+                put_name(&mut self.out, &field.name);
+                self.write_value(field, &value, depth).map_err(|error| error.in_field(&field.name))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_value(&mut self, field: &Field, value: &Value, depth: usize) -> Result<(), Misfit> {
+        check_growth(self.size, self.out.len())?;
+        match (value, field.kind, self.schema.map_of(field)) {
+            (Value::List(entries), _, Some(entry_fields)) => self.write_map(entry_fields, entries, depth)?,
+            (Value::List(items), ..) => {
+                self.out.push('[');
+                for (index, item) in items.iter().enumerate() {
+                    put_comma(&mut self.out);
+                    self.write_value(field, item, depth).map_err(|error| error.in_item(index))?;
+                }
+                self.out.push(']');
+            }
+            (Value::Message(message), Kind::Message(id), _) => self.write_message(id, message, depth + 2)?,
+            _ => self.write_scalar(field, value),
+        }
+        Ok(())
+    }
+
+    fn write_map(&mut self, [key, of]: &[Field; 2], entries: &[Value], depth: usize) -> Result<(), Misfit> {
         self.out.push('{');
-        for field in shown {
-            put_name(&mut self.out, &field.name);
-            self.decode_field(field, values_of(field), depth + 1)
-                .map_err(|misfit| misfit.in_field(&field.name))?;
+        for entry in entries.iter().filter_map(Value::as_message) {
+            let Some((name, value)) = entry.get_field_by_number(1).zip(entry.get_field_by_number(2)) else {
+                continue;
+            };
+            put_comma(&mut self.out);
+            let start = self.out.len();
+            self.write_scalar(key, &name);
+            if !self.out.ends_with('"') {
+                self.out.insert(start, '"');
+                self.out.push('"');
+            }
+            self.out.push(':');
+            self.write_value(of, &value, depth)?;
         }
         self.out.push('}');
         Ok(())
     }
 
-    fn decode_field(&mut self, field: &Field, values: &[Value<'_>], depth: usize) -> Result<(), Misfit> {
-        if !field.is_repeated() {
-            return self.decode_single(field, values, depth);
-        }
-        if let Some([key, value]) = self.schema.map_of(field) {
-            self.out.push('{');
-            for entry in values {
-                let entry = Raw::parse(entry.bytes())?;
-                put_comma(&mut self.out);
-                let start = self.out.len();
-                self.decode_single(key, &Vec::from_iter(entry.all(1)), depth)?;
-                if !self.out.ends_with('"') {
-                    self.out.insert(start, '"');
-                    self.out.push('"');
-                }
-                self.out.push(':');
-                self.decode_single(value, &Vec::from_iter(entry.all(2)), depth)?;
+    fn write_scalar(&mut self, field: &Field, value: &Value) {
+        let (out, enumeration) = (&mut self.out, self.schema.enumeration(field.kind));
+        match value {
+            _ if enumeration.is_some_and(|enumeration| enumeration.name == NULL_VALUE) => {
+                out.push_str("null")
             }
-            self.out.push('}');
-            return Ok(());
-        }
-        let wire_type = find_wire_type(field.kind);
-        self.out.push('[');
-        for (index, value) in values.iter().enumerate() {
-            if let (Value::Bytes(packed), true) = (value, wire_type != raw::BYTES) {
-                let mut input = Reader(packed);
-                while !input.0.is_empty() {
-                    put_comma(&mut self.out);
-                    self.decode_single(field, &[raw::read_value(&mut input, wire_type, 0)?], depth)?;
-                }
-            } else {
-                put_comma(&mut self.out);
-                self.decode_single(field, &[*value], depth).map_err(|misfit| misfit.in_item(index))?;
-            }
-        }
-        self.out.push(']');
-        Ok(())
-    }
-
-    /// Without `values`, the type's zero.
-    fn decode_single(&mut self, field: &Field, values: &[Value<'_>], depth: usize) -> Result<(), Misfit> {
-        check_growth(self.size, self.out.len())?;
-        if values.iter().any(|value| value.wire_type() != find_wire_type(field.kind)) {
-            return Err(Misfit::new(format!("the data is no {}: another schema wrote it", field.type_name)));
-        }
-        if let Some(message) = self.schema.message(field.kind) {
-            return self.decode_message(message, values, depth + 1);
-        }
-        let value = values.last().copied().unwrap_or(Value::Varint(0));
-        let (out, bits) = (&mut self.out, value.bits());
-        match (field.kind, self.schema.enumeration(field.kind)) {
-            (_, Some(enumeration)) if enumeration.name == "google.protobuf.NullValue" => out.push_str("null"),
-            (_, Some(enumeration)) => {
-                match enumeration.values.iter().find(|known| known.1 == low_half(bits).cast_signed()) {
+            Value::I32(number) => {
+                match enumeration
+                    .and_then(|enumeration| enumeration.values.iter().find(|known| known.1 == *number))
+                {
                     Some((name, ..)) => put_string(out, name),
-                    None => put_scalar(out, Scalar::Int32, value),
+                    None => put(out, format_args!("{number}")),
                 }
             }
-            (Kind::Scalar(scalar), _) => put_scalar(out, scalar, value),
-            _ => put_scalar(out, Scalar::Bytes, value),
+            Value::U32(number) => put(out, format_args!("{number}")),
+            // 64-bit integers are strings, because most JSON parsers would round them.
+            Value::I64(number) => put(out, format_args!("\"{number}\"")),
+            Value::U64(number) => put(out, format_args!("\"{number}\"")),
+            Value::F32(number) => put_float(out, number),
+            Value::F64(number) => put_float(out, number),
+            Value::Bool(flag) => put(out, format_args!("{flag}")),
+            Value::String(text) => put_string(out, text),
+            Value::Bytes(bytes) => put_string(out, &STANDARD.encode(bytes)),
+            _ => out.push_str("null"),
         }
-        Ok(())
     }
 }
 
-/// Integers of 64 bits are strings, since most readers of JSON would round them.
-fn put_scalar(out: &mut String, scalar: Scalar, value: Value<'_>) {
-    let bits = value.bits();
-    match scalar {
-        Scalar::Double => put_float(out, &f64::from_bits(bits)),
-        Scalar::Float => put_float(out, &f32::from_bits(low_half(bits))),
-        Scalar::Int32 | Scalar::Sfixed32 => put(out, format_args!("{}", low_half(bits).cast_signed())),
-        Scalar::Uint32 | Scalar::Fixed32 => put(out, format_args!("{}", low_half(bits))),
-        Scalar::Sint32 => put(out, format_args!("{}", unzigzag(low_half(bits).into()))),
-        Scalar::Int64 | Scalar::Sfixed64 => put(out, format_args!("\"{}\"", bits.cast_signed())),
-        Scalar::Uint64 | Scalar::Fixed64 => put(out, format_args!("\"{bits}\"")),
-        Scalar::Sint64 => put(out, format_args!("\"{}\"", unzigzag(bits))),
-        Scalar::Bool => put(out, format_args!("{}", bits != 0)),
-        Scalar::String => put_string(out, &value.text()),
-        Scalar::Bytes => put_string(out, &STANDARD.encode(value.bytes())),
-    }
-}
-
-/// `None` also for a value outside the type's range, which is then shown by its fields.
-fn format_text(form: Form, raw: &Raw<'_>, parts: &[Value<'_>]) -> Option<String> {
-    let (seconds, nanos) = (raw.integer(1).unwrap_or(0).cast_signed(), raw.int32(2).unwrap_or(0));
-    match form {
-        Form::Timestamp if (0..1_000_000_000).contains(&nanos) => {
-            Some(Timestamp::new(seconds, nanos).ok()?.to_string())
-        }
-        Form::Duration => {
-            let total = i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
-            Some(format!(
-                "{}s",
-                decimal::format(&total.to_be_bytes(), 9)?.trim_end_matches('0').trim_end_matches('.')
-            ))
-        }
-        Form::Decimal => decimal::format(raw.bytes(1).unwrap_or_default(), raw.int32(3).unwrap_or(0).into()),
-        Form::Opaque => {
-            Some(STANDARD.encode(parts.iter().flat_map(|part| part.bytes()).copied().collect::<Vec<_>>()))
-        }
-        _ => None,
-    }
+fn format_decimal(message: &DynamicMessage) -> Option<String> {
+    let (unscaled, scale) = (message.get_field_by_number(1)?, message.get_field_by_number(3)?);
+    Some(format!("\"{}\"", decimal::format(unscaled.as_bytes()?, scale.as_i32()?.into())?))
 }

@@ -12,11 +12,17 @@ impl Schema {
         let mut schema = Self::default();
         for Reference { name, text } in references {
             let file = schema.add_file(text).map_err(|error| Error(format!("reference {name}: {error}")))?;
-            schema.others.push((name.clone(), file.scope));
+            schema.others.push((name.clone(), file));
         }
         let first_own = schema.messages.len();
         let mut file = schema.add_file(text)?;
         schema.link_fields(&file.package, &mut [], &mut file.scope.extensions)?;
+        let mut others = std::mem::take(&mut schema.others);
+        for (_, other) in &mut others {
+            // Errors are ignored, because a reference was checked when it was registered.
+            drop(schema.link_fields(&other.package, &mut [], &mut other.scope.extensions));
+        }
+        schema.others = others;
         for (name, _) in
             file.services.iter().flat_map(|service| &service.methods).flat_map(|method| &method.messages)
         {
@@ -35,6 +41,12 @@ impl Schema {
             // A reference was checked when it was registered.
             if id >= first_own {
                 linked?;
+            }
+            // An `Any` may contain a well-known type that the schema does not import.
+            if name == well_known::ANY {
+                for short in well_known::SPECIAL_JSON.iter().chain(&["Empty"]) {
+                    schema.require_type("", &qualify("google.protobuf", short))?;
+                }
             }
             id += 1;
         }

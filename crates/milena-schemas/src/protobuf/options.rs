@@ -1,7 +1,8 @@
 //! Options. A file has them by name. A descriptor has them by number, so that only Google's and Confluent's get
 //! from one to the other, as in the original registry.
 
-use super::raw::{Raw, Value, put_bytes, put_integer};
+use super::raw::{Raw, put_bytes, put_integer};
+use super::source::unescape_name;
 use crate::Error;
 
 pub type Options = Vec<(String, Constant)>;
@@ -109,7 +110,7 @@ pub fn read(raw: &Raw<'_>, known: Known) -> Result<Options, Error> {
     let mut options = read_known(raw, known)?;
     for option in raw.messages(UNINTERPRETED)? {
         let name_part = |part: &Raw<'_>| {
-            let name = part.text(1).unwrap_or_default();
+            let name = unescape_name(part.text(1).unwrap_or_default());
             if part.flag(2) { format!("({name})") } else { name }
         };
         let parts: Vec<_> = option.messages(2)?.iter().map(name_part).collect();
@@ -166,7 +167,7 @@ fn read_uninterpreted(option: &Raw<'_>) -> Option<Constant> {
         5 => Constant::Word(value.bits().cast_signed().to_string()),
         6 => Constant::Word(format!("{:?}", f64::from_bits(value.bits()))),
         7 => Constant::Text(value.text()),
-        _ => match Tokens(&(value.text() + " }")).parse_map("}", 0)? {
+        _ => match Tokens((unescape_name(value.text()) + " }").trim_start()).parse_map("}", 0)? {
             Constant::Map(mut members) if members.len() == 1 && members.first()?.0 == LIST => {
                 members.pop()?.1
             }
@@ -281,7 +282,7 @@ pub fn write(options: &Options, known: Known) -> Vec<u8> {
         for value in values {
             match (shape, value) {
                 (Shape::Text | Shape::Texts, Constant::Text(text)) => {
-                    Value::Bytes(text.as_bytes()).put(&mut out, *number)
+                    put_bytes(&mut out, *number, text.as_bytes())
                 }
                 (Shape::Words(words), Constant::Word(word)) => {
                     if let Some((_, index)) = words.iter().zip(0..).find(|(known, _)| **known == word) {

@@ -1,7 +1,9 @@
 //! The wire format without a schema: numbered values. Records and descriptors are both made of it.
 
+use prost::encoding::encode_varint;
+
 use crate::Error;
-use crate::binary::{Reader, put_varint};
+use crate::binary::Reader;
 use crate::limits::check_depth;
 
 #[derive(Clone, Copy)]
@@ -13,12 +15,12 @@ pub enum Value<'a> {
     Bytes(&'a [u8]),
 }
 
-pub const VARINT: u64 = 0;
-pub const FIXED64: u64 = 1;
+const VARINT: u64 = 0;
+const FIXED64: u64 = 1;
 pub const BYTES: u64 = 2;
-pub const GROUP_START: u64 = 3;
-pub const GROUP_END: u64 = 4;
-pub const FIXED32: u64 = 5;
+const GROUP_START: u64 = 3;
+const GROUP_END: u64 = 4;
+const FIXED32: u64 = 5;
 
 /// The values of one message, in their order.
 #[derive(Default)]
@@ -94,27 +96,9 @@ impl<'a> Value<'a> {
             Self::Bytes(_) => BYTES,
         }
     }
-
-    /// Without a tag, as in a packed field.
-    pub fn put_bare(self, out: &mut Vec<u8>) {
-        match self {
-            Self::Varint(bits) => put_varint(out, bits),
-            Self::Fixed64(bits) => out.extend(bits.to_le_bytes()),
-            Self::Fixed32(bits) => out.extend(bits.to_le_bytes()),
-            Self::Bytes(bytes) => {
-                put_varint(out, bytes.len() as u64);
-                out.extend(bytes);
-            }
-        }
-    }
-
-    pub fn put(self, out: &mut Vec<u8>, number: i32) {
-        put_tag(out, number, self.wire_type());
-        self.put_bare(out);
-    }
 }
 
-pub fn low_half(bits: u64) -> u32 {
+fn low_half(bits: u64) -> u32 {
     (bits & 0xffff_ffff) as u32
 }
 
@@ -122,7 +106,7 @@ fn malformed() -> Error {
     Error("the data is not Protobuf".to_owned())
 }
 
-pub fn read_value<'a>(input: &mut Reader<'a>, wire_type: u64, depth: usize) -> Result<Value<'a>, Error> {
+fn read_value<'a>(input: &mut Reader<'a>, wire_type: u64, depth: usize) -> Result<Value<'a>, Error> {
     check_depth(depth)?;
     Ok(match wire_type {
         VARINT => Value::Varint(input.varint()?),
@@ -146,14 +130,17 @@ pub fn read_value<'a>(input: &mut Reader<'a>, wire_type: u64, depth: usize) -> R
     })
 }
 
-pub fn put_tag(out: &mut Vec<u8>, number: i32, wire_type: u64) {
-    put_varint(out, u64::from(number.cast_unsigned()) << 3 | wire_type);
+fn put_tag(out: &mut Vec<u8>, number: i32, wire_type: u64) {
+    encode_varint(u64::from(number.cast_unsigned()) << 3 | wire_type, out);
 }
 
 pub fn put_integer(out: &mut Vec<u8>, number: i32, value: i64) {
-    Value::Varint(value.cast_unsigned()).put(out, number);
+    put_tag(out, number, VARINT);
+    encode_varint(value.cast_unsigned(), out);
 }
 
 pub fn put_bytes(out: &mut Vec<u8>, number: i32, bytes: &[u8]) {
-    Value::Bytes(bytes).put(out, number);
+    put_tag(out, number, BYTES);
+    encode_varint(bytes.len() as u64, out);
+    out.extend(bytes);
 }

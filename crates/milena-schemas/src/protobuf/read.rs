@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::options::{self, Options};
 use super::raw::Raw;
-use super::source::Source;
+use super::source::{Source, unescape_name};
 use super::{
     Enum, Field, File, Kind, Label, MAX_NUMBER, Message, Method, Reserved, SCALARS, Schema, Scope, Service,
     qualify,
@@ -26,7 +26,7 @@ impl Schema {
         if syntax.as_deref().is_some_and(|syntax| !matches!(syntax, "proto2" | "proto3")) {
             return Err(Error("only the syntaxes proto2 and proto3 are supported, no edition".to_owned()));
         }
-        let package = raw.text(2).unwrap_or_default();
+        let package = unescape_name(raw.text(2).unwrap_or_default());
         check_levels(&package)?;
         let is_proto3 = syntax.as_deref() == Some("proto3");
         let mut reader =
@@ -118,7 +118,7 @@ impl FileReader<'_> {
             let field = self.read_field(&inner, 0)?;
             let full = self.declare(&inner, name)?;
             self.schema.extensions.insert(full, field.is_repeated());
-            scope.extensions.push((inner.text(2).unwrap_or_default(), field));
+            scope.extensions.push((unescape_name(inner.text(2).unwrap_or_default()), field));
         }
         Ok(scope)
     }
@@ -191,7 +191,7 @@ impl FileReader<'_> {
         let (kind, type_name) = match SCALARS.iter().find(|(scalar, _)| raw.int32(5) == Some(*scalar as i32))
         {
             Some((scalar, name)) => (Kind::Scalar(*scalar), (*name).to_owned()),
-            None => (Kind::Unknown, raw.text(6).unwrap_or_default()),
+            None => (Kind::Unknown, unescape_name(raw.text(6).unwrap_or_default())),
         };
         check_name_length(&type_name)?;
         Ok(Field {
@@ -261,8 +261,9 @@ fn read_service(raw: &Raw<'_>) -> Result<Service, Error> {
     for method in raw.messages(2)? {
         methods.push(Method {
             name: read_name(&method)?,
-            messages: [(2, 5), (3, 6)]
-                .map(|(name, stream)| (method.text(name).unwrap_or_default(), method.flag(stream))),
+            messages: [(2, 5), (3, 6)].map(|(name, stream)| {
+                (unescape_name(method.text(name).unwrap_or_default()), method.flag(stream))
+            }),
             options: options::read(&method.message(4)?, options::METHOD)?,
         });
     }

@@ -15,6 +15,11 @@ use crate::limits::shorten;
 /// The parser takes up to some KiB of memory for each.
 const MAX_ELEMENTS: usize = 50_000;
 
+/// Replaces a hyphen in a name while the text is parsed.
+const HYPHEN_MARK: &str = "__x2d__";
+/// Precedes a name part that starts with a digit while the text is parsed.
+const DIGIT_MARK: &str = "__x30__";
+
 /// A `FileDescriptorProto`, and what only the text can tell.
 #[derive(Default)]
 pub struct Source {
@@ -64,15 +69,26 @@ impl Source {
     }
 }
 
-/// Rewrites two things that the original's parser takes and ours does not. A list as an option's value is put
-/// into braces. The options of `extensions` are dropped: they mean nothing to a record, and the parser would copy
-/// them for each range.
+/// Rewrites syntax that Confluent's parser accepts and `protox-parse` rejects.
+///
+/// - A list as an option value is wrapped in braces.
+/// - Options of `extensions` are dropped. They do not affect records, and the parser would copy them for each range.
+/// - Package and type names are escaped with [`escape_name`].
 fn adapt_dialect(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     // For each open bracket: whether it was put into braces.
     let mut brackets = Vec::new();
     let (mut statement, mut last, mut quote, mut is_escaped, mut is_dropping) = (0, ' ', None, false, false);
+    let (mut word_start, mut follows_package) = (0, false);
     for character in text.chars() {
+        let is_in_word = quote.is_none() && (character.is_ascii_alphanumeric() || "_.-".contains(character));
+        if !is_in_word && word_start < out.len() {
+            let word = out.split_off(word_start);
+            out +=
+                &if follows_package || is_qualified_name(&word) { escape_name(&word) } else { word.clone() };
+            follows_package = word == "package";
+        }
+        follows_package &= is_in_word || character.is_whitespace();
         let mut suffix = "";
         match (quote, character) {
             (Some(open), _) => {
@@ -98,10 +114,31 @@ fn adapt_dialect(text: &str) -> String {
             out.push(character);
             out.push_str(suffix);
         }
+        word_start = if is_in_word { word_start } else { out.len() };
         is_dropping &= !brackets.is_empty();
         last = if character.is_whitespace() { last } else { character };
     }
     out
+}
+
+/// Returns whether `word` is a name with dots, as opposed to a number such as `-1.e5`.
+fn is_qualified_name(word: &str) -> bool {
+    word.contains('.') && word.trim_end_matches(['f', 'F']).parse::<f64>().is_err()
+}
+
+/// Escapes hyphens and leading digits in the parts of a name. Kafka Connect derives packages such as `my-db.2024_orders` from
+/// topic names.
+fn escape_name(name: &str) -> String {
+    let escape = |part: &str| {
+        let prefix = if part.starts_with(char::is_numeric) { DIGIT_MARK } else { "" };
+        prefix.to_owned() + &part.replace('-', HYPHEN_MARK)
+    };
+    name.split('.').map(escape).collect::<Vec<_>>().join(".")
+}
+
+/// Reverses [`escape_name`].
+pub fn unescape_name(name: String) -> String {
+    if name.contains("__x") { name.replace(HYPHEN_MARK, "-").replace(DIGIT_MARK, "") } else { name }
 }
 
 fn is_extension_range(statement: &str) -> bool {

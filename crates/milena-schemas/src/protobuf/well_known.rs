@@ -1,36 +1,37 @@
 //! The types of Google and Confluent that a schema may use without a reference. Each is parsed only for a schema
 //! that names it.
 
-/// Types that describe schemas. They can be named and extended; a record shows them as bytes.
-const OPAQUE: &str = "Api Method Mixin Type Field Enum EnumValue Option FileDescriptorSet FileDescriptorProto \
-    DescriptorProto FieldDescriptorProto OneofDescriptorProto EnumDescriptorProto EnumValueDescriptorProto \
-    ServiceDescriptorProto MethodDescriptorProto FileOptions MessageOptions FieldOptions OneofOptions EnumOptions \
-    EnumValueOptions ServiceOptions MethodOptions ExtensionRangeOptions FeatureSet";
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message;
+use prost_reflect::DescriptorPool;
+
+pub const ANY: &str = "google.protobuf.Any";
+pub const VALUE: &str = "google.protobuf.Value";
+pub const NULL_VALUE: &str = "google.protobuf.NullValue";
+pub const DECIMAL: &str = "confluent.type.Decimal";
+
+/// Messages of `google.protobuf` whose JSON form is not an object of their fields, except for `Any`.
+pub const SPECIAL_JSON: &[&str] = &[
+    "Timestamp",
+    "Duration",
+    "FieldMask",
+    "Struct",
+    "Value",
+    "ListValue",
+    "DoubleValue",
+    "FloatValue",
+    "Int64Value",
+    "UInt64Value",
+    "Int32Value",
+    "UInt32Value",
+    "BoolValue",
+    "StringValue",
+    "BytesValue",
+];
 
 /// Messages by their fields, which are numbered from 1 unless they say otherwise.
 const MESSAGES: &[(&str, &str)] = &[
-    ("google.protobuf.Any", "string type_url, bytes value"),
-    ("google.protobuf.Duration", "int64 seconds, int32 nanos"),
-    ("google.protobuf.Timestamp", "int64 seconds, int32 nanos"),
-    ("google.protobuf.Empty", ""),
-    ("google.protobuf.FieldMask", "repeated string paths"),
-    ("google.protobuf.SourceContext", "string file_name"),
-    ("google.protobuf.Struct", "map<string,Value> fields"),
-    ("google.protobuf.ListValue", "repeated Value values"),
-    (
-        "google.protobuf.Value",
-        "oneof kind { NullValue null_value = 1; double number_value = 2; string string_value = 3; \
-         bool bool_value = 4; Struct struct_value = 5; ListValue list_value = 6; }",
-    ),
-    ("google.protobuf.DoubleValue", "double value"),
-    ("google.protobuf.FloatValue", "float value"),
-    ("google.protobuf.Int64Value", "int64 value"),
-    ("google.protobuf.UInt64Value", "uint64 value"),
-    ("google.protobuf.Int32Value", "int32 value"),
-    ("google.protobuf.UInt32Value", "uint32 value"),
-    ("google.protobuf.BoolValue", "bool value"),
-    ("google.protobuf.StringValue", "string value"),
-    ("google.protobuf.BytesValue", "bytes value"),
     ("google.type.Color", "float red, float green, float blue, google.protobuf.FloatValue alpha"),
     ("google.type.Date", "int32 year, int32 month, int32 day"),
     (
@@ -65,8 +66,6 @@ const MESSAGES: &[(&str, &str)] = &[
 
 /// Enums by their values, which are numbered from 0.
 const ENUMS: &[(&str, &str)] = &[
-    ("google.protobuf.NullValue", "NULL_VALUE"),
-    ("google.protobuf.Syntax", "SYNTAX_PROTO2 SYNTAX_PROTO3 SYNTAX_EDITIONS"),
     ("google.type.CalendarPeriod", "CALENDAR_PERIOD_UNSPECIFIED DAY WEEK FORTNIGHT MONTH QUARTER HALF YEAR"),
     (
         "google.type.DayOfWeek",
@@ -78,48 +77,27 @@ const ENUMS: &[(&str, &str)] = &[
     ),
 ];
 
-/// How a message is written in JSON, where that is not as an object of its fields.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Form {
-    Timestamp,
-    Duration,
-    Decimal,
-    /// As its only field.
-    Wrapper,
-    /// As the one of its fields that is set.
-    Value,
-    /// As Base64.
-    Opaque,
+/// Returns whether `name` is the full name of a message in [`SPECIAL_JSON`].
+pub fn has_special_json(name: &str) -> bool {
+    name.strip_prefix("google.protobuf.").is_some_and(|short| SPECIAL_JSON.contains(&short))
 }
 
-pub fn find_form(name: &str) -> Option<Form> {
-    if name == "confluent.type.Decimal" {
-        return Some(Form::Decimal);
-    }
-    Some(match name.strip_prefix("google.protobuf.")? {
-        "Timestamp" => Form::Timestamp,
-        "Duration" => Form::Duration,
-        "Value" => Form::Value,
-        short if OPAQUE.split(' ').any(|opaque| opaque == short) => Form::Opaque,
-        short if short == "Struct" || short.ends_with("Value") => Form::Wrapper,
-        _ => return None,
-    })
-}
-
-/// A file that defines the type `name`.
+/// Returns a file that defines the type `name`, as text or as a descriptor in Base64.
 pub fn find_file(name: &str) -> Option<String> {
+    if name.starts_with("google.protobuf.") {
+        let pool = DescriptorPool::global();
+        let of_enum = || Some(pool.get_enum_by_name(name)?.parent_file());
+        let file = pool.get_message_by_name(name).map(|message| message.parent_file()).or_else(of_enum)?;
+        return Some(STANDARD.encode(file.file_descriptor_proto().encode_to_vec()));
+    }
     let (package, short) = name.rsplit_once('.')?;
     let find = |table: &[(&str, &'static str)]| table.iter().find(|row| row.0 == name).map(|row| row.1);
     let (keyword, body): (_, String) = if let Some(values) = find(ENUMS) {
         ("enum", values.split(' ').zip(0..).map(|(value, number)| format!("{value} = {number};")).collect())
     } else {
-        let fields = find(MESSAGES).or((find_form(name) == Some(Form::Opaque)).then_some(""))?;
+        let fields = find(MESSAGES)?;
         let number = |(field, number): (&str, i32)| {
-            if field.is_empty() || field.ends_with('}') {
-                field.to_owned()
-            } else {
-                format!("{field} = {number};")
-            }
+            if field.ends_with('}') { field.to_owned() } else { format!("{field} = {number};") }
         };
         ("message", fields.split(", ").zip(1..).map(number).collect())
     };

@@ -216,3 +216,46 @@ fn people_may_leave_out_defaults_and_wrap_unions() {
     assert!(order.decode(&[2, 2, 8, b'a']).unwrap_err().0.starts_with("note: the data ends"));
     assert!(parse(Avro, "'int'").decode(&[2, 2]).unwrap_err().0.contains("left after"));
 }
+
+#[test]
+fn names_may_be_used_before_their_definition() {
+    let item = record("Item", "{'name':'n','type':'int'}");
+    let order = |first: &str, second: &str| {
+        parse(
+            Avro,
+            &record("a.Order", &format!("{{'name':'x','type':{first}}},{{'name':'y','type':{second}}}")),
+        )
+    };
+    let forward = order("'Item'", &item);
+    assert_eq!(forward.text(), order(&item, "'Item'").text());
+    assert_codes(&forward, "{'x':{'n':1},'y':{'n':2}}", &[2, 4]);
+
+    let link = |n: u8| record(&format!("R{n}"), &format!("{{'name':'a','type':'R{}'}}", n + 1));
+    let chain = Vec::from_iter((0..200).map(link)).join(",");
+    assert_refused(Avro, &format!("[{chain},{}]", record("R200", "")), "levels deep");
+}
+
+#[test]
+fn union_values_keep_their_branch() {
+    let id = "{'name':'id','type':'int'}";
+    let map = "{'type':'map','values':'int'}";
+    let events = format!("['null',{},{}]", record("a.Created", id), record("a.Deleted", id));
+    let rows: &[(&str, &str, &[u8])] = &[
+        (&events, "{'a.Created':{'id':1}}", &[2, 2]),
+        (&events, "{'a.Deleted':{'id':1}}", &[4, 2]),
+        (&format!("[{},{}]", record("a.R", id), record("R", id)), "{'R':{'id':1}}", &[2, 2]),
+        (&format!("['int',{map}]"), "{'a':1}", &[2, 2, 2, b'a', 2, 0]),
+        (&format!("['int',{map}]"), "{'map':{'int':1}}", &[2, 2, 6, b'i', b'n', b't', 2, 0]),
+        ("['int','long']", "1", &[0, 2]),
+        ("['int','long']", "{'long':1}", &[2, 2]),
+        ("['string',{'type':'enum','name':'E','symbols':['A']}]", "{'E':'A'}", &[2, 0]),
+    ];
+    for (schema, json, payload) in rows {
+        assert_codes(&parse(Avro, schema), json, payload);
+    }
+    assert_misfit(&parse(Avro, &events), "{'id':1}", "the value matches both a.Created and a.Deleted");
+    assert_eq!(
+        encode(&parse(Avro, &format!("[{},{}]", record("A", id), record("B", ""))), "{'id':1}"),
+        [0, 2]
+    );
+}

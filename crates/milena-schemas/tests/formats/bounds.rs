@@ -142,3 +142,51 @@ fn damaged_schemas_and_records_are_refused_or_stable() {
         assert!(schemas > 10 && records > 3, "{format:?}: {schemas} schemas, {records} records");
     }
 }
+
+/// Returns a JSON Schema whose root refers to the first of `count` definitions, followed by `last`.
+fn chain(count: usize, define: impl Fn(&str) -> String, last: &str) -> Schema {
+    let definitions = (0..count).map(|n| format!("'{n}':{}", define(&format!("{{'$ref':'#/d/{}'}}", n + 1))));
+    parse(
+        Format::Json,
+        &format!("{{'$ref':'#/d/0','d':{{{},'{count}':{last}}}}}", Vec::from_iter(definitions).join(",")),
+    )
+}
+
+#[test]
+fn json_validation_is_bounded() {
+    let arrays = parse(Format::Json, "{'type':'array','items':{'$ref':'#'}}");
+    encode(&arrays, &nest("[", "", "]", 150));
+    assert_misfit(&arrays, &nest("[", "1", "]", 50), &"[0]".repeat(50));
+    encode(&parse(Format::Json, &nest("{'items':", "{}", "}", 150)), &nest("[", "", "]", 150));
+
+    let long = chain(400, str::to_owned, "{}");
+    assert!(long.encode(1, "1", None).unwrap_err().0.contains("levels deep"));
+    // Each level of the value passes through the whole chain.
+    let repeated = chain(150, str::to_owned, "{'items':{'$ref':'#'}}");
+    assert_misfit(&repeated, &nest("[", "", "]", 150), "the value and its schema are nested too deeply");
+    // Reporting the errors of all branches would take 2 to the power of 40 steps.
+    let branching = chain(40, |next| format!("{{'anyOf':[{next},{{'allOf':[{next}]}}]}}"), "{'type':'null'}");
+    assert!(branching.encode(1, &format!("\"{}\"", "a".repeat(100_000)), None).is_err());
+
+    let backtracking = parse(Format::Json, "{'pattern':'^(a|a)*(?=b)'}");
+    assert!(backtracking.encode(1, &format!("\"{}\"", "a".repeat(100)), None).is_err());
+}
+
+#[test]
+fn protobuf_records_are_bounded() {
+    let schema =
+        parse(Format::Protobuf, "message M { optional google.protobuf.Any any = 1; repeated M m = 2; }");
+    let wrap = |tag: u8, bytes: &[u8]| {
+        let mut out = vec![tag];
+        prost::encode_length_delimiter(bytes.len(), &mut out).unwrap();
+        [&out, bytes].concat()
+    };
+    let decode = |message: &[u8]| schema.decode(&[&[0], message].concat());
+    let packed =
+        (0..2000).fold(Vec::new(), |inner, _| wrap(0x0a, &[wrap(0x0a, b"/M"), wrap(0x12, &inner)].concat()));
+    assert!(decode(&packed).unwrap_err().0.contains("levels deep"));
+    let deepest = (0..80).fold(Vec::new(), |inner, _| wrap(0x12, &inner));
+    decode(&deepest).unwrap();
+    assert!(decode(&wrap(0x12, &deepest[3..]).repeat(7000)).unwrap_err().0.contains("too large"));
+    assert!(decode(&[0x12, 2, 8, 1]).unwrap_err().0.starts_with("m.any: expected the type"));
+}

@@ -13,6 +13,7 @@ pub const ORDER: &str = "{'title':'Order','type':'object','required':['id'],'add
         'next':{'oneOf':[{'type':'null'},{'$ref':'#'}]}},
     'definitions':{'price':{'type':'number','multipleOf':0.01,'exclusiveMinimum':0}}}";
 
+const DRAFT4: &str = "'$schema':'http://json-schema.org/draft-04/schema#'";
 const MODERN: &str = "'$schema':'https://json-schema.org/draft/2020-12/schema'";
 
 #[test]
@@ -66,7 +67,7 @@ fn a_ref_finds_references_ids_and_anchors() {
     ] {
         let schema = parse_with(Json, text, &references);
         assert_codes(&schema, "1", b"1");
-        assert_misfit(&schema, "'a'", "expected the type integer");
+        assert_misfit(&schema, "'a'", "'a' is not of type 'integer'");
     }
 }
 
@@ -221,17 +222,101 @@ fn only_values_that_fit_are_written() {
     assert_eq!(order.decode(b"{\n \"id\": 1\n}").unwrap(), quoted("{'id':1}"));
     for (json, cause) in [
         ("{}", "id: this field is required"),
-        ("{'id':1.5}", "id: expected the type integer"),
-        ("{'id':0}", "id: expected a value within 'minimum': 1"),
-        ("{'id':1,'other':1}", "other: the schema has no such field"),
-        ("{'id':1,'x-a':1}", "x-a: expected the type boolean"),
-        ("{'id':1,'note':'abcd'}", "note: expected a value within 'maxLength'"),
-        ("{'id':1,'note':'A'}", "note: expected a string that matches"),
-        ("{'id':1,'state':'OLD'}", "state: expected one of"),
-        ("{'id':1,'prices':[0]}", "prices[0]: expected a value within 'exclusiveMinimum'"),
-        ("{'id':1,'prices':[1,1.0]}", "prices[1]: the array has this item already"),
-        ("{'id':1,'next':{'id':1,'prices':[0.001]}}", "next.prices[0]: expected a multiple of 0.01"),
+        ("{'id':1.5}", "id: 1.5 is not of type 'integer'"),
+        ("{'id':0}", "id: 0 is less than the minimum of 1"),
+        ("{'id':1,'other':1}", "other: the schema does not allow this field"),
+        ("{'id':1,'x-a':1}", "x-a: 1 is not of type 'boolean'"),
+        ("{'id':1,'note':'abcd'}", "note: 'abcd' is longer than 3"),
+        ("{'id':1,'note':'A'}", "note: 'A' does not match"),
+        ("{'id':1,'state':'OLD'}", "state: 'OLD' is not one of"),
+        ("{'id':1,'prices':[0]}", "prices[0]: 0 is less than or equal to the minimum of 0"),
+        ("{'id':1,'prices':[1,1.0]}", "prices: [1,1.0] has non-unique elements"),
+        ("{'id':1,'next':5}", "next: 5 is not of type 'object'"),
+        ("{'id':1,'next':{'id':1,'prices':[0.001]}}", "next.prices[0]: 0.001 is not a multiple of 0.01"),
     ] {
         assert_misfit(&order, json, cause);
+    }
+}
+
+#[test]
+fn records_are_validated_by_the_draft_of_their_schema() {
+    let open = "'$ref':'#/$defs/a','$defs':{'a':{'properties':{'a':true}}}";
+    let rows: &[(&str, &str, &str)] = &[
+        (&format!("{{{DRAFT4},'minimum':1,'exclusiveMinimum':true}}"), "2", "1"),
+        (&format!("{{{DRAFT4},'maximum':1,'exclusiveMaximum':false}}"), "1", "2"),
+        ("{'items':[{'type':'string'}],'additionalItems':false}", "['a']", "['a',1]"),
+        ("{'dependencies':{'a':['b'],'c':{'required':['d']}}}", "{'a':1,'b':1}", "{'a':1}"),
+        ("{'dependencies':{'a':['b'],'c':{'required':['d']}}}", "{'c':1,'d':1}", "{'c':1}"),
+        ("{'if':{'type':'string'},'then':{'minLength':2},'else':false}", "'ab'", "1"),
+        ("{'not':{'type':'string'}}", "1", "'a'"),
+        ("{'oneOf':[{'minimum':1},{'maximum':2}]}", "3", "2"),
+        // Keywords next to `$ref` apply only since 2019-09.
+        ("{'$ref':'#/definitions/a','maximum':0,'definitions':{'a':{'minimum':1}}}", "1", "0"),
+        (&format!("{{{MODERN},{open},'unevaluatedProperties':false}}"), "{'a':1}", "{'a':1,'b':1}"),
+        (&format!("{{{MODERN},'prefixItems':[true],'unevaluatedItems':false}}"), "[1]", "[1,2]"),
+        // `\d` is ASCII, as in Java and JavaScript.
+        (r"{'pattern':'^\\d\\w{1,255}$'}", "'1a'", "'\u{663}a'"),
+        // These violate the meta-schema, but Confluent's registry accepts them.
+        ("{'required':['a','a'],'examples':'x'}", "{'a':1}", "{}"),
+    ];
+    for (text, valid, invalid) in rows {
+        let schema = parse(Json, text);
+        schema.check_new().unwrap();
+        assert_codes(&schema, valid, quoted(valid).as_bytes());
+        assert!(schema.encode(1, &quoted(invalid), None).is_err(), "{text} accepts {invalid}");
+    }
+}
+
+#[test]
+fn schemas_that_java_cannot_load_are_readable_but_rejected_as_new() {
+    let rows: &[(&str, &str)] = &[
+        ("{'properties':{'a':{'pattern':'(a'}}}", "properties.a.pattern: invalid regular expression"),
+        ("{'patternProperties':{'*':{}}}", "patternProperties: invalid regular expression"),
+        ("{'title':5}", "title: expected a string"),
+        ("{'items':{'description':null}}", "items.description: expected a string"),
+        ("{'readOnly':'yes'}", "readOnly: expected true or false"),
+        ("{'maxLength':1.5}", "maxLength: expected an integer"),
+        ("{'minimum':0,'exclusiveMinimum':true}", "exclusiveMinimum: expected a number"),
+        (&format!("{{{DRAFT4},'exclusiveMinimum':0}}"), "exclusiveMinimum: expected true or false"),
+        (&format!("{{{DRAFT4},'properties':{{'a':true}}}}"), "properties.a: expected an object"),
+        (&format!("{{{MODERN},'items':[{{}}]}}"), "items: expected a schema"),
+    ];
+    for (text, cause) in rows {
+        let schema = parse(Json, text);
+        let error = schema.check_new().expect_err(text).0;
+        assert!(error.starts_with(cause), "{text}: {error}");
+        assert_codes(&schema, "{}", b"{}");
+    }
+}
+
+#[test]
+fn patterns_follow_java_syntax() {
+    let check = |pattern: &str| {
+        Schema::parse(Json, &serde_json::json!({"pattern": pattern}).to_string(), &[]).unwrap().check_new()
+    };
+    let valid = r"^[\w-.]+@([a-z]+\.)+[a-z]{2,}$ \Q(\E a++b*?c{1,2}+ (?<n>a)\k<n>(?<!b)(?i)(?i:c) []a][^]][a-z&&[^b]][+-] \p{Alpha}+\x{1F600}\u00e9 a}] (?x)#(";
+    for pattern in valid.split(' ') {
+        assert_eq!(check(pattern), Ok(()), "{pattern}");
+    }
+    for pattern in r"( a) [a [] [^] *a a** (+) a|? [z-a] a{2,1} a{,2} ^{id}$ a\ \y \u12 (?P<n>a)".split(' ') {
+        assert!(check(pattern).is_err(), "{pattern}");
+    }
+}
+
+#[test]
+fn only_schemas_of_strings_accept_unquoted_text() {
+    for (format, text, line, is_string) in [
+        (Json, "{'required':['id']}", "{'di':1}", false),
+        (Json, "{'required':['id']}", "id: 1", false),
+        (Json, "{'minimum':5}", "3", false),
+        (Json, "{'type':['string','object'],'required':['id']}", "{}", false),
+        (Json, "{'type':['string','null']}", "3", true),
+        (Json, "{'enum':['a']}", "a", true),
+        (Json, "{}", "a", true),
+        (Format::Avro, "'string'", "{'a':1}", true),
+        (Format::Avro, "'string'", "{'a':", false),
+        (Format::Avro, "['string',{'type':'map','values':'int'}]", "{'a':'b'}", false),
+    ] {
+        assert_eq!(parse(format, text).accepts_unquoted(&quoted(line)), is_string, "{text} with {line}");
     }
 }

@@ -227,6 +227,24 @@ fn values_have_the_bytes_of_the_specification() {
             &[0x0a, 13, 8, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 0x10, 1],
         ),
         ("google.protobuf.Duration", "'10s'", &[0x0a, 2, 8, 10]),
+        (
+            "google.protobuf.Duration",
+            "{'seconds':'0','nanos':1000000000}",
+            &[0x0a, 6, 0x10, 0x80, 0x94, 0xeb, 0xdc, 3],
+        ),
+        ("google.protobuf.FieldMask", "'aB,c'", b"\x0a\x08\x0a\x03a_b\x0a\x01c"),
+        ("google.protobuf.Any", "{}", &[0x0a, 0]),
+        ("google.protobuf.Any", "{'@type':'x/M','a':{}}", b"\x0a\x09\x0a\x03x/M\x12\x02\x0a\x00"),
+        (
+            "google.protobuf.Any",
+            "{'@type':'/google.protobuf.Duration','value':'1s'}",
+            b"\x0a\x1f\x0a\x19/google.protobuf.Duration\x12\x02\x08\x01",
+        ),
+        ("google.protobuf.Any", "{'type_url':'x/N','value':'CA=='}", b"\x0a\x08\x0a\x03x/N\x12\x01\x08"),
+        ("google.protobuf.FieldDescriptorProto.Type", "'TYPE_STRING'", &[8, 9]),
+        ("google.protobuf.Field.Kind", "'TYPE_BOOL'", &[8, 8]),
+        ("google.protobuf.SourceCodeInfo", "{'location':[]}", &[0x0a, 0]),
+        ("map<int32, int32>", "{'2':0,'0':1}", &[0x0a, 4, 8, 2, 0x10, 0, 0x0a, 4, 8, 0, 0x10, 1]),
         ("google.protobuf.Int32Value", "0", &[0x0a, 0]),
         (
             "google.protobuf.Struct",
@@ -276,8 +294,53 @@ fn records_name_their_message_and_merge_as_protobuf_does() {
         ("{'mail':'a','account':1}", "account: mail is set already"),
         ("{'states':['OLD']}", "states[0]: expected one of NEW, PAID"),
         ("{'next':{'items':{'a':{'count':3000000000}}}}", "next.items.a.count: expected the type sint32"),
-        ("{'at':'yesterday'}", "at: expected a time such as"),
+        ("{'at':'yesterday'}", "at: invalid google.protobuf.Timestamp"),
     ] {
         assert_misfit(&order, json, cause);
     }
+}
+
+#[test]
+fn extensions_have_their_full_name_in_brackets() {
+    let other = reference(
+        "b.proto",
+        "package b; message M { extensions 5 to 9; } extend M { optional int32 x = 5; }",
+    );
+    let text = "package a; import 'b.proto'; message O { optional b.M m = 1; extend b.M { repeated string y = 6; } }";
+    let schema = parse_with(Protobuf, text, &[other]);
+    assert_codes(&schema, "{'m':{'[b.x]':1,'[a.O.y]':['z']}}", &[0, 0x0a, 5, 0x28, 1, 0x32, 1, b'z']);
+    assert_codes(&schema, "{'m':{}}", &[0, 0x0a, 0]);
+}
+
+#[test]
+fn schemas_of_protovalidate_parse() {
+    let rules = "package buf.validate; import 'google/protobuf/descriptor.proto';
+        message Rules { optional google.protobuf.FieldDescriptorProto.Type t = 1; optional google.protobuf.Edition e = 2; }
+        extend google.protobuf.FieldOptions { optional Rules field = 1159; }";
+    let text =
+        proto3("string a = 1 [(buf.validate.field) = {}]; string b = 2 [(buf.validate.field).string = { }];");
+    let schema = parse_with(Protobuf, &text, &[reference("validate.proto", parse(Protobuf, rules).text())]);
+    assert!(schema.text().contains("(buf.validate.field) = {\n  }"), "{}", schema.text());
+    assert_codes(&schema, "{'a':'x','b':''}", &[0, 0x0a, 1, b'x']);
+}
+
+#[test]
+fn packages_may_have_hyphens_and_leading_digits() {
+    for package in ["my-db.public.orders", "db.public.2024_orders", "my-db", "1.e5"] {
+        let text = format!(
+            "package {package}; message M {{ optional .{package}.M m = 1; optional double package = 2 [default = -1.5e-3]; }}"
+        );
+        let schema = parse(Protobuf, &text);
+        assert_eq!(schema.name(), Some(format!("{package}.M").as_str()));
+        let described = parse(Protobuf, &schema.formatted_text("serialized").unwrap());
+        assert_eq!(described.normalized_text(), schema.normalized_text());
+        assert_codes(&described, "{'m':{}}", &[0, 0x0a, 0]);
+    }
+}
+
+#[test]
+fn schemas_that_protoc_rejects_still_encode_records() {
+    let text =
+        proto3("enum A { X = 1; } enum B { X = 0; } A a = 1; int32 a_b = 2; int32 aB = 3; reserved 3;");
+    assert_codes(&parse(Protobuf, &text), "{'a':'X','a_b':0,'aB':2}", &[0, 8, 1, 0x18, 2]);
 }

@@ -1,0 +1,221 @@
+//! Converts a schema and its references into one draft 2020-12 document for the `jsonschema` crate.
+//!
+//! Each subschema becomes one entry of `$defs`, with the root first. `$ref` is resolved here so that validation and the
+//! compatibility check agree on its target, and so that the library has nothing to fetch. Annotations are dropped, because
+//! registries hold schemas whose annotations violate the meta-schema.
+
+use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
+
+use jsonschema::{Draft, PatternOptions, ValidationOptions};
+use serde_json::{Map, Value, json};
+
+use super::load::{Dialect, TYPES};
+use super::locate::{Index, Place};
+use super::{MAX_BACKTRACKS, Schema, compile_pattern};
+use crate::json::Json;
+use crate::limits::{Budget, check_depth};
+use crate::{Error, check_memory};
+
+/// URI of the document in the library's resource registry.
+pub const BUNDLE_URI: &str = "urn:milena:bundle";
+/// The custom keyword that precedes every subschema. Its value is the relative cost of the subschema.
+pub const GUARD_KEYWORD: &str = "x-guard";
+/// Estimated peak memory for compiling one subschema, in bytes.
+const BYTES_PER_SUBSCHEMA: usize = 8 << 10;
+/// Keywords whose subschemas apply to the same value as their parent.
+const IN_PLACE: &[&str] =
+    &["$ref", "allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependencies", "dependentSchemas"];
+
+/// Returns library options that never fetch a document and that limit each compiled pattern to `pattern_bytes`.
+pub fn options<'a>(pattern_bytes: usize) -> ValidationOptions<'a> {
+    let patterns = PatternOptions::fancy_regex().backtrack_limit(MAX_BACKTRACKS).size_limit(pattern_bytes);
+    jsonschema::options().offline().with_draft(Draft::Draft202012).with_pattern_options(patterns)
+}
+
+pub fn build(schema: &Schema) -> Result<Value, Error> {
+    let (dialect, mut budget) = (Dialect::of(&schema.json), Budget::new());
+    let mut bundler = Bundler {
+        index: schema.index(dialect, &mut budget)?,
+        dialect,
+        budget,
+        subschemas: vec![(&schema.json, "".into())],
+        ids: HashMap::from([(std::ptr::from_ref(&schema.json), 0)]),
+        in_place: Vec::new(),
+        patterns: HashMap::new(),
+    };
+    let mut definitions = Map::new();
+    while let Some((json, outer)) = bundler.subschemas.get(definitions.len()).cloned() {
+        check_memory(bundler.subschemas.len() * BYTES_PER_SUBSCHEMA)?;
+        bundler.in_place.push(Vec::new());
+        let body: Value = match json {
+            Json::Bool(allows) => (*allows).into(),
+            _ => bundler.convert(json, &outer)?.into(),
+        };
+        definitions
+            .insert(definitions.len().to_string(), json!({"if": {GUARD_KEYWORD: weigh(json)}, "then": body}));
+    }
+    let mut heights = HashMap::new();
+    for id in 0..definitions.len() {
+        let height = bundler.measure_chain(id, 0, &mut heights);
+        height.and_then(check_depth).map_err(|error| Error(format!("{error}; check it for a $ref cycle")))?;
+    }
+    Ok(Value::Object(Map::from_iter([("$defs".to_owned(), definitions.into())])))
+}
+
+/// Counts the patterns and required names of a subschema, plus 1. Each can cost a pass over the value or produce an error.
+fn weigh(json: &Json) -> usize {
+    let members = |keyword| json.get(keyword).map_or(&[][..], Json::members);
+    let dependent =
+        members("dependencies").iter().chain(members("dependentRequired")).map(|(_, names)| names);
+    let required: usize = dependent.chain(json.get("required")).map(|names| names.items().len()).sum();
+    1 + required + members("patternProperties").len() + usize::from(json.get("pattern").is_some())
+}
+
+/// Removes duplicates, which Confluent's registry accepts and which make the library reject valid records.
+fn distinct_names(names: &[Json]) -> Value {
+    BTreeSet::from_iter(names.iter().filter_map(Json::as_str)).into_iter().collect()
+}
+
+struct Bundler<'a> {
+    index: Index<'a>,
+    dialect: Dialect,
+    budget: Budget,
+    /// All subschemas found so far, in the order of their IDs.
+    subschemas: Vec<Place<'a>>,
+    ids: HashMap<*const Json, usize>,
+    /// For each converted subschema, the IDs that it reaches through [`IN_PLACE`] keywords.
+    in_place: Vec<Vec<usize>>,
+    /// Whether the library can compile each pattern.
+    patterns: HashMap<&'a str, bool>,
+}
+
+impl<'a> Bundler<'a> {
+    /// Queues a subschema of `keyword` for conversion and returns its URI.
+    fn enqueue(&mut self, keyword: &str, (json, outer): Place<'a>) -> Value {
+        let id = *self.ids.entry(json).or_insert(self.subschemas.len());
+        if id == self.subschemas.len() {
+            self.subschemas.push((json, outer));
+        }
+        if let Some(targets) = self.in_place.last_mut().filter(|_| IN_PLACE.contains(&keyword)) {
+            targets.push(id);
+        }
+        format!("#/$defs/{id}").into()
+    }
+
+    fn link(&mut self, keyword: &str, json: &'a Json, base: &Rc<str>) -> Value {
+        json!({"$ref": self.enqueue(keyword, (json, base.clone()))})
+    }
+
+    fn convert(&mut self, json: &'a Json, outer: &Rc<str>) -> Result<Map<String, Value>, Error> {
+        let (base, dialect, mut out) = (self.index.enter(json, outer)?, self.dialect, Map::new());
+        let references = ["$ref", "$dynamicRef", "$recursiveRef"];
+        if let Some(reference) = references.iter().find_map(|keyword| dialect.get(json, keyword)?.as_str()) {
+            let target = self.index.find(reference, &base, &mut self.budget)?;
+            out.insert("$ref".to_owned(), self.enqueue("$ref", target));
+            if !dialect.is_modern() {
+                return Ok(out);
+            }
+        }
+        let is_tuple = matches!(json.get("items"), Some(Json::Array(_)));
+        for (keyword, value) in json.members().iter().filter(|(keyword, _)| dialect.has_keyword(keyword)) {
+            // Earlier drafts have other names for tuples and for exclusive bounds.
+            let is_set = |flag| json.get(flag) == Some(&Json::Bool(true));
+            let keyword = match (keyword.as_str(), value) {
+                ("items", _) if is_tuple => "prefixItems",
+                ("additionalItems", _) if is_tuple => "items",
+                ("minimum", _) if is_set("exclusiveMinimum") => "exclusiveMinimum",
+                ("maximum", _) if is_set("exclusiveMaximum") => "exclusiveMaximum",
+                ("exclusiveMinimum" | "exclusiveMaximum", Json::Bool(_)) => continue,
+                (keyword, _) => keyword,
+            };
+            out.extend(self.convert_keyword(keyword, value, &base)?.map(|value| (keyword.to_owned(), value)));
+        }
+        Ok(out)
+    }
+
+    /// Returns `None` for a keyword that is not validated.
+    fn convert_keyword(
+        &mut self,
+        keyword: &str,
+        value: &'a Json,
+        base: &Rc<str>,
+    ) -> Result<Option<Value>, Error> {
+        Ok(Some(match (keyword, value) {
+            // The library names the rejected fields only if `false` is written in place.
+            ("additionalProperties" | "unevaluatedProperties", Json::Bool(allows)) => (*allows).into(),
+            (
+                "additionalProperties"
+                | "unevaluatedProperties"
+                | "propertyNames"
+                | "items"
+                | "unevaluatedItems"
+                | "contains"
+                | "not"
+                | "if"
+                | "then"
+                | "else",
+                _,
+            ) => self.link(keyword, value, base),
+            ("allOf" | "anyOf" | "oneOf" | "prefixItems", _) => {
+                value.items().iter().map(|item| self.link(keyword, item, base)).collect()
+            }
+            (
+                "properties" | "patternProperties" | "dependentSchemas" | "dependentRequired"
+                | "dependencies",
+                _,
+            ) => {
+                let mut members = Map::new();
+                for (name, inner) in value.members() {
+                    if let Json::Array(names) = inner {
+                        members.insert(name.clone(), distinct_names(names));
+                    } else if keyword != "patternProperties" || self.is_supported(name)? {
+                        members.insert(name.clone(), self.link(keyword, inner, base));
+                    }
+                }
+                members.into()
+            }
+            ("pattern", Json::String(pattern)) if self.is_supported(pattern)? => pattern.as_str().into(),
+            ("required" | "type", Json::Array(names)) => distinct_names(names),
+            ("type" | "enum" | "const" | "uniqueItems" | "multipleOf", _)
+            | ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", _) => value.to_value()?,
+            // The remaining limits are counts. A stored schema may have a negative or fractional one.
+            _ if TYPES.iter().any(|(_, limits, _)| limits.contains(&keyword)) => {
+                return Ok(value.as_i64().filter(|count| *count >= 0).map(Value::from));
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Returns whether the library compiles `pattern`. Other patterns, such as those with Java-only syntax, are skipped.
+    fn is_supported(&mut self, pattern: &'a str) -> Result<bool, Error> {
+        if let Some(known) = self.patterns.get(pattern) {
+            return Ok(*known);
+        }
+        let schema = json!({"pattern": pattern});
+        let compiled =
+            compile_pattern(pattern, &mut self.budget, |bytes| options(bytes).build(&schema).ok())?;
+        self.patterns.insert(pattern, compiled.is_some());
+        Ok(compiled.is_some())
+    }
+
+    /// Returns the length of the longest chain of subschemas that apply to one value. Fails on a `$ref` cycle, which the
+    /// library would treat as matching every value.
+    fn measure_chain(
+        &self,
+        id: usize,
+        depth: usize,
+        heights: &mut HashMap<usize, usize>,
+    ) -> Result<usize, Error> {
+        check_depth(depth)?;
+        if let Some(height) = heights.get(&id) {
+            return Ok(*height);
+        }
+        let mut height = 0;
+        for target in self.in_place.get(id).into_iter().flatten() {
+            height = height.max(1 + self.measure_chain(*target, depth + 1, heights)?);
+        }
+        heights.insert(id, height);
+        Ok(height)
+    }
+}

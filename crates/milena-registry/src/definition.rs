@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::OnceLock};
 
 use md5::{Digest as _, Md5};
-use milena_schemas::{Format, Schema, check_memory, estimate_memory};
+use milena_schemas::{Format, Schema, check_memory, count_json_tokens, estimate_memory};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -19,6 +19,10 @@ pub const LATEST: i32 = -1;
 /// How deep references may lead, and how many schemas they may reach.
 const MAX_REFERENCE_DEPTH: usize = 100;
 const MAX_REFERENCES: usize = 2000;
+/// Estimated memory of a version and its index entries without its texts, in bytes.
+const BYTES_PER_VERSION: usize = 1024;
+/// Estimated memory of a reference, or of a JSON token in metadata and rules, in bytes.
+const BYTES_PER_ENTRY: usize = 256;
 
 /// A version of another subject that a schema uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -201,6 +205,19 @@ impl Version {
     /// Parses it.
     pub fn parse(&self, registry: &Registry) -> Result<Schema> {
         self.definition.parse(registry, &self.subject, true)
+    }
+
+    /// Estimates the memory that the registry uses for this version, in bytes.
+    pub(crate) fn estimate_memory(&self) -> usize {
+        let Definition { kind, text, references, metadata, rules } = &self.definition;
+        let references = references.iter().map(|to| BYTES_PER_ENTRY + to.name.len() + to.subject.len());
+        let contract = metadata.iter().chain(rules).map(Value::to_string);
+        let contract = contract.map(|json| json.len() + count_json_tokens(json.as_bytes()) * BYTES_PER_ENTRY);
+        BYTES_PER_VERSION
+            + 2 * self.subject.len()
+            + kind.len()
+            + text.len()
+            + references.chain(contract).sum::<usize>()
     }
 
     /// Its summary; none if it cannot be parsed.

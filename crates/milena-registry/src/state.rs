@@ -34,6 +34,8 @@ pub struct Registry {
     /// Keys that another registry spelled otherwise, after our spelling. Each needs a tombstone of its own, or what was
     /// deleted comes back after compaction.
     spellings: Arc<BTreeSet<(String, String)>>,
+    /// Estimated memory of all versions, in bytes.
+    version_bytes: usize,
 }
 
 /// What there is under one name.
@@ -183,7 +185,9 @@ impl Registry {
         });
         for (version, is_there) in [(old, false), (new, true)] {
             let Some(version) = version else { continue };
-            let context = context_of(subject);
+            let (context, bytes) = (context_of(subject), version.estimate_memory());
+            self.version_bytes =
+                if is_there { self.version_bytes + bytes } else { self.version_bytes.saturating_sub(bytes) };
             self.by_id.set(id_key(context, version.id), &version, is_there);
             self.by_guid.set(version.guid, &version, is_there);
             for reference in &version.definition.references {
@@ -204,6 +208,22 @@ impl Registry {
     /// How many versions there are, soft-deleted ones included.
     pub fn version_count(&self) -> usize {
         self.by_id.0.len()
+    }
+
+    /// Rejects a new version if all versions together would exceed half of [`milena_schemas::memory_limit`]. Records that are
+    /// already in the topic are always applied.
+    pub(crate) fn check_capacity(&self, new: &Version) -> crate::error::Result<()> {
+        let limit = milena_schemas::memory_limit() / 2;
+        if self.version_bytes + new.estimate_memory() <= limit {
+            return Ok(());
+        }
+        let message = format!(
+            "Cannot register the schema for subject '{}': stored schemas may use at most {} MiB, which is 1/8 of the \
+             broker's memory limit. Permanently delete unused versions, or raise the memory limit",
+            new.subject,
+            limit >> 20
+        );
+        Err(crate::Error::new(crate::Error::MEMORY_LIMIT, message))
     }
 
     pub(crate) fn subject(&self, name: &str) -> Option<&Subject> {

@@ -500,3 +500,65 @@ fn compaction_changes_no_answer_and_no_id_is_given_twice() {
         }
     }
 }
+
+fn json_schema(text: &str) -> Value {
+    json!({"schemaType": "JSON", "schema": text})
+}
+
+#[test]
+fn versions_that_are_not_normalized_are_found_under_a_normalizing_config() {
+    let stored = json_schema(r#"{"type":"object","title":"Order"}"#);
+    let spaced = json_schema(r#"{"type": "object", "title": "Order"}"#);
+    Server::default().play(&[
+        ("POST /subjects/a/versions", stored.clone(), id(1)),
+        ("PUT /config", json!({"normalize": true}), json!({})),
+        ("POST /subjects/a", stored.clone(), id(1)),
+        ("POST /subjects/a", spaced.clone(), id(1)),
+        ("POST /subjects/a/versions", stored.clone(), id(1)),
+        ("POST /subjects/a/versions", with(spaced, json!({"version": -1})), id(1)),
+        ("POST /subjects/a?normalize=true", stored, error(40403)),
+    ]);
+}
+
+#[test]
+fn invalid_json_schemas_are_rejected_unless_they_are_stored() {
+    let invalid = json_schema(r#"{"pattern":"("}"#);
+    let key = r#"{"keytype":"SCHEMA","subject":"old","version":1,"magic":1}"#;
+    Server::load(&[(key, Some(with(invalid.clone(), id(1))))]).play(&[
+        ("POST /subjects/new/versions", invalid.clone(), error(42201)),
+        ("GET /schemas/ids/1?format=resolved", NONE, invalid.clone()),
+        ("POST /subjects/old/versions", invalid, id(1)),
+        ("POST /subjects/old/versions", json_schema("{}"), id(2)),
+    ]);
+}
+
+#[test]
+fn tag_edits_are_rejected() {
+    let edit = json!([{"schemaEntity": {"entityPath": "R.a", "entityType": "sr_field"}, "tags": ["PII"]}]);
+    Server::default().play(&[
+        ("POST /subjects/a/versions", with(avro("a"), json!({"schemaTagsToAdd": []})), id(1)),
+        ("POST /subjects/a/versions", with(avro("a"), json!({"schemaTagsToAdd": edit})), error(42201)),
+        ("POST /subjects/a/versions", with(avro("a"), json!({"schemaTagsToRemove": edit})), error(42201)),
+    ]);
+}
+
+#[test]
+fn schemas_are_listed_for_one_context() {
+    let mut server = Server::default();
+    server.play(&[
+        ("POST /subjects/a/versions", avro("a"), id(1)),
+        ("POST /subjects/:.team:b/versions", avro("b"), id(1)),
+    ]);
+    for (line, expected) in [
+        ("GET /schemas", &["a"][..]),
+        ("GET /contexts/.team/schemas", &[":.team:b"]),
+        ("GET /schemas?subjectPrefix=:.team:", &[":.team:b"]),
+        ("GET /schemas?subjectPrefix=:*:", &[":.team:b", "a"]),
+    ] {
+        let listed = server.ask(line, &NONE);
+        assert_eq!(
+            Vec::from_iter(listed.as_array().unwrap().iter().map(|it| it["subject"].as_str().unwrap())),
+            expected
+        );
+    }
+}

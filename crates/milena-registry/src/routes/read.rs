@@ -208,7 +208,7 @@ impl<'a> Call<'a> {
         let prefix = if is_partial { given.to_owned() } else { self.request.qualify(given) };
         let matches = |name: &str| match prefix.strip_prefix(ANY_CONTEXT) {
             Some(rest) => subject::split(name).1.starts_with(rest),
-            None => name.starts_with(&prefix),
+            None => name.starts_with(&prefix) && (is_partial || context_of(name) == context_of(&prefix)),
         };
         let all = self.registry.subjects_from("");
         all.filter(|(name, subject)| !subject.versions.is_empty() && matches(name) && self.may_read(name))

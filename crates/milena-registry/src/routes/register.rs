@@ -12,7 +12,7 @@ use crate::{
     definition::{Definition, LATEST, Version, invalid, missing_reference},
     error::{Error, Result},
     record::Key,
-    request::number,
+    request::{list, number},
     subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, is_context, qualify},
 };
 
@@ -79,10 +79,17 @@ impl<'a> Call<'a> {
         if wanted_number != LATEST {
             return self.find_definition(subject, wanted, config, false);
         }
-        let mut canonical = wanted.clone();
-        let schema = self.canonicalize(subject, &mut canonical, config, false)?;
-        let text_hash = canonical.text_hash(&schema, &canonical.text);
-        Ok(latest.filter(|it| has_same_parts(&canonical, it) && self.has_text(it, &canonical, text_hash)))
+        for normalize in self.lookup_forms(config) {
+            let mut canonical = wanted.clone();
+            let schema = self.canonicalize(subject, &mut canonical, *normalize, false)?;
+            let text_hash = canonical.text_hash(&schema, &canonical.text);
+            if latest
+                .is_some_and(|it| has_same_parts(&canonical, it) && self.has_text(it, &canonical, text_hash))
+            {
+                return Ok(latest);
+            }
+        }
+        Ok(None)
     }
 
     /// What is imported was accepted elsewhere: it is neither normalised nor compared.
@@ -110,7 +117,7 @@ impl<'a> Call<'a> {
             let version = json!({"properties": {VERSION_PROPERTY: number.to_string()}});
             definition.metadata = merge(definition.metadata, Some(&version));
         }
-        let schema = self.canonicalize(subject, &mut definition, config, true)?;
+        let schema = self.canonicalize_new(subject, &mut definition, config)?;
         if self.request.flag("force") {
             return self.require(Access::Configure, subject).map(|()| definition);
         }
@@ -175,6 +182,7 @@ impl<'a> Call<'a> {
         let (name, summary) = (subject.into(), OnceLock::new());
         let version =
             Version { subject: name, number, id, guid, definition, is_deleted: false, timestamp: 0, summary };
+        self.registry.check_capacity(&version)?;
         records.push(Key::Schema(subject, number).with(version.to_fields()));
         Ok(self.registered(&version)?.after(records))
     }
@@ -217,7 +225,7 @@ impl<'a> Call<'a> {
         let config = self.registry.config_for(subject);
         let checked = self.given_definition(subject).and_then(|given| {
             let mut definition = inherit(given, self.registry.version(subject, LATEST, false), &config);
-            let schema = self.canonicalize(subject, &mut definition, &config, true)?;
+            let schema = self.canonicalize_new(subject, &mut definition, &config)?;
             Ok(self.incompatibilities(&definition, &schema, &config, earlier))
         });
         Ok(Outcome::json(match (checked, self.request.flag("verbose")) {
@@ -232,6 +240,14 @@ impl<'a> Call<'a> {
 
     /// The definition in the body, with numbers in the place of references to the latest version.
     fn given_definition(&self, subject: &str) -> Result<Definition> {
+        // Ignoring a tag would disable the rules that match it, such as the encryption of personal data.
+        for name in ["schemaTagsToAdd", "schemaTagsToRemove"] {
+            if !list(&self.request.body, name)?.is_empty() {
+                return Err(invalid(format!(
+                    "'{name}' is not supported: write the tags into the schema, or into the 'tags' of its metadata"
+                )));
+            }
+        }
         let mut given = Definition::read(&self.request.body)?;
         let mut allowed = Ok(());
         for reference in &mut given.references {
@@ -250,23 +266,44 @@ impl<'a> Call<'a> {
         self.request.flag("normalize") || config.flag("normalize") == Some(true)
     }
 
+    /// Returns the forms in which a schema is looked up, in order: `true` is normalized, `false` is as given.
+    ///
+    /// If only the config asks for normalization, the subject may have versions that are not normalized. They were imported,
+    /// or registered before the config applied.
+    fn lookup_forms(&self, config: &Config) -> &'static [bool] {
+        match (self.request.flag("normalize"), self.normalizes(config)) {
+            (true, _) => &[true],
+            (false, true) => &[true, false],
+            (false, false) => &[false],
+        }
+    }
+
+    fn canonicalize_new(
+        &self,
+        subject: &str,
+        definition: &mut Definition,
+        config: &Config,
+    ) -> Result<Schema> {
+        let is_strict = config.flag("validateNewSchemas") != Some(false);
+        self.canonicalize(subject, definition, self.normalizes(config), is_strict)
+    }
+
     /// Parses a definition, and spells it as it is stored.
     fn canonicalize(
         &self,
         subject: &str,
         definition: &mut Definition,
-        config: &Config,
-        is_new: bool,
+        normalize: bool,
+        is_strict: bool,
     ) -> Result<Schema> {
         if definition.text.trim().is_empty() {
             return Err(invalid("Empty schema"));
         }
-        let is_strict = is_new && config.flag("validateNewSchemas") != Some(false);
         let schema = definition.parse(self.registry, subject, !is_strict)?;
         if is_strict {
-            schema.check_defaults().map_err(|error| definition.invalid(&error))?;
+            schema.check_new().map_err(|error| definition.invalid(&error))?;
         }
-        if self.normalizes(config) {
+        if normalize {
             definition.text = schema.normalized_text();
             definition.references.sort();
             definition.references.dedup();
@@ -288,22 +325,28 @@ impl<'a> Call<'a> {
         let versions =
             || registry.versions(subject).iter().rev().filter(|it| takes_deleted || !it.is_deleted);
         // Most clients send the text that is stored, which needs no parser.
-        let exact =
-            versions().find(|version| version.definition == *given).filter(|_| !self.normalizes(config));
+        let exact = versions()
+            .find(|version| version.definition == *given)
+            .filter(|_| !self.request.flag("normalize"));
         if exact.is_some() || versions().next().is_none() || given.text.trim().is_empty() {
             return Ok(exact);
         }
-        let mut canonical = given.clone();
-        let schema = self.canonicalize(subject, &mut canonical, config, false)?;
-        let text_hash = canonical.text_hash(&schema, &canonical.text);
-        let inherited = inherit(canonical.clone(), registry.version(subject, LATEST, false), config);
-        let find = |wanted: &Definition| {
-            let same = versions().find(|it| it.definition == *wanted);
-            same.or_else(|| {
-                versions().find(|it| has_same_parts(wanted, it) && self.has_text(it, wanted, text_hash))
-            })
-        };
-        Ok(find(&canonical).or_else(|| find(&inherited)))
+        for normalize in self.lookup_forms(config) {
+            let mut canonical = given.clone();
+            let schema = self.canonicalize(subject, &mut canonical, *normalize, false)?;
+            let text_hash = canonical.text_hash(&schema, &canonical.text);
+            let inherited = inherit(canonical.clone(), registry.version(subject, LATEST, false), config);
+            let find = |wanted: &Definition| {
+                let same = versions().find(|it| it.definition == *wanted);
+                same.or_else(|| {
+                    versions().find(|it| has_same_parts(wanted, it) && self.has_text(it, wanted, text_hash))
+                })
+            };
+            if let Some(found) = find(&canonical).or_else(|| find(&inherited)) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
     }
 
     /// Whether a version has the text of a definition, in any spelling: another registry may have stored it.

@@ -199,6 +199,23 @@ fn protobuf_json_schema_and_schemas_in_headers() {
 }
 
 #[test]
+fn produce_does_not_change_the_type_of_a_value() {
+    let (broker, _) = start();
+    let schema = r#"{"properties": {"id": {"type": "integer"}}, "required": ["id"]}"#;
+    run(&broker, "schemas register untyped", schema);
+    for line in ["{\"id\": \"seven\"}\n", "{\"di\": 2}\n", "id: 2\n"] {
+        assert_says(&refusal(&broker, "produce orders --value-schema untyped", line), &["line 1"]);
+    }
+
+    let union = format!("[{}, {}]", order(&[TOTAL]), order(&[TOTAL]).replace("Order", "Refund"));
+    run(&broker, "schemas register orders-value", &union);
+    run(&broker, "produce orders", "{\"Refund\": {\"total\": 7}}\n");
+    let edited = last_record(&broker, "orders").to_string().replace("\"total\":7", "\"total\":8");
+    run(&broker, "produce orders --json", &edited);
+    assert_eq!(last_record(&broker, "orders")["value"], json!({ "Refund": { "total": 8 } }));
+}
+
+#[test]
 fn objects_are_checked_before_they_are_applied() {
     let (broker, _) = start();
     run(&broker, "schemas register orders-value", &order(&[TOTAL]));

@@ -9,9 +9,9 @@ use crate::{
     request::{boolean, field, text},
 };
 
-/// The level as the topic and GET call it. PUT calls it [`LEVEL_IN_UPDATES`].
+/// Field name of the compatibility level in the topic and in GET responses. PUT uses [`LEVEL_IN_UPDATES`].
 pub const LEVEL: &str = "compatibilityLevel";
-/// The level in a PUT and in its answer.
+/// Field name of the compatibility level in a PUT request and its response.
 pub const LEVEL_IN_UPDATES: &str = "compatibility";
 
 #[derive(Clone, Copy)]
@@ -24,7 +24,7 @@ enum Kind {
     Rules,
 }
 
-/// What a PUT may set.
+/// Fields that a PUT request may set.
 const FIELDS: [(&str, Kind); 13] = [
     (LEVEL_IN_UPDATES, Kind::Level),
     ("compatibilityPolicy", Kind::Policy),
@@ -41,12 +41,12 @@ const FIELDS: [(&str, Kind); 13] = [
     ("overrideRuleSet", Kind::Rules),
 ];
 
-/// The fields of a CONFIG record, also those that only a newer registry knows.
+/// The fields of a CONFIG record, including fields that only a newer registry supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config(pub Map<String, Value>);
 
 impl Config {
-    /// The config in a record's value.
+    /// Reads the config from a record's value.
     pub fn read(value: &Value) -> Config {
         let mut fields = value.as_object().cloned().unwrap_or_default();
         fields
@@ -54,9 +54,9 @@ impl Config {
         Config(fields)
     }
 
-    /// This config after a PUT: a field that is absent stays, one that is null goes.
+    /// Applies a PUT body. An absent field is kept, and a null field is removed.
     pub fn updated(mut self, body: &Value) -> Result<Config> {
-        // Clients send back what GET has answered, with the level under that name.
+        // Clients may send back the body of a GET response, which has the level under this name.
         if let Some(given) = field(body, LEVEL).filter(|_| body.get(LEVEL_IN_UPDATES).is_none()) {
             self.0.insert(LEVEL.to_owned(), read_field(body, LEVEL, given, Kind::Level)?);
         }
@@ -70,24 +70,24 @@ impl Config {
         Ok(self)
     }
 
-    /// The level of compatibility; BACKWARD where none is set.
+    /// Returns the compatibility level, or BACKWARD if it is not set.
     pub fn level(&self) -> Level {
         self.text(LEVEL).and_then(Level::from_name).unwrap_or_default()
     }
 
-    /// Whether it adds metadata or rules to new versions.
+    /// Returns whether the config adds metadata or rules to new versions.
     pub fn has_defaults_or_overrides(&self) -> bool {
         FIELDS
             .iter()
             .any(|(name, kind)| matches!(kind, Kind::Metadata | Kind::Rules) && self.0.contains_key(*name))
     }
 
-    /// A field that is text, and not empty.
+    /// Returns a string field, unless it is empty.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.0.get(name)?.as_str().filter(|text| !text.is_empty())
     }
 
-    /// A field that is true or false.
+    /// Returns a boolean field.
     pub fn flag(&self, name: &str) -> Option<bool> {
         self.0.get(name)?.as_bool()
     }
@@ -122,22 +122,22 @@ fn invalid_level() -> Error {
     Error::new(Error::INVALID_LEVEL, message)
 }
 
-/// Which changes a subject takes.
+/// The changes that a subject accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// All.
+    /// Accepts all changes.
     #[default]
     ReadWrite,
-    /// None.
+    /// Rejects all changes.
     ReadOnly,
-    /// On a context: none, whatever the modes of its subjects are.
+    /// Rejects all changes in a context, regardless of the modes of its subjects.
     ReadOnlyOverride,
-    /// Schemas that bring their ids.
+    /// Accepts schemas with IDs that the client chooses.
     Import,
 }
 
 impl Mode {
-    /// Its name in the topic and in the REST interface.
+    /// Returns the name used in the topic and in the REST API.
     pub fn name(self) -> &'static str {
         match self {
             Mode::ReadWrite => "READWRITE",
@@ -147,7 +147,7 @@ impl Mode {
         }
     }
 
-    /// The mode of that name, in any case.
+    /// Parses a mode name, ignoring case.
     pub fn from_name(name: &str) -> Option<Mode> {
         let all = [Mode::ReadWrite, Mode::ReadOnly, Mode::ReadOnlyOverride, Mode::Import];
         all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name))

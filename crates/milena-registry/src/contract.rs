@@ -1,5 +1,5 @@
-//! Metadata and rule sets, which Confluent calls data contracts. The registry keeps them and clients act on them. They
-//! stay JSON here, in one spelling, so that equal ones compare and hash alike.
+//! Metadata and rule sets, which Confluent calls data contracts. The registry stores them, and clients apply them. They
+//! are kept as JSON in a canonical form, so that equal values compare and hash the same.
 
 use md5::{Digest as _, Md5};
 use serde_json::{Map, Value, json};
@@ -9,20 +9,20 @@ use crate::{
     request::{boolean, field, list, text},
 };
 
-/// The property that holds the version, for clients that pin one.
+/// Metadata property that holds the version number, for clients that pin a version.
 pub const VERSION_PROPERTY: &str = "confluent:version";
 
-/// The lists of a rule set, and the modes that the rules of each may have.
+/// The lists in a rule set, each with the modes that its rules may have.
 const RULE_LISTS: [(&str, [&str; 3]); 3] = [
     ("migrationRules", ["UPGRADE", "DOWNGRADE", "UPDOWN"]),
     ("domainRules", ["WRITE", "READ", "WRITEREAD"]),
     ("encodingRules", ["WRITE", "READ", "WRITEREAD"]),
 ];
-/// The fields of a rule, in the order in which the original hashes them.
+/// Fields of a rule, in the order in which Confluent's registry hashes them.
 const RULE_FIELDS: [&str; 11] =
     ["name", "doc", "kind", "mode", "type", "tags", "params", "expr", "onSuccess", "onFailure", "disabled"];
 
-/// Metadata in its one spelling: sorted, and without what is empty.
+/// Returns metadata in canonical form: sorted, and without empty fields.
 pub fn read_metadata(given: &Value) -> Result<Value> {
     let tags = map_values(given, "tags", &|tags, name| string_set(tags, name))?;
     let properties = map_values(given, "properties", &scalar)?;
@@ -31,7 +31,7 @@ pub fn read_metadata(given: &Value) -> Result<Value> {
     ))
 }
 
-/// A rule set in its one spelling, with the defaults of its rules filled in.
+/// Returns a rule set in canonical form, with the defaults of its rules filled in.
 pub fn read_rules(given: &Value) -> Result<Value> {
     let mut rules = Map::new();
     for (name, _) in RULE_LISTS {
@@ -57,7 +57,7 @@ fn read_rule(given: &Value) -> Result<Value> {
     Ok(without_empty(rule.into()))
 }
 
-/// Refuses rules that no client could run.
+/// Rejects rules that no client could run.
 pub fn check_rules(rules: &Value) -> Result<()> {
     let mut names = std::collections::BTreeSet::new();
     for (group, modes) in RULE_LISTS {
@@ -68,13 +68,13 @@ pub fn check_rules(rules: &Value) -> Result<()> {
             let fault = if !is_name {
                 "needs a name of letters, digits, '_' and '-'".to_owned()
             } else if !names.insert(name) {
-                "has the name of another rule".to_owned()
+                "has the same name as another rule".to_owned()
             } else if field(rule, "type").is_none() {
                 "has no type".to_owned()
             } else if !matches!(text(rule, "kind")?, Some("TRANSFORM" | "CONDITION")) {
                 "needs the kind TRANSFORM or CONDITION".to_owned()
             } else if !modes.contains(&text(rule, "mode")?.unwrap_or_default()) {
-                format!("is one of {group}, whose modes are {}", modes.join(", "))
+                format!("is in {group}, so its mode must be one of {}", modes.join(", "))
             } else {
                 continue;
             };
@@ -84,13 +84,13 @@ pub fn check_rules(rules: &Value) -> Result<()> {
     Ok(())
 }
 
-/// Whether a rule set has a rule of that type.
+/// Returns whether a rule set contains a rule of type `kind`.
 pub fn has_rule_type(rules: &Value, kind: &str) -> bool {
     let mut all = RULE_LISTS.iter().flat_map(|(group, _)| list(rules, group).unwrap_or_default());
     all.any(|rule| rule.get("type").is_some_and(|own| own == kind))
 }
 
-/// Metadata or a rule set on top of another: entries of `over` replace those of the same name.
+/// Merges two metadata objects or two rule sets. Entries of `over` replace entries with the same name.
 pub fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
     let (Some(Value::Object(merged)), Some(Value::Object(entries))) = (&under, over) else {
         return over.cloned().or(under);
@@ -103,7 +103,7 @@ pub fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
                 let name_of = |item: &Value| item.get("name").unwrap_or(item).clone();
                 old.retain(|item| !new.iter().any(|other| name_of(other) == name_of(item)));
                 old.extend(new.iter().cloned());
-                // Rules are no strings, and keep their order.
+                // Only strings are sorted. Rules are objects, so they keep their order.
                 old.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
             }
             _ => {
@@ -114,12 +114,12 @@ pub fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
     Some(merged.into())
 }
 
-/// A property of metadata.
+/// Returns the metadata property `name`.
 pub fn property<'a>(metadata: Option<&'a Value>, name: &str) -> Option<&'a str> {
     metadata?.get("properties")?.get(name)?.as_str()
 }
 
-/// Metadata without [`VERSION_PROPERTY`]; empty where there is none.
+/// Returns the metadata without [`VERSION_PROPERTY`], or an empty value if there is no metadata.
 pub fn without_version(metadata: Option<&Value>) -> Value {
     let mut metadata = metadata.cloned().unwrap_or_else(|| json!({}));
     if let Some(Value::Object(properties)) = metadata.get_mut("properties") {
@@ -128,7 +128,7 @@ pub fn without_version(metadata: Option<&Value>) -> Value {
     without_empty(metadata)
 }
 
-/// Adds metadata and rules to a GUID, byte for byte as the original does.
+/// Adds metadata and rules to a GUID's digest, with the same bytes as Confluent's registry.
 pub fn hash(digest: &mut Md5, metadata: Option<&Value>, rules: Option<&Value>) {
     if let Some(metadata) = metadata {
         digest.update([1]);
@@ -162,7 +162,7 @@ fn hash_value(digest: &mut Md5, value: &Value) {
     }
 }
 
-/// An object without its fields that are null or empty, as the original writes it.
+/// Removes null and empty fields from an object, as Confluent's registry does.
 pub fn without_empty(mut object: Value) -> Value {
     if let Value::Object(fields) = &mut object {
         fields.retain(|_, value| match value {
@@ -176,7 +176,7 @@ pub fn without_empty(mut object: Value) -> Value {
     object
 }
 
-/// The object in a field, with each of its fields read by `read`.
+/// Returns the object in the field `name`, with each of its values converted by `read`.
 fn map_values(object: &Value, name: &str, read: &dyn Fn(&Value, &str) -> Result<Value>) -> Result<Value> {
     let Some(inner) = field(object, name) else { return Ok(Value::Null) };
     let entries = inner.as_object().ok_or_else(|| Error::wrong_type(name, "an object"))?;

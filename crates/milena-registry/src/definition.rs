@@ -1,4 +1,4 @@
-//! A schema as a client sends it and as the topic keeps it, and how it is parsed with all that it refers to.
+//! Schema definitions as clients send them and the topic stores them, and the resolution of their references.
 
 use std::{collections::BTreeSet, sync::OnceLock};
 
@@ -14,9 +14,9 @@ use crate::{
     subject::{context_of, qualify},
 };
 
-/// The version that stands for the latest.
+/// The version number that means "latest".
 pub const LATEST: i32 = -1;
-/// How deep references may lead, and how many schemas they may reach.
+/// Limits on the depth of references and on the number of schemas that they reach.
 const MAX_REFERENCE_DEPTH: usize = 100;
 const MAX_REFERENCES: usize = 2000;
 /// Estimated memory of a version and its index entries without its texts, in bytes.
@@ -24,20 +24,20 @@ const BYTES_PER_VERSION: usize = 1024;
 /// Estimated memory of a reference, or of a JSON token in metadata and rules, in bytes.
 const BYTES_PER_ENTRY: usize = 256;
 
-/// A version of another subject that a schema uses.
+/// A reference to a version of another subject.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
-    /// What the schema calls it.
+    /// The name by which the schema refers to it.
     pub name: String,
-    /// As it was given: without a prefix it is in the context of the schema that refers to it.
+    /// The subject as the client sent it. Without a context prefix, it is in the context of the referring schema.
     pub subject: String,
     pub version: i32,
 }
 
-/// All that an id stands for.
+/// The content that a schema ID identifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
-    /// `schemaType`. A topic of another registry may have types that a plugin added there.
+    /// The `schemaType`. A topic migrated from another registry may contain types that a plugin added.
     pub kind: String,
     pub text: String,
     pub references: Vec<Reference>,
@@ -46,10 +46,10 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// The definition in a request's body or a record's value.
+    /// Reads a definition from a request body or a record value.
     pub fn read(object: &Value) -> Result<Definition> {
         let kind = text(object, "schemaType")?.filter(|kind| !kind.is_empty()).unwrap_or("AVRO");
-        let in_quotes = |_| invalid("'schema' must be a string: put the schema's JSON in quotes");
+        let in_quotes = |_| invalid("'schema' must be a string: encode the schema's JSON as a JSON string");
         Ok(Definition {
             kind: Format::from_name(kind).map_or(kind, |format| format.name()).to_owned(),
             text: text(object, "schema").map_err(in_quotes)?.unwrap_or_default().to_owned(),
@@ -59,7 +59,7 @@ impl Definition {
         })
     }
 
-    /// Its fields, as answers and records have them.
+    /// Returns the JSON fields used in responses and records.
     pub fn to_fields(&self) -> Map<String, Value> {
         let reference =
             |one: &Reference| json!({"name": one.name, "subject": one.subject, "version": one.version});
@@ -77,7 +77,8 @@ impl Definition {
         fields
     }
 
-    /// The GUID. It is the original's, since records that name it in a header outlive a move.
+    /// Computes the GUID the same way as Confluent's registry, because GUIDs in record headers must stay valid after a
+    /// migration.
     pub fn guid(&self) -> u128 {
         let mut digest = Md5::new_with_prefix(&self.text);
         for reference in &self.references {
@@ -89,10 +90,10 @@ impl Definition {
         u128::from_be_bytes(digest.finalize().into())
     }
 
-    /// Parses it as a schema of that subject. `takes_deleted`: it may refer to soft-deleted versions.
+    /// Parses the definition as a schema of `subject`. If `takes_deleted` is set, it may refer to soft-deleted
+    /// versions.
     pub fn parse(&self, registry: &Registry, subject: &str, takes_deleted: bool) -> Result<Schema> {
-        let unknown =
-            || invalid(format!("Invalid schema type {}: AVRO, JSON and PROTOBUF are known", self.kind));
+        let unknown = || invalid(format!("Invalid schema type {}: use AVRO, JSON or PROTOBUF", self.kind));
         let format = Format::from_name(&self.kind).ok_or_else(unknown)?;
         let mut resolver =
             Resolver { registry, takes_deleted, format, seen: BTreeSet::new(), found: Vec::new(), memory: 0 };
@@ -100,10 +101,11 @@ impl Definition {
         Schema::parse(format, &self.text, &resolver.found).map_err(|error| self.invalid(&error))
     }
 
-    /// Equal for texts that are the same version within a subject. `canonical` is the text as it would be stored.
+    /// Returns a hash that is equal for texts that count as the same version of a subject. `canonical` is the text as
+    /// it would be stored.
     ///
-    /// For Avro the order of properties does not count, nor whether referenced types are written out, as they are in
-    /// the classes that Avro generates.
+    /// For Avro, the hash ignores the order of properties and whether referenced types are inlined, as they are in
+    /// generated classes.
     pub fn text_hash(&self, schema: &Schema, canonical: &str) -> u128 {
         if self.kind != Format::Avro.name() {
             return hash_text(canonical);
@@ -113,18 +115,18 @@ impl Definition {
         hash_text(&whole.as_ref().unwrap_or(schema).normalized_text())
     }
 
-    /// The refusal of this schema.
+    /// Returns the error that rejects this schema.
     pub fn invalid(&self, error: &milena_schemas::Error) -> Error {
         invalid(format!("Invalid schema of type {}, details: {error}", self.kind))
     }
 }
 
-/// The refusal of a schema.
+/// Returns an "invalid schema" error.
 pub fn invalid(message: impl std::fmt::Display) -> Error {
     Error::new(Error::INVALID_SCHEMA, message)
 }
 
-/// The refusal of a reference that leads nowhere.
+/// Returns the error for a reference to a version that does not exist.
 pub fn missing_reference(subject: &str, version: i32) -> Error {
     invalid(format!(
         "Invalid schema: No schema reference found for subject \"{subject}\" and version {version}"
@@ -140,7 +142,7 @@ fn read_reference(given: &Value) -> Result<Reference> {
     }
 }
 
-/// Collects referenced schemas, each before those that use it.
+/// Collects referenced schemas in dependency order.
 struct Resolver<'a> {
     registry: &'a Registry,
     takes_deleted: bool,
@@ -155,7 +157,7 @@ impl<'a> Resolver<'a> {
     fn resolve(&mut self, parent: &str, references: &'a [Reference], depth: usize) -> Result<()> {
         if depth > MAX_REFERENCE_DEPTH || self.seen.len() > MAX_REFERENCES {
             return Err(invalid(format!(
-                "Invalid schema: references may be {MAX_REFERENCE_DEPTH} deep and reach {MAX_REFERENCES} schemas"
+                "Invalid schema: references may be at most {MAX_REFERENCE_DEPTH} levels deep and reach at most {MAX_REFERENCES} schemas"
             )));
         }
         for reference in references {
@@ -186,23 +188,23 @@ pub struct Version {
     pub guid: u128,
     pub definition: Definition,
     pub is_deleted: bool,
-    /// When its record was written, in milliseconds; 0 before that.
+    /// Timestamp of the version's record in milliseconds, or 0 if it has not been written yet.
     pub timestamp: i64,
-    /// Found out when first needed. Parsed schemas are not kept: they take many times the memory of their text.
+    /// Computed on first use. Parsed schemas are not cached, because they use many times the memory of their text.
     pub summary: OnceLock<Summary>,
 }
 
-/// What is remembered of a stored schema once it was parsed.
+/// The cached results of parsing a stored schema.
 #[derive(Clone, Debug)]
 pub struct Summary {
     /// See [`Definition::text_hash`].
     pub text_hash: u128,
-    /// The name of its record, its title, or its first message.
+    /// The Avro record name, the JSON Schema title, or the name of the first Protobuf message.
     pub name: Option<String>,
 }
 
 impl Version {
-    /// Parses it.
+    /// Parses the schema with its references.
     pub fn parse(&self, registry: &Registry) -> Result<Schema> {
         self.definition.parse(registry, &self.subject, true)
     }
@@ -220,7 +222,7 @@ impl Version {
             + references.chain(contract).sum::<usize>()
     }
 
-    /// Its summary; none if it cannot be parsed.
+    /// Returns the summary, or `None` if the schema cannot be parsed.
     pub fn summary(&self, registry: &Registry) -> Option<&Summary> {
         if let Some(known) = self.summary.get() {
             return Some(known);
@@ -231,7 +233,7 @@ impl Version {
         Some(self.summary.get_or_init(|| summary))
     }
 
-    /// Its fields, as answers and records have them.
+    /// Returns the JSON fields used in responses and records.
     pub fn to_fields(&self) -> Map<String, Value> {
         let mut fields = self.definition.to_fields();
         fields.insert("subject".to_owned(), (*self.subject).into());
@@ -242,7 +244,7 @@ impl Version {
     }
 }
 
-/// Stands for a text.
+/// Returns the MD5 hash of `text`.
 pub fn hash_text(text: &str) -> u128 {
     u128::from_be_bytes(Md5::digest(text).into())
 }

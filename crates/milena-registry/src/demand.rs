@@ -1,31 +1,32 @@
-//! Whether a topic that demands schemas takes the one that a record names.
+//! Schema ID validation: checks that the schema of a record is registered for its topic.
 
 use std::sync::Arc;
 
 use crate::{Registry, definition::Version, subject::DEFAULT_CONTEXT};
 
-/// How a record names its schema.
+/// The schema identifier of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaId {
-    /// Before its payload.
+    /// An ID before the payload.
     Id(i32),
-    /// In a header.
+    /// A GUID in a header.
     Guid([u8; 16]),
 }
 
-/// Which subject has to know the schema.
+/// The subject name strategy, which selects the subject that must contain the schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
     /// `TOPIC-key` or `TOPIC-value`.
     TopicName,
     /// The full name of the record's type.
     RecordName,
-    /// `TOPIC-`, then that name.
+    /// `TOPIC-`, followed by the full name of the record's type.
     TopicRecordName,
 }
 
 impl Registry {
-    /// Whether the schema is a live version of the subject that `strategy` gives. `part` is `key` or `value`.
+    /// Returns whether the schema is a version, not soft-deleted, of the subject that `strategy` selects. `part` is
+    /// `key` or `value`.
     pub fn knows(&self, schema: SchemaId, topic: &str, part: &str, strategy: Strategy) -> bool {
         let prefix = match strategy {
             Strategy::TopicName => {
@@ -49,7 +50,7 @@ impl Registry {
         }
     }
 
-    /// Whether a schema is that of records of this name. A Protobuf file is that of each of its messages.
+    /// Returns whether the schema defines the record type `name`. A Protobuf file defines each of its messages.
     fn defines(&self, version: &Version, name: &str) -> bool {
         let Some(first) = version.summary(self).and_then(|summary| summary.name.as_deref()) else {
             return false;

@@ -1,4 +1,4 @@
-//! Refusals, with the original's codes. The first three digits of a code are the status of HTTP.
+//! Errors, with the codes of Confluent's registry. The first three digits of a code are the HTTP status.
 
 use std::fmt::Display;
 
@@ -6,25 +6,25 @@ use serde_json::json;
 
 use crate::Reply;
 
-/// Why a request is refused.
+/// The reason that a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
-    /// `error_code`
+    /// The `error_code` of the response.
     pub code: u32,
-    /// The cause, for people.
+    /// A human-readable description.
     pub message: String,
 }
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// The body is no JSON, or a field has another type.
+    /// The body is not JSON, or a field has the wrong type.
     pub const BAD_REQUEST: u32 = 400;
-    /// The client has not logged in.
+    /// The client is not authenticated.
     pub const UNAUTHORIZED: u32 = 401;
-    /// The client lacks a right.
+    /// The client is not authorized for the operation.
     pub const FORBIDDEN: u32 = 40301;
-    /// The request or its response does not fit the memory limit.
+    /// The request, its response, or the stored schemas would exceed the memory limit.
     pub const MEMORY_LIMIT: u32 = 413;
     pub(crate) const SUBJECT_NOT_FOUND: u32 = 40401;
     pub(crate) const VERSION_NOT_FOUND: u32 = 40402;
@@ -35,26 +35,26 @@ impl Error {
     pub(crate) const VERSION_NOT_SOFT_DELETED: u32 = 40407;
     pub(crate) const NO_CONFIG: u32 = 40408;
     pub(crate) const NO_MODE: u32 = 40409;
-    /// Confluent's newest releases have a code of five digits for it, which clients such as franz-go do not know.
+    /// Recent Confluent releases use a five-digit code here, which clients such as franz-go do not recognize.
     pub(crate) const INCOMPATIBLE: u32 = 409;
     pub(crate) const INVALID_SCHEMA: u32 = 42201;
     pub(crate) const INVALID_VERSION: u32 = 42202;
     pub(crate) const INVALID_LEVEL: u32 = 42203;
     pub(crate) const INVALID_MODE: u32 = 42204;
-    /// The mode, or a mirror, allows no such change.
+    /// The mode or an active mirror forbids the change.
     pub const NOT_PERMITTED: u32 = 42205;
     pub(crate) const REFERENCED: u32 = 42206;
     pub(crate) const INVALID_SUBJECT: u32 = 42208;
-    /// The topic takes no record of that size.
+    /// The record exceeds the topic's maximum message size.
     pub const TOO_LARGE: u32 = 42209;
     pub(crate) const INVALID_RULES: u32 = 42210;
     pub(crate) const CONTEXT_NOT_EMPTY: u32 = 42211;
-    /// The topic cannot be read or written. Nothing has changed.
+    /// The topic cannot be read or written. Nothing was changed.
     pub const STORE: u32 = 50001;
-    /// It is not known whether the change was made.
+    /// The change may or may not have been made.
     pub const TIMEOUT: u32 = 50002;
 
-    /// A refusal with that code.
+    /// Creates an error with the given `error_code`.
     pub fn new(code: u32, message: impl Display) -> Error {
         Error { code, message: message.to_string() }
     }

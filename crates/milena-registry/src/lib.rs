@@ -1,7 +1,8 @@
-//! A schema registry without I/O, with the REST interface and the topic format of Confluent's.
+//! A schema registry without I/O. It uses the REST API and the topic format of Confluent's Schema Registry.
 //!
-//! A [`Registry`] is what the records of `_schemas` add up to. [`answer`] takes it and a [`Request`], and gives the
-//! reply and the records that have to be committed before the reply is sent. Only [`Registry::apply`] changes it.
+//! A [`Registry`] is the state built from the records of `_schemas`. [`answer`] handles a [`Request`] against that
+//! state. It returns the response, and the records that must be committed before the response is sent. Only
+//! [`Registry::apply`] changes the state.
 
 mod config;
 mod contract;
@@ -22,7 +23,7 @@ pub use routes::{Access, Outcome, Reply, Rights, answer};
 pub use state::Registry;
 pub use subject::topic_of;
 
-/// The topic of a registry: one partition, compacted.
+/// The registry's topic. It is compacted and has one partition.
 pub const TOPIC: &str = "_schemas";
 
 #[cfg(test)]

@@ -1,36 +1,37 @@
-//! The records of `_schemas`. Compaction compares keys by their bytes, so they are spelled as the original spells them.
+//! The records of `_schemas`. Compaction compares keys byte by byte, so keys are serialized exactly as Confluent's
+//! registry serializes them.
 
 use serde_json::{Value, json};
 
 use crate::request::{number, text};
 
-/// A record for the topic.
+/// A record to append to the topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// JSON.
+    /// The key as JSON.
     pub key: String,
-    /// JSON; none for a tombstone.
+    /// The value as JSON, or `None` for a tombstone.
     pub value: Option<String>,
 }
 
-/// What a record is about. An empty subject is the default context.
+/// A parsed record key. An empty subject means the default context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Key<'a> {
     Schema(&'a str, i32),
     Config(&'a str),
     Mode(&'a str),
-    /// Soft-deletes the versions of a subject up to that of the value.
+    /// Soft-deletes the versions of a subject up to the version in the value.
     DeleteSubject(&'a str),
-    /// Forgets soft-deleted versions.
+    /// Removes soft-deleted versions.
     ClearSubject(&'a str),
     Context(&'a str),
-    /// Other registries pass over its value. Here it keeps the highest ids, which compaction would lose with the
-    /// records of hard-deleted schemas.
+    /// Stores the highest IDs, which would otherwise be compacted away with the records of hard-deleted schemas. Other
+    /// registries ignore the value.
     Noop,
 }
 
 impl<'a> Key<'a> {
-    /// The key in that JSON; none for a type that is not known here.
+    /// Parses a key. Returns `None` for an unknown key type.
     pub fn read(key: &'a Value) -> Option<Key<'a>> {
         let subject = text(key, "subject").ok()?.unwrap_or_default();
         Some(match text(key, "keytype").ok()?? {
@@ -45,7 +46,7 @@ impl<'a> Key<'a> {
         })
     }
 
-    /// Its bytes in the topic.
+    /// Serializes the key for the topic.
     pub fn spell(self) -> String {
         let of_subject = |kind: &str, subject: &str| match subject {
             "" => format!(r#"{{"keytype":"{kind}","magic":0}}"#),
@@ -69,7 +70,7 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// The record with this key and that value.
+    /// Returns a record with this key and `value`.
     pub fn with(self, value: impl Into<Value>) -> Record {
         Record { key: self.spell(), value: Some(value.into().to_string()) }
     }

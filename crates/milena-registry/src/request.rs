@@ -1,4 +1,4 @@
-//! A request of HTTP, taken apart.
+//! Parsing of HTTP requests.
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
@@ -8,40 +8,40 @@ use crate::{
     subject::{self, ANY_CONTEXT, DEFAULT_CONTEXT},
 };
 
-/// Estimated bytes per JSON token of a body: its parse tree, and the copies of metadata, rules and configs.
+/// Estimated bytes per JSON token of a body. This covers the parse tree and the copies of metadata, rules and configs.
 const BODY_BYTES_PER_TOKEN: usize = 2048;
 
-/// The methods that routes have.
+/// The HTTP methods that the routes support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Also HEAD.
+    /// GET or HEAD.
     Get,
     /// Registers, looks up or checks a schema.
     Post,
     /// Sets a config or a mode.
     Put,
-    /// Deletes.
+    /// Deletes a resource.
     Delete,
 }
 
-/// A request to the REST interface.
+/// A request to the REST API.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Its method.
+    /// The HTTP method.
     pub method: Method,
-    /// The context that a path beginning with `/contexts/NAME` names.
+    /// The context, if the path starts with `/contexts/NAME`.
     pub(crate) context: Option<String>,
-    /// The rest of the path, decoded.
+    /// The remaining path segments, percent-decoded.
     pub(crate) path: Vec<String>,
     query: Vec<(String, String)>,
     pub(crate) body: Value,
 }
 
 impl Request {
-    /// Reads a request. `target` is path and query, percent-encoded.
+    /// Parses a request. `target` is the percent-encoded path and query.
     ///
     /// # Errors
-    /// No route has that method, or the body is no JSON object or too large to parse.
+    /// Fails if the method is not supported, or if the body is not a JSON object or is too large to parse.
     pub fn parse(method: &str, target: &str, body: &[u8]) -> Result<Request> {
         let method = match method {
             "GET" | "HEAD" => Method::Get,
@@ -68,17 +68,19 @@ impl Request {
         Ok(Request { method, context, path, query, body })
     }
 
-    /// Whether it reads a schema by id or GUID. What those name never changes, so an old answer is right.
+    /// Returns whether the request reads a schema by ID or GUID. Such a schema never changes, so stale state gives the
+    /// correct response.
     pub fn reads_by_id(&self) -> bool {
         matches!(self.path.as_slice(), [schemas, _, _] if schemas == "schemas")
     }
 
-    /// Returns whether it may parse schemas or list all of them, which can take up to [`milena_schemas::memory_limit`].
+    /// Returns whether the request may parse schemas or list all of them, which can use up to
+    /// [`milena_schemas::memory_limit`].
     pub fn may_use_much_memory(&self) -> bool {
         self.method != Method::Get || self.parameter("format").is_some() || self.path == ["schemas"]
     }
 
-    /// The full name of a subject that the request names.
+    /// Returns the qualified name of a subject in this request's context.
     pub(crate) fn qualify(&self, name: &str) -> String {
         match name.starts_with(ANY_CONTEXT) {
             true => name.to_owned(),
@@ -94,12 +96,12 @@ impl Request {
         self.parameters(name).next()
     }
 
-    /// Python's clients write `True`.
+    /// Returns a boolean query parameter. Case is ignored, because Python clients send `True`.
     pub(crate) fn flag(&self, name: &'static str) -> bool {
         self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// The places in a list of that length which `offset` and `limit` ask for.
+    /// Returns the index range that `offset` and `limit` select in a list of `length` items.
     pub(crate) fn window(&self, length: usize) -> std::ops::Range<usize> {
         let number = |name| self.parameter(name).and_then(|text| text.parse::<usize>().ok());
         let (offset, limit) = (number("offset").unwrap_or(0), number("limit").filter(|limit| *limit > 0));
@@ -115,7 +117,7 @@ fn read_object(body: &[u8]) -> Result<Value> {
         );
         return Err(Error::new(Error::MEMORY_LIMIT, message));
     }
-    // Editors on Windows begin a file with a byte order mark.
+    // Windows editors may start a file with a byte order mark.
     match serde_json::from_slice::<Value>(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
         Ok(value) if value.is_object() => Ok(value),
         Ok(_) => Err(Error::new(Error::BAD_REQUEST, "The body must be a JSON object")),
@@ -123,7 +125,7 @@ fn read_object(body: &[u8]) -> Result<Value> {
     }
 }
 
-/// `team`, `.team` and `:.team:` are the same context.
+/// Normalizes a context name: `team`, `.team` and `:.team:` are the same context.
 fn context_name(text: &str) -> Result<String> {
     let name = text.trim_matches(':');
     if name.contains(':') {
@@ -132,19 +134,19 @@ fn context_name(text: &str) -> Result<String> {
     Ok(format!(".{}", name.strip_prefix('.').unwrap_or(name)))
 }
 
-/// A field of an object, unless it is null.
+/// Returns a field of an object, unless it is null.
 pub(crate) fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
     object.get(name).filter(|value| !value.is_null())
 }
 
-/// A field that is text.
+/// Returns a string field.
 pub(crate) fn text<'a>(object: &'a Value, name: &str) -> Result<Option<&'a str>> {
     field(object, name)
         .map(|value| value.as_str().ok_or_else(|| Error::wrong_type(name, "a string")))
         .transpose()
 }
 
-/// A field that is a number, also in quotes.
+/// Returns an integer field, which may be quoted.
 pub(crate) fn number(object: &Value, name: &str) -> Result<Option<i32>> {
     let read = |value: &Value| match value {
         Value::String(text) => text.parse().ok(),
@@ -155,14 +157,14 @@ pub(crate) fn number(object: &Value, name: &str) -> Result<Option<i32>> {
         .transpose()
 }
 
-/// A field that is true or false, also in quotes.
+/// Returns a boolean field, which may be quoted.
 pub(crate) fn boolean(object: &Value, name: &str) -> Result<Option<bool>> {
     let read = |value: &Value| value.as_bool().or_else(|| value.as_str()?.parse().ok());
     let wrong = || Error::wrong_type(name, "true or false");
     field(object, name).map(|value| read(value).ok_or_else(wrong)).transpose()
 }
 
-/// The items of a field that is a list.
+/// Returns the items of an array field.
 pub(crate) fn list<'a>(object: &'a Value, name: &str) -> Result<&'a [Value]> {
     match field(object, name) {
         None => Ok(&[]),

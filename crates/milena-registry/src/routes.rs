@@ -1,4 +1,4 @@
-//! The table of routes, and what their handlers share.
+//! Request routing, and helpers that the handlers share.
 
 mod delete;
 mod read;
@@ -16,37 +16,37 @@ use crate::{
     subject::{self, context_of, is_context},
 };
 
-/// What a client wants to do with a subject.
+/// An operation on a subject that requires authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// See it and its schemas.
+    /// Read the subject and its schemas.
     Read,
     /// Add a version.
     Register,
-    /// Change its config or mode.
+    /// Change the subject's config or mode.
     Configure,
     /// Delete versions.
     Delete,
 }
 
-/// Says whether the client may do that with a subject, or, without one, with the whole registry.
+/// Returns whether the client may perform an operation on a subject, or on the whole registry if the subject is `None`.
 pub type Rights<'a> = &'a dyn Fn(Access, Option<&str>) -> bool;
 
-/// An answer of HTTP.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// Its status.
+    /// The HTTP status code.
     pub status: u16,
     /// JSON, or the text of a schema.
     pub body: String,
 }
 
-/// What a request comes to.
+/// The result of handling a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// For the client, once the records are committed.
+    /// The response to send after the records are committed.
     pub reply: Reply,
-    /// To be appended together, directly behind the last record that the registry has taken. Mostly none.
+    /// Records to append together, directly after the last record that the registry applied. Empty for most requests.
     pub records: Vec<Record>,
 }
 
@@ -64,13 +64,13 @@ impl Outcome {
     }
 }
 
-/// Answers a request from that state.
+/// Handles a request against the given state.
 pub fn answer(registry: &Registry, request: &Request, rights: Rights<'_>) -> Outcome {
     let call = Call { registry, request, rights };
     call.route().unwrap_or_else(|error| Outcome { reply: error.into(), records: Vec::new() })
 }
 
-/// A request that is being answered.
+/// A request that is being handled.
 struct Call<'a> {
     registry: &'a Registry,
     request: &'a Request,
@@ -139,7 +139,8 @@ impl Call<'_> {
         (self.rights)(Access::Read, Some(subject))
     }
 
-    /// Refuses a client that may not do that with a subject or a context. Everybody may read the settings of contexts.
+    /// Fails unless the client is authorized for `access` on a subject or context. Every client may read the config and
+    /// mode of a context.
     fn require(&self, access: Access, scope: &str) -> Result<()> {
         let subject = Some(scope).filter(|scope| !is_context(scope));
         if (access == Access::Read && subject.is_none()) || (self.rights)(access, subject) {
@@ -168,7 +169,8 @@ impl Call<'_> {
         }
     }
 
-    /// The subject itself; then, for one in the default context, its namesakes in the others that the client may read.
+    /// Returns `name`. If it is in the default context, also returns the subjects of that name in other contexts that
+    /// the client may read.
     fn namesakes(&self, name: &str) -> Vec<String> {
         let others =
             self.registry.contexts().skip(1).filter(|_| context_of(name) == subject::DEFAULT_CONTEXT);
@@ -176,7 +178,7 @@ impl Call<'_> {
         [name.to_owned()].into_iter().chain(others).collect()
     }
 
-    /// The text of a schema in the `format` that the request asks for.
+    /// Returns the schema text in the `format` that the request selects.
     fn formatted(&self, version: &Version) -> Result<String> {
         let formatted = match self.request.parameter("format").filter(|format| !format.is_empty()) {
             Some(format) => version.parse(self.registry)?.formatted_text(format),
@@ -185,7 +187,7 @@ impl Call<'_> {
         Ok(formatted.unwrap_or_else(|| version.definition.text.clone()))
     }
 
-    /// A version as answers have it.
+    /// Returns the response fields of a version.
     fn describe(&self, version: &Version) -> Result<serde_json::Map<String, Value>> {
         let mut fields = version.to_fields();
         fields.insert("guid".to_owned(), uuid::Uuid::from_u128(version.guid).to_string().into());
@@ -215,7 +217,7 @@ fn not_permitted(subject: &str, why: &str) -> Error {
     Error::new(Error::NOT_PERMITTED, format!("{what} {why}"))
 }
 
-/// The version that a path names.
+/// Parses the version in a path.
 fn version_number(text: &str) -> Result<i32> {
     match text.trim().parse() {
         Ok(number) if number > 0 || number == LATEST => Ok(number),

@@ -1,4 +1,4 @@
-//! What the records of `_schemas` add up to.
+//! The state built from the records of `_schemas`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,36 +18,36 @@ use crate::{
     subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, covers, qualify},
 };
 
-/// Subjects, versions, configs and modes at one offset of the topic. A clone is cheap, and shares what does not change.
+/// Subjects, versions, configs and modes at one offset of the topic. Clones are cheap and share unchanged data.
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
-    /// By full name, with entries for contexts that have a config or a mode.
+    /// Subjects by qualified name. Contexts that have a config or a mode also have an entry.
     subjects: OrdMap<Arc<str>, Arc<Subject>>,
     by_id: Index,
     by_guid: Index,
-    /// Versions by each version that they refer to.
+    /// Versions, indexed by each version that they refer to.
     by_reference: Index,
-    /// Contexts other than the default one.
+    /// All contexts except the default context.
     contexts: Arc<BTreeSet<String>>,
-    /// The highest id that each context has ever had.
+    /// The highest ID ever assigned in each context.
     highest_ids: Arc<BTreeMap<String, i32>>,
-    /// Keys that another registry spelled otherwise, after our spelling. Each needs a tombstone of its own, or what was
-    /// deleted comes back after compaction.
+    /// Pairs of our serialization of a key and a different one written by another registry. Each serialization needs
+    /// its own tombstone, or deleted entries would reappear after compaction.
     spellings: Arc<BTreeSet<(String, String)>>,
     /// Estimated memory of all versions, in bytes.
     version_bytes: usize,
 }
 
-/// What there is under one name.
+/// The versions, config and mode stored under one name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subject {
-    /// In order of their numbers.
+    /// Sorted by version number.
     pub versions: Vec<Arc<Version>>,
     pub config: Option<Config>,
     pub mode: Option<Mode>,
 }
 
-/// Versions by a number that several may share, then by subject and version.
+/// Versions sorted by a non-unique key, then by subject and version number.
 #[derive(Clone, Debug, Default)]
 struct Index(OrdMap<(u128, Arc<str>, i32), Arc<Version>>);
 
@@ -66,7 +66,7 @@ impl Index {
     }
 }
 
-/// Each context counts its own ids.
+/// Returns the index key of a schema ID. Each context has its own IDs.
 fn id_key(context: &str, id: i32) -> u128 {
     let context = if context == DEFAULT_CONTEXT { 0 } else { hash_text(context) };
     (context << 32) | u128::from(id.cast_unsigned())
@@ -77,13 +77,13 @@ fn reference_key(subject: &str, version: i32) -> u128 {
 }
 
 impl Registry {
-    /// Takes the next record of the topic. A type of key that is not known here is passed over.
+    /// Applies the next record of the topic. Records with an unknown key type are ignored.
     ///
     /// # Errors
-    /// Why the record is left out. The registry stays usable.
+    /// Returns the reason if the record is malformed and was skipped. The registry remains usable.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>, timestamp: i64) -> Result<(), String> {
         let json =
-            |bytes| serde_json::from_slice::<Value>(bytes).map_err(|error| format!("no JSON: {error}"));
+            |bytes| serde_json::from_slice::<Value>(bytes).map_err(|error| format!("invalid JSON: {error}"));
         let key_json = json(key)?;
         let Some(known) = Key::read(&key_json) else { return Ok(()) };
         let value = value.map(json).transpose()?.filter(|value| !value.is_null());
@@ -111,7 +111,7 @@ impl Registry {
             }
             (Key::Mode(subject), value) => {
                 let name = value.map(|value| text(value, "mode")).transpose()?.flatten();
-                // A mode that only a newer registry knows allows no change here.
+                // Treat an unknown mode from a newer registry as read-only.
                 let mode = name.map(|name| Mode::from_name(name).unwrap_or(Mode::ReadOnly));
                 self.edit(subject, &mut |it| it.mode = mode);
             }
@@ -149,10 +149,10 @@ impl Registry {
     ) -> crate::error::Result<()> {
         let id = number(value, "id")?.ok_or_else(|| crate::Error::wrong_type("id", "an integer"))?;
         let context = context_of(subject);
-        // Before anything can fail: the id is taken even if the rest cannot be read.
+        // Record the ID first, because it is taken even if the rest of the value is malformed.
         self.note_id(context, id);
         let definition = Definition::read(value)?;
-        // The original keeps the hash beside metadata that it has encrypted.
+        // Confluent's registry stores the hash if it has encrypted the metadata.
         let kept = text(value, "md5")?.and_then(|text| STANDARD.decode(text).ok()?.try_into().ok());
         let guid = kept.map_or_else(|| definition.guid(), u128::from_be_bytes);
         let is_deleted = boolean(value, "deleted")?.unwrap_or(false);
@@ -205,7 +205,7 @@ impl Registry {
         }
     }
 
-    /// How many versions there are, soft-deleted ones included.
+    /// Returns the number of versions, including soft-deleted versions.
     pub fn version_count(&self) -> usize {
         self.by_id.0.len()
     }
@@ -230,7 +230,7 @@ impl Registry {
         self.subjects.get(name).map(Arc::as_ref)
     }
 
-    /// The entries whose full names begin with `prefix`, in order.
+    /// Returns the entries whose qualified names start with `prefix`, in order.
     pub(crate) fn subjects_from<'a>(
         &'a self,
         prefix: &'a str,
@@ -244,7 +244,7 @@ impl Registry {
         self.subject(subject).map_or(&[], |subject| &subject.versions)
     }
 
-    /// The versions of a subject, or of all subjects of a context.
+    /// Returns the versions of a subject, or of all subjects in a context.
     pub(crate) fn versions_in<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = &'a Arc<Version>> {
         let subjects = self.subjects_from(if scope == ALL_CONTEXTS { "" } else { scope });
         subjects.filter(move |(name, _)| covers(scope, name)).flat_map(|(_, subject)| &subject.versions)
@@ -254,7 +254,7 @@ impl Registry {
         self.versions(subject).iter().any(|version| takes_deleted || !version.is_deleted)
     }
 
-    /// That version. The latest is never a soft-deleted one.
+    /// Returns a version by number. [`LATEST`] never selects a soft-deleted version.
     pub(crate) fn version(&self, subject: &str, number: i32, takes_deleted: bool) -> Option<&Arc<Version>> {
         let versions = self.versions(subject);
         if number == LATEST {
@@ -272,12 +272,12 @@ impl Registry {
         self.by_guid.find(guid)
     }
 
-    /// The versions that refer to that one.
+    /// Returns the versions that refer to `version`.
     pub(crate) fn referring_to(&self, version: &Version) -> impl Iterator<Item = &Arc<Version>> + use<'_> {
         self.by_reference.find(reference_key(&version.subject, version.number))
     }
 
-    /// All contexts, the default one first.
+    /// Returns all contexts, starting with the default context.
     pub(crate) fn contexts(&self) -> impl Iterator<Item = &str> {
         [DEFAULT_CONTEXT].into_iter().chain(self.contexts.iter().map(String::as_str))
     }
@@ -286,19 +286,19 @@ impl Registry {
         self.highest_ids.get(context).copied().unwrap_or(0)
     }
 
-    /// The subject that a name stands for: its alias, or itself.
+    /// Returns the target of the alias `name`, or `name` if it is not an alias.
     pub(crate) fn resolve_alias(&self, name: String) -> String {
         let alias = self.subject(&name).and_then(|subject| subject.config.as_ref()?.text("alias"));
         alias.map_or_else(|| name.clone(), |alias| qualify(context_of(&name), alias))
     }
 
-    /// What has a say on a subject, the most general first.
+    /// Returns the scopes whose config and mode apply to a subject, from global to specific.
     fn scopes(&self, name: &str) -> impl DoubleEndedIterator<Item = &Subject> + use<'_> {
         let context = subject::join(context_of(name), "");
         [self.subject(ALL_CONTEXTS), self.subject(&context), self.subject(name)].into_iter().flatten()
     }
 
-    /// The config in force for a subject.
+    /// Returns the effective config of a subject.
     pub(crate) fn config_for(&self, name: &str) -> Config {
         let mut all = Config::default();
         self.scopes(name).filter_map(|scope| scope.config.clone()).for_each(|config| all.0.extend(config.0));
@@ -306,7 +306,7 @@ impl Registry {
         all
     }
 
-    /// The mode in force for a subject.
+    /// Returns the effective mode of a subject.
     pub(crate) fn mode_for(&self, name: &str) -> Mode {
         let modes = || self.scopes(name).filter_map(|scope| scope.mode);
         modes()
@@ -315,7 +315,7 @@ impl Registry {
             .unwrap_or_default()
     }
 
-    /// The records that delete a key in each of its spellings.
+    /// Returns a tombstone for each serialization of `key`.
     pub(crate) fn tombstones(&self, key: Key<'_>) -> Vec<Record> {
         let ours = key.spell();
         let others =
@@ -324,13 +324,13 @@ impl Registry {
         all.map(|key| Record { key: key.clone(), value: None }).collect()
     }
 
-    /// The records that delete versions for good, and keep their ids from being given again.
+    /// Returns the records that permanently delete versions and prevent the reuse of their IDs.
     pub(crate) fn hard_delete(&self, versions: &[&Arc<Version>]) -> Vec<Record> {
         let mut records = Vec::new();
         if versions.iter().any(|version| version.id == self.highest_id(context_of(&version.subject))) {
             records.push(Key::Noop.with(json!({"highestIds": *self.highest_ids})));
         }
-        // The newest first: it may refer to an older one.
+        // Delete the newest version first, because it may refer to an older one.
         for version in versions.iter().rev() {
             records.extend(self.tombstones(Key::Schema(&version.subject, version.number)));
         }

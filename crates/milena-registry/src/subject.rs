@@ -1,16 +1,16 @@
-//! Names of subjects. `:.team:orders-value` is `orders-value` in the context `.team`; a name without such a prefix is
-//! in the default context. A name that is a prefix alone stands for its context, so the empty name is the default one.
+//! Subject names. `:.team:orders-value` is `orders-value` in the context `.team`. A name without such a prefix is in
+//! the default context. A prefix alone names its context, so the empty name means the default context.
 
 use crate::error::{Error, Result};
 
 /// The context of names without a prefix.
 pub const DEFAULT_CONTEXT: &str = ".";
-/// The name under which config and mode of all contexts are kept.
+/// The name under which the global config and mode are stored.
 pub const ALL_CONTEXTS: &str = ":.__GLOBAL:";
 /// The prefix that matches every context in a search.
 pub const ANY_CONTEXT: &str = ":*:";
 
-/// The context, and the name within it.
+/// Splits a subject into its context and its name within the context.
 pub fn split(subject: &str) -> (&str, &str) {
     match subject.strip_prefix(':').filter(|rest| rest.starts_with('.')) {
         Some(rest) => rest.split_once(':').unwrap_or((rest, "")),
@@ -18,47 +18,47 @@ pub fn split(subject: &str) -> (&str, &str) {
     }
 }
 
-/// The context of a subject.
+/// Returns the context of a subject.
 pub fn context_of(subject: &str) -> &str {
     split(subject).0
 }
 
-/// The full name of a subject in that context.
+/// Returns the qualified name of a subject in `context`.
 pub fn join(context: &str, name: &str) -> String {
     if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
 }
 
-/// The full name of a subject as it is meant within `context`: its own prefix goes first.
+/// Returns the qualified name of a subject. `context` applies only if the subject has no context prefix.
 pub fn qualify(context: &str, subject: &str) -> String {
     let (own, name) = split(subject);
     join(if subject.starts_with(":.") { own } else { context }, name)
 }
 
-/// Whether the name stands for a whole context.
+/// Returns whether the name refers to a whole context.
 pub fn is_context(subject: &str) -> bool {
     split(subject).1.is_empty()
 }
 
-/// Whether `scope`, which is a subject or a context, covers that subject.
+/// Returns whether `scope`, which is a subject or a context, includes `subject`.
 pub fn covers(scope: &str, subject: &str) -> bool {
     scope == subject
         || scope == ALL_CONTEXTS
         || (is_context(scope) && context_of(scope) == context_of(subject))
 }
 
-/// The topic whose rights count for a subject: its name without the context, and without `-key` or `-value`.
+/// Returns the topic whose permissions apply to a subject: the name without its context and without `-key` or `-value`.
 pub fn topic_of(subject: &str) -> &str {
     let name = split(subject).1;
     name.strip_suffix("-value").or_else(|| name.strip_suffix("-key")).unwrap_or(name)
 }
 
-/// Refuses a name that the original keeps for itself.
+/// Rejects names that Confluent's registry reserves, and names with control characters.
 pub fn check_name(subject: &str) -> Result<()> {
     let is_reserved = matches!(split(subject).1, "__GLOBAL" | "__EMPTY") || subject.starts_with(ANY_CONTEXT);
     if is_reserved || subject.chars().any(char::is_control) { Err(invalid(subject)) } else { Ok(()) }
 }
 
-/// The refusal of a name.
+/// Returns the error for an invalid subject name.
 pub fn invalid(subject: &str) -> Error {
     Error::new(Error::INVALID_SUBJECT, format!("The specified subject '{subject}' is not a valid subject."))
 }

@@ -25,7 +25,7 @@ impl Server {
         server
     }
 
-    /// What a broker has that starts after compaction has dropped all that it may.
+    /// Returns the state that a broker loads from the fully compacted topic.
     fn compacted(&self) -> Server {
         let last: BTreeMap<_, _> = self.log.iter().enumerate().map(|(place, it)| (&it.key, place)).collect();
         let mut server = Server::default();
@@ -54,7 +54,7 @@ impl Server {
         self.ask_with(line, body, &|_, _| true)
     }
 
-    /// Each request gets that answer; of an object, at least those fields.
+    /// Sends each request and checks its response. For an object, only the expected fields are compared.
     #[track_caller]
     fn play(&mut self, script: &[(&str, Value, Value)]) {
         for (line, body, expected) in script {
@@ -79,7 +79,7 @@ fn id(id: i32) -> Value {
     json!({"id": id})
 }
 
-/// A record of fields of type int. Those in upper case have no default.
+/// Returns a request body with an Avro record that has one int field per character. Uppercase fields have no default.
 fn avro(fields: &str) -> Value {
     let field = |name: char| match name.is_uppercase() {
         true => json!({"name": name, "type": "int"}),

@@ -1,4 +1,4 @@
-//! Avro, as its Java library reads, prints and compares it: that is what the original registry runs.
+//! Avro. Parsing, printing and compatibility follow Avro's Java library, which Confluent's registry uses.
 
 mod compare;
 mod decode;
@@ -14,13 +14,13 @@ pub use compare::compare;
 use crate::json::{Json, Members};
 use logical::Logical;
 
-/// The place of a type in [`Schema::types`]. Named types are there once, so that they can contain themselves.
+/// An index into [`Schema::types`]. Each named type is stored once, so types can be recursive.
 type Id = usize;
 
 #[derive(Debug)]
 pub struct Schema {
     types: Vec<Type>,
-    /// Types before this one come from references.
+    /// ID of the first type that does not come from a reference.
     first_own: Id,
     root: Id,
 }
@@ -28,11 +28,11 @@ pub struct Schema {
 #[derive(Debug, Default)]
 struct Type {
     kind: Kind,
-    /// With its namespace. Empty but for records, enums and fixed.
+    /// The full name of a record, enum or fixed type. Empty for other types.
     name: String,
     aliases: Vec<String>,
     doc: Option<String>,
-    /// Attributes that Avro's grammar does not have, `logicalType` among them.
+    /// Attributes outside Avro's grammar, including `logicalType`.
     properties: Members,
     logical: Option<Logical>,
 }
@@ -111,7 +111,7 @@ impl Kind {
 }
 
 impl Type {
-    /// What tells it from the other branches of a union.
+    /// Returns the name that distinguishes this type from the other branches of a union.
     fn label(&self) -> &str {
         if self.name.is_empty() { self.kind.name() } else { &self.name }
     }
@@ -161,7 +161,7 @@ impl Schema {
     }
 }
 
-/// The namespace and the short name.
+/// Splits a full name into the namespace and the short name.
 fn split_name(full: &str) -> (&str, &str) {
     full.rsplit_once('.').unwrap_or(("", full))
 }

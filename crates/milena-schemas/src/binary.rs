@@ -1,10 +1,10 @@
-//! Integers of variable length and slices, as both Avro and Protobuf write them.
+//! Reads and writes the varints and byte slices that Avro and Protobuf share.
 
 use prost::encoding::{decode_varint, encode_varint};
 
 use crate::Error;
 
-/// The bytes that are still to be read.
+/// The unread part of the input.
 pub struct Reader<'a>(pub &'a [u8]);
 
 fn cut_short() -> Error {
@@ -43,7 +43,7 @@ pub fn put_zigzag(out: &mut Vec<u8>, value: i64) {
     encode_varint(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
 }
 
-/// A length or an index, as Avro and the message indexes have them.
+/// Writes a length or an index as a zigzag varint, as used by Avro and by Protobuf message indexes.
 pub fn put_count(out: &mut Vec<u8>, count: usize) {
     encode_varint((count as u64) << 1, out);
 }

@@ -1,35 +1,35 @@
-//! The levels of compatibility, and which versions each compares in which direction.
+//! Compatibility levels, and the versions and directions that each level checks.
 
 use crate::limits::shorten;
 use crate::{Error, Parsed, Schema, avro, json_schema, protobuf};
 
-/// Reasons that are given for one pair of schemas. Shared types could make their number grow exponentially.
+/// Maximum number of reasons reported for one pair of schemas. Shared types could make the number grow exponentially.
 const MAX_FINDINGS: usize = 32;
-/// Characters of the old schema that a refusal repeats.
+/// Maximum number of characters of the old schema that an error quotes.
 const MAX_QUOTED: usize = 10 * 1024;
 
-/// What a new version of a subject owes to earlier ones.
+/// The compatibility that a new version of a subject must have with earlier versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Level {
-    /// Nothing.
+    /// No check.
     None,
-    /// It reads what the latest version wrote.
+    /// The new version can read data written with the latest version.
     #[default]
     Backward,
-    /// It reads what any version wrote.
+    /// The new version can read data written with any earlier version.
     BackwardTransitive,
-    /// The latest version reads what it writes.
+    /// The latest version can read data written with the new version.
     Forward,
-    /// Every version reads what it writes.
+    /// Every earlier version can read data written with the new version.
     ForwardTransitive,
-    /// Both, with the latest version.
+    /// Backward and forward compatible with the latest version.
     Full,
-    /// Both, with every version.
+    /// Backward and forward compatible with every earlier version.
     FullTransitive,
 }
 
 impl Level {
-    /// Every level.
+    /// All levels.
     pub const ALL: [Self; 7] = [
         Self::None,
         Self::Backward,
@@ -40,7 +40,7 @@ impl Level {
         Self::FullTransitive,
     ];
 
-    /// Its name in the REST interface, such as `FULL_TRANSITIVE`.
+    /// Returns the name used in the REST API, such as `FULL_TRANSITIVE`.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "NONE",
@@ -53,27 +53,29 @@ impl Level {
         }
     }
 
-    /// The level with this name, in any case.
+    /// Parses a level name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(name))
     }
 
-    /// Whether versions before the latest count. If not, the caller need not parse them.
+    /// Returns whether versions before the latest are checked. If not, the caller does not need to parse them.
     pub fn is_transitive(self) -> bool {
         matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
     }
 }
 
-/// Why `new` may not follow `earlier`, which are versions with their numbers, the oldest first. Empty if it may.
+/// Returns the reasons why `new` is incompatible with `earlier`, which lists numbered versions from oldest to newest.
+/// The result is empty if `new` is compatible.
 ///
-/// These are the original's `messages`: one for each reason against the latest version that has any, then
-/// `{oldSchemaVersion: N}` and `{oldSchema: '…'}`. [`describe_incompatibility`] takes the sentence out of one.
+/// The format is that of Confluent's `messages`: one entry per incompatibility with the newest incompatible version,
+/// followed by `{oldSchemaVersion: N}` and `{oldSchema: '…'}`. [`describe_incompatibility`] extracts the description
+/// from an entry.
 pub fn find_incompatibilities(level: Level, new: &Schema, earlier: &[(i32, &Schema)]) -> Vec<String> {
     compare_versions(level, new, earlier, false)
 }
 
-/// The same for `compatibilityPolicy: LENIENT`, under which a JSON Schema may gain and lose optional properties
-/// whatever its `additionalProperties`.
+/// Works like [`find_incompatibilities`], for `compatibilityPolicy: LENIENT`. Under that policy, a JSON Schema may add
+/// and remove optional properties regardless of `additionalProperties`.
 pub fn find_lenient_incompatibilities(level: Level, new: &Schema, earlier: &[(i32, &Schema)]) -> Vec<String> {
     compare_versions(level, new, earlier, true)
 }
@@ -106,7 +108,8 @@ fn compare_versions(level: Level, new: &Schema, earlier: &[(i32, &Schema)], leni
     Vec::new()
 }
 
-/// Why `reader` cannot read what `writer` wrote. Each comes with the word that messages call it by.
+/// Returns the reasons why `reader` cannot read data written with `writer`. Each schema is paired with its name in
+/// messages.
 fn explain_unreadable(reader: (&Schema, &str), writer: (&Schema, &str), lenient: bool) -> Vec<String> {
     let findings = match (&reader.0.parsed, &writer.0.parsed) {
         (Parsed::Avro(reader), Parsed::Avro(writer)) => avro::compare(reader, writer),
@@ -134,8 +137,8 @@ fn explain_unreadable(reader: (&Schema, &str), writer: (&Schema, &str), lenient:
     findings.0.into_iter().map(explain).collect()
 }
 
-/// The sentence for people in one of the `messages` of a registry, ours or the original. `None` for those that
-/// only repeat the old schema or the settings.
+/// Extracts the description from an entry of the `messages` that Milena or Confluent's registry returns. Returns `None`
+/// for entries that only quote the old schema or the config.
 pub fn describe_incompatibility(message: &str) -> Option<String> {
     let Some(rest) = message.strip_prefix("{errorType:") else {
         return (!message.starts_with('{')).then(|| message.to_owned());
@@ -149,12 +152,12 @@ pub fn describe_incompatibility(message: &str) -> Option<String> {
     Some(if description.is_empty() { name.to_owned() } else { format!("{description} ({name})") })
 }
 
-/// A kind of change that breaks readers.
+/// A kind of incompatible change.
 #[derive(Clone, Copy)]
 pub(crate) struct Rule {
-    /// The original's `errorType`.
+    /// Confluent's `errorType`.
     pub name: &'static str,
-    /// With the blanks `{reader}`, `{writer}`, `{path}` and `{detail}`.
+    /// Message template with the placeholders `{reader}`, `{writer}`, `{path}` and `{detail}`.
     pub sentence: &'static str,
 }
 
@@ -165,7 +168,7 @@ struct Finding {
     detail: String,
 }
 
-/// What breaks readers in one part of a schema, with paths that begin at that part.
+/// The incompatibilities in one part of a schema. Paths are relative to that part.
 #[derive(Clone, Default)]
 pub(crate) struct Findings(Vec<Finding>);
 
@@ -194,7 +197,7 @@ impl Findings {
         }
     }
 
-    /// Roughly what they cost to keep, in steps of a [`crate::limits::Budget`].
+    /// Returns the approximate cost of keeping the findings, in steps of a [`crate::limits::Budget`].
     pub fn weight(&self) -> usize {
         self.0.iter().map(|finding| 2 + (finding.path.len() + finding.detail.len()) / 32).sum()
     }

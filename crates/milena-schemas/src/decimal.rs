@@ -1,11 +1,11 @@
-//! Decimals: an integer in two's complement and a scale, to and from digits. Nothing is rounded.
+//! Converts decimals between text and a two's complement integer with a scale. Values are never rounded.
 
 use num_bigint::BigInt;
 
-/// Converting takes quadratic time, and each zero of a scale is written out.
+/// Maximum number of digits. Conversion takes quadratic time, and a large scale is written out as zeros.
 const MAX_DIGITS: usize = 2000;
 
-/// `None` if it is too long.
+/// Formats a decimal. Returns `None` if it has too many digits.
 pub fn format(unscaled: &[u8], scale: i64) -> Option<String> {
     let zeros = usize::try_from(scale.unsigned_abs()).ok().filter(|zeros| *zeros <= MAX_DIGITS)?;
     if unscaled.len() > MAX_DIGITS / 2 {
@@ -28,7 +28,7 @@ pub struct Decimal {
 }
 
 impl Decimal {
-    /// Reads `-12.50` or `1.2e3`.
+    /// Parses text such as `-12.50` or `1.2e3`.
     pub fn parse(text: &str) -> Option<Self> {
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -40,7 +40,7 @@ impl Decimal {
         Some(Self { unscaled: format!("{whole}{fraction}").parse().ok()?, scale })
     }
 
-    /// The same number with `scale` places. `None` if that would drop a digit.
+    /// Returns the same number with `scale` decimal places, or `None` if that would drop a digit.
     pub fn rescale(&self, scale: i64) -> Option<Self> {
         let shift = usize::try_from(scale.abs_diff(self.scale)).ok().filter(|shift| *shift <= MAX_DIGITS)?;
         let factor = BigInt::from(10).pow(u32::try_from(shift).ok()?);

@@ -1,5 +1,5 @@
-//! JSON that keeps the order of members and the digits of numbers: both are part of a schema's stored text.
-//! `serde_json` does so only with features that would change it for the whole program.
+//! A JSON tree that preserves member order and the digits of numbers, because both are part of a stored schema text.
+//! `serde_json` can do this only with features that would affect the whole program.
 
 use std::collections::HashMap;
 use std::fmt::{self, Write};
@@ -39,7 +39,7 @@ impl<'a> Visitor<'a> for RawMembers<'a> {
     }
 
     fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        // A name that comes twice keeps its first place and takes its last value, as in Java.
+        // A duplicate name keeps its first position and its last value, as in Java.
         let mut places = HashMap::new();
         while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
             let place = *places.entry(name.clone()).or_insert(self.0.len());
@@ -90,12 +90,12 @@ impl Json {
         Self::String(text.to_owned())
     }
 
-    /// Empty unless it is an object.
+    /// Returns the members of an object, or an empty slice for other values.
     pub fn members(&self) -> &[(String, Self)] {
         if let Self::Object(members) = self { members } else { &[] }
     }
 
-    /// Empty unless it is an array.
+    /// Returns the items of an array, or an empty slice for other values.
     pub fn items(&self) -> &[Self] {
         if let Self::Array(items) = self { items } else { &[] }
     }
@@ -116,7 +116,7 @@ impl Json {
         if let Self::Number(digits) = self { digits.parse().ok() } else { None }
     }
 
-    /// A whole number, also if it is written `1.0` or `1e3`.
+    /// Returns the value as an integer, even if it is written as `1.0` or `1e3`.
     pub fn as_integer(&self) -> Option<i128> {
         if let Self::Number(digits) = self { parse_integer(digits) } else { None }
     }
@@ -125,12 +125,12 @@ impl Json {
         self.as_integer()?.try_into().ok()
     }
 
-    /// The text of a number or of a string: numbers that JSON cannot hold come as strings.
+    /// Returns the text of a number or a string. Numbers that JSON cannot represent are written as strings.
     pub fn as_digits(&self) -> Option<&str> {
         if let Self::Number(text) | Self::String(text) = self { Some(text) } else { None }
     }
 
-    /// A copy with the members of every object in the order of their names.
+    /// Returns a copy with the members of every object sorted by name.
     pub fn sorted(&self) -> Self {
         match self {
             Self::Array(items) => Self::Array(items.iter().map(Self::sorted).collect()),
@@ -139,7 +139,7 @@ impl Json {
         }
     }
 
-    /// A text that is the same for equal values, whatever the order of members and the spelling of numbers.
+    /// Returns a text that is identical for equal values, regardless of member order and number format.
     pub fn to_identity(&self) -> String {
         self.sorted().respell_numbers(&respell_plainly).to_line()
     }
@@ -253,7 +253,7 @@ pub fn sort_members(members: &[(String, Json)]) -> Members {
     sorted
 }
 
-/// Writes a string with the escapes that Java's Jackson chooses.
+/// Writes a string with the same escapes as Java's Jackson.
 pub fn put_string(out: &mut String, text: &str) {
     out.push('"');
     for character in text.chars() {
@@ -272,11 +272,11 @@ pub fn put_string(out: &mut String, text: &str) {
 }
 
 pub fn put(out: &mut String, text: fmt::Arguments<'_>) {
-    // Writing to a String does not fail.
+    // Writing to a `String` cannot fail.
     let _ = out.write_fmt(text);
 }
 
-/// Writes the comma that belongs before an item or a member, unless it is the first.
+/// Writes a comma, unless the next item or member is the first.
 pub fn put_comma(out: &mut String) {
     if !out.ends_with(['[', '{']) {
         out.push(',');
@@ -289,7 +289,7 @@ pub fn put_name(out: &mut String, name: &str) {
     out.push(':');
 }
 
-/// Writes an `f32` or `f64` with the fewest digits that name it, and as a string what JSON has no number for.
+/// Writes an `f32` or `f64` in its shortest exact form. NaN and infinities are written as strings.
 pub fn put_float(out: &mut String, value: &dyn fmt::Debug) {
     let digits = format!("{value:?}");
     out.push_str(match digits.as_str() {
@@ -300,7 +300,7 @@ pub fn put_float(out: &mut String, value: &dyn fmt::Debug) {
     });
 }
 
-/// `text` with spaces in the place of its comments, so that lines and columns in messages stay right.
+/// Blanks out the comments in `text`, so that line and column numbers in errors stay correct.
 pub fn blank_comments(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text.chars().peekable();
@@ -324,7 +324,7 @@ pub fn blank_comments(text: &str) -> String {
                     match rest.next() {
                         Some('*') if rest.next_if_eq(&'/').is_some() => break out.push(' '),
                         Some(inner) => out.push(if inner == '\n' { inner } else { ' ' }),
-                        // Left for the parser to refuse.
+                        // Keep an unterminated comment, so that the parser rejects it.
                         None => break out.push_str("/*"),
                     }
                 }

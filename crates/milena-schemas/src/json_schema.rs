@@ -1,7 +1,8 @@
 //! JSON Schema, drafts 4 to 2020-12.
 //!
-//! The original registry compares schemas in the shape that its library gives them, and its verdicts follow from
-//! that shape: one node for each kind of keyword, several joined by `allOf`, a list of types as `anyOf`.
+//! The results of Confluent's compatibility check depend on how its library represents a schema, so the nodes here have
+//! the same shape. There is one node per kind of keyword, several nodes are joined by `allOf`, and a list of types is
+//! an `anyOf`.
 
 mod bundle;
 mod compare;
@@ -30,7 +31,7 @@ const MAX_PATTERN_BYTES: usize = 1 << 20;
 /// Maximum number of backtracking steps in one match.
 const MAX_BACKTRACKS: usize = 20_000;
 
-/// The place of a node in [`Schema::nodes`].
+/// An index into [`Schema::nodes`].
 type Id = usize;
 
 #[derive(Debug)]
@@ -48,7 +49,7 @@ pub struct Schema {
 struct Node {
     kind: Kind,
     has_default: bool,
-    /// Kafka Connect's `"connect.type": "bytes"`.
+    /// Whether the schema has Kafka Connect's `"connect.type": "bytes"`.
     is_connect_bytes: bool,
 }
 
@@ -57,13 +58,13 @@ enum Kind {
     Anything,
     Nothing,
     Typed(Box<Typed>),
-    /// Values by [`Json::to_identity`].
+    /// The values, in the form of [`Json::to_identity`].
     Enum(BTreeSet<String>),
     Const(String),
     Not(Id),
     /// The `then` and `else` branches.
     Conditional(Vec<Id>),
-    /// `implied` if the schema has no keyword for it.
+    /// `allOf`, `anyOf` or `oneOf`. `implied` is set if the keyword is not written in the schema.
     Combined {
         how: Combination,
         parts: Vec<Id>,
@@ -82,7 +83,7 @@ enum Combination {
 /// The keywords of one type.
 #[derive(Debug, Default)]
 struct Typed {
-    /// `number` for integers, too.
+    /// The type name. Integers also use `number`.
     name: &'static str,
     is_integer: bool,
     /// Keywords with a number or a boolean, such as `maxLength`.
@@ -95,7 +96,7 @@ struct Typed {
     dependent_schemas: BTreeMap<String, Id>,
     every_item: Option<Id>,
     first_items: Vec<Id>,
-    /// Properties or items that nothing above names.
+    /// The rule for properties or items that the fields above do not cover.
     additional: Additional,
     unevaluated: Option<Id>,
 }
@@ -108,7 +109,7 @@ enum Additional {
     Fitting(Id),
 }
 
-/// Compiled at its first use: most are only compared as text.
+/// A regular expression. It is compiled on first use, because most patterns are only compared as text.
 #[derive(Debug)]
 struct Pattern {
     text: String,
@@ -120,7 +121,7 @@ impl Pattern {
         Self { text: text.to_owned(), compiled: OnceLock::new() }
     }
 
-    /// `None` for a dialect that is not understood here, or too much backtracking.
+    /// Searches `text`. Returns `None` if the syntax is not supported or the backtracking limit is exceeded.
     fn is_found_in(&self, text: &str, budget: &mut Budget) -> Result<Option<bool>, Error> {
         budget.spend(1)?;
         let compiled = match self.compiled.get() {
@@ -205,7 +206,8 @@ impl Schema {
 }
 
 pub fn decode(payload: &[u8]) -> Result<String, Error> {
-    let text = std::str::from_utf8(payload).map_err(|_| Error("not JSON: it is not UTF-8".to_owned()))?;
+    let text = std::str::from_utf8(payload)
+        .map_err(|_| Error("not JSON: the payload is not valid UTF-8".to_owned()))?;
     check_memory(estimate_json(text))?;
     Json::parse(text).map(|value| value.to_line()).map_err(|error| Error(format!("not JSON: {error}")))
 }

@@ -1,7 +1,9 @@
-//! Avro, JSON Schema and Protobuf as a schema registry sees them: the text that it stores, the changes that
-//! break readers, and records as JSON. No I/O.
+//! Avro, JSON Schema and Protobuf support for a schema registry. This crate does no I/O.
 //!
-//! Every input is bounded in depth and size, so that no schema and no record ends the program.
+//! [`Schema`] parses a schema, prints the text that a registry stores, and converts records to and from JSON.
+//! [`find_incompatibilities`] checks a new version against earlier versions at a [`Level`].
+//!
+//! Depth, work and memory are limited for every input, so that no schema or record can crash the process.
 
 mod avro;
 mod binary;
@@ -22,10 +24,10 @@ pub use compatibility::{
 };
 pub use memory::{check_memory, count_json_tokens, estimate_memory, limit_memory, memory_limit};
 
-/// The language of a schema.
+/// A schema language.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Format {
-    /// What a registry assumes if `schemaType` is absent.
+    /// Avro, the default if `schemaType` is absent.
     #[default]
     Avro,
     /// JSON Schema.
@@ -35,10 +37,10 @@ pub enum Format {
 }
 
 impl Format {
-    /// Every format.
+    /// All formats.
     pub const ALL: [Self; 3] = [Self::Json, Self::Protobuf, Self::Avro];
 
-    /// Its `schemaType`: `AVRO`, `JSON` or `PROTOBUF`.
+    /// Returns the `schemaType`: `AVRO`, `JSON` or `PROTOBUF`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Avro => "AVRO",
@@ -47,13 +49,13 @@ impl Format {
         }
     }
 
-    /// The format with this `schemaType`, in any case.
+    /// Parses a `schemaType`, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name))
     }
 }
 
-/// Why a schema or a record was refused, as a sentence for people.
+/// A human-readable reason why a schema or a record was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error(pub String);
 
@@ -65,16 +67,16 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// A schema that another one refers to.
+/// A schema that another schema refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
-    /// The `name` of the reference: Avro's full name, the path of Protobuf's `import`, the URL in a `$ref`.
+    /// The `name` of the reference: an Avro full name, a Protobuf `import` path, or the URL in a `$ref`.
     pub name: String,
-    /// The text of the schema that it leads to.
+    /// The text of the referenced schema.
     pub text: String,
 }
 
-/// A parsed schema, with all that it refers to. `Send` and `Sync`; share it in an `Arc`.
+/// A parsed schema with its references. It is `Send` and `Sync`, so it can be shared in an `Arc`.
 #[derive(Debug)]
 pub struct Schema {
     text: String,
@@ -89,10 +91,10 @@ enum Parsed {
 }
 
 impl Schema {
-    /// Parses `text`. `references` has those of references, too, each before the schemas that use it.
+    /// Parses `text`. `references` must include indirect references, in dependency order.
     ///
-    /// Protobuf may be a `.proto` file or a `FileDescriptorProto` in Base64, which is what most serialisers
-    /// send. Google's and Confluent's well-known files need no reference.
+    /// A Protobuf schema may be a `.proto` file or a Base64 `FileDescriptorProto`, which most serializers send.
+    /// Google's and Confluent's well-known files need no reference.
     pub fn parse(format: Format, text: &str, references: &[Reference]) -> Result<Self, Error> {
         let text = text.trim_start_matches('\u{feff}');
         if text.trim().is_empty() {
@@ -117,7 +119,7 @@ impl Schema {
         Ok(Self { text, parsed })
     }
 
-    /// Its language.
+    /// Returns the schema language.
     pub fn format(&self) -> Format {
         match self.parsed {
             Parsed::Avro(_) => Format::Avro,
@@ -126,13 +128,13 @@ impl Schema {
         }
     }
 
-    /// The text that a registry stores and answers: the original's `canonicalString()`. Two schemas are the
-    /// same if this, their format and their references are.
+    /// Returns the text that a registry stores and serves, which equals Confluent's `canonicalString()`. Two schemas
+    /// are the same if their text, format and references are equal.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The text that a registry stores for `normalize=true`.
+    /// Returns the text that a registry stores for `normalize=true`.
     pub fn normalized_text(&self) -> String {
         match &self.parsed {
             Parsed::Avro(schema) => schema.print(true),
@@ -141,8 +143,9 @@ impl Schema {
         }
     }
 
-    /// The text for a request's `format=`: Protobuf's `serialized` (Base64 of the descriptor, which
-    /// serialisers ask for) and `ignore_extensions`, Avro's `resolved`. `None` if [`Self::text`] is the answer.
+    /// Returns the text for a request's `format` parameter, or `None` if [`Self::text`] applies. Protobuf supports
+    /// `serialized` (the Base64 descriptor, which serializers request) and `ignore_extensions`. Avro supports
+    /// `resolved`.
     pub fn formatted_text(&self, format: &str) -> Option<String> {
         match (&self.parsed, format.to_ascii_lowercase().as_str()) {
             (Parsed::Avro(schema), "resolved") => Some(schema.print_resolved()),
@@ -152,7 +155,7 @@ impl Schema {
         }
     }
 
-    /// The full name of the record, the title, or the full name of the first message.
+    /// Returns the full name of the Avro record, the JSON Schema title, or the full name of the first Protobuf message.
     pub fn name(&self) -> Option<&str> {
         match &self.parsed {
             Parsed::Avro(schema) => schema.name(),
@@ -161,8 +164,8 @@ impl Schema {
         }
     }
 
-    /// Refuses an Avro schema with a default that does not fit its field. [`Self::parse`] takes it, since
-    /// registries hold such schemas; the original checks this for a new one.
+    /// Rejects an Avro schema with a default that does not match its field. [`Self::parse`] accepts such schemas
+    /// because registries contain them. Confluent's registry checks only new schemas.
     pub fn check_defaults(&self) -> Result<(), Error> {
         match &self.parsed {
             Parsed::Avro(schema) => schema.check_defaults(),
@@ -194,10 +197,11 @@ impl Schema {
         !text.trim_start().starts_with(['{', '[']) && (types.contains("string") || types.is_empty())
     }
 
-    /// A record's payload, which is what [`wire::split`] leaves after the id, as one line of JSON.
+    /// Decodes a record's payload, as returned by [`wire::split`], to one line of JSON.
     ///
-    /// Fields keep the schema's order, unions have no wrapper, and times, decimals and UUIDs are as people
-    /// write them. Protobuf follows its JSON mapping, with the field names of the schema.
+    /// Fields keep the schema's order, and times, decimals and UUIDs are written as text. An Avro union value names its
+    /// branch only if it would otherwise be ambiguous. Protobuf follows its JSON mapping, with the schema's field
+    /// names.
     pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
         match &self.parsed {
             Parsed::Avro(schema) => schema.decode(payload),
@@ -206,8 +210,8 @@ impl Schema {
         }
     }
 
-    /// JSON as a whole key or value: magic byte, `id` and payload. Takes what [`Self::decode`] gives, and
-    /// Avro's own JSON encoding. `message` chooses a message of a Protobuf file other than its first.
+    /// Encodes JSON as a complete key or value: magic byte, `id` and payload. Accepts the output of [`Self::decode`]
+    /// and Avro's JSON encoding. `message` selects a message of a Protobuf file other than the first.
     pub fn encode(&self, id: i32, json: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
         check_memory(memory::estimate_json(json))?;
         let value = json::Json::parse(json).map_err(|error| Error(format!("not JSON: {error}")))?;
@@ -221,8 +225,8 @@ impl Schema {
     }
 }
 
-/// A stored text on many lines, for people and for comparing versions line by line. Text that does not parse
-/// or is too large comes back as it is.
+/// Formats a stored schema text on multiple lines, for display and for line-by-line diffs. Text that is invalid or too
+/// large is returned unchanged.
 pub fn indent(format: Format, text: &str) -> String {
     // Indentation can make a deeply nested text several times larger than its parse tree.
     if format == Format::Protobuf || check_memory(memory::estimate_json(text).saturating_mul(4)).is_err() {

@@ -1,15 +1,15 @@
-//! Bounds on depth, work and output. A few bytes of schema or record can ask for any amount of each.
+//! Limits on depth, work and output. Without them, a few bytes of schema or record could use any amount of each.
 
 use crate::Error;
 
-/// Levels that anything may be nested, so that a stack of 2 MiB is enough without optimisation.
+/// Maximum nesting depth. It is low enough for a 2 MiB stack in an unoptimized build.
 pub const MAX_DEPTH: usize = 160;
-/// Bytes in a full name or a URL. Every type inside a namespace repeats it.
+/// Maximum length of a full name or a URL, in bytes. Every type in a namespace holds a copy of the namespace.
 pub const MAX_NAME: usize = 1024;
-/// Steps that one walk over a schema or a record may take.
+/// Maximum number of steps in one traversal of a schema or a record.
 const MAX_STEPS: usize = 2_000_000;
 
-/// Steps that a walk may still take.
+/// The number of steps that a traversal has left.
 pub struct Budget(usize);
 
 impl Budget {
@@ -20,10 +20,12 @@ impl Budget {
     pub fn spend(&mut self, steps: usize) -> Result<(), Error> {
         let left = self.0.checked_sub(steps);
         self.0 = left.unwrap_or(0);
-        left.map(drop).ok_or_else(|| Error(format!("it is too complex: the limit is {MAX_STEPS} steps")))
+        left.map(drop).ok_or_else(|| {
+            Error(format!("the input is too complex: processing it takes more than {MAX_STEPS} steps"))
+        })
     }
 
-    /// Takes one step at `depth`. Too deep a step ends the whole walk, also one that would try other branches.
+    /// Spends one step at `depth`. Exceeding the depth limit uses up the budget, so that no other branches are tried.
     pub fn descend(&mut self, depth: usize) -> Result<(), Error> {
         check_depth(depth).inspect_err(|_| self.0 = 0)?;
         self.spend(1)
@@ -36,7 +38,7 @@ impl Budget {
 
 pub fn check_depth(depth: usize) -> Result<(), Error> {
     if depth > MAX_DEPTH {
-        return Err(Error(format!("it is nested more than {MAX_DEPTH} levels deep")));
+        return Err(Error(format!("the input is nested more than {MAX_DEPTH} levels deep")));
     }
     Ok(())
 }
@@ -48,16 +50,16 @@ pub fn check_name_length(name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses to go on once `input` bytes have become `output` bytes.
+/// Fails if `output` bytes are out of proportion to `input` bytes.
 pub fn check_growth(input: usize, output: usize) -> Result<(), Error> {
     let limit = input.saturating_mul(32).saturating_add(4 << 20);
     if output > limit {
-        return Err(Error(format!("the record would take more than {} MiB", limit >> 20)));
+        return Err(Error(format!("the converted record would be more than {} MiB", limit >> 20)));
     }
     Ok(())
 }
 
-/// At most `length` characters of `text`, for a message.
+/// Truncates `text` to `length` characters for an error message.
 pub fn shorten(text: &str, length: usize) -> String {
     match text.char_indices().nth(length).and_then(|(end, _)| text.get(..end)) {
         Some(start) => format!("{start}..."),

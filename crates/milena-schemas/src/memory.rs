@@ -1,6 +1,6 @@
-//! Estimates the memory that parsing takes, so that a text is refused before anything is allocated for it.
+//! Estimates the memory needed for parsing, so that an oversized text is rejected before anything is allocated for it.
 //!
-//! The estimates cover the parse tree, the schema that is built from it, and the copies that printing and normalizing make.
+//! The estimates cover the parse tree, the schema built from it, and the copies made by printing and normalizing.
 //! `tests/memory.rs` compares them with measurements.
 
 use std::sync::OnceLock;
@@ -23,8 +23,8 @@ const COPIES_PER_NAME: usize = 4;
 
 static LIMIT: OnceLock<usize> = OnceLock::new();
 
-/// Sets the memory that one schema with its references, or one JSON document, may take in this process. Only the first call
-/// has an effect.
+/// Sets the memory that one schema with its references, or one record or JSON document, may use in this process. Only
+/// the first call has an effect.
 pub fn limit_memory(bytes: usize) {
     LIMIT.get_or_init(|| bytes);
 }
@@ -34,11 +34,11 @@ pub fn memory_limit() -> usize {
     LIMIT.get().copied().unwrap_or(DEFAULT_LIMIT)
 }
 
-/// Refuses an estimate above [`memory_limit`].
+/// Rejects an estimate above [`memory_limit`].
 pub fn check_memory(bytes: usize) -> Result<(), Error> {
     if bytes > memory_limit() {
         return Err(Error(format!(
-            "it is too large: parsing it needs more than the memory limit of {} MiB for one schema or document \
+            "the input is too large: parsing it needs more than the memory limit of {} MiB for one schema or document \
              (in a broker, a quarter of the broker's memory limit)",
             memory_limit() >> 20
         )));

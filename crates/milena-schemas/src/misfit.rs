@@ -1,11 +1,11 @@
-//! Why a value does not fit its schema, and where.
+//! Errors for values that do not match their schema.
 
 use crate::Error;
 use crate::json::Json;
 use crate::limits::shorten;
 
 pub struct Misfit {
-    /// Such as `.items[0].price`. It grows at the front, while the error is passed up.
+    /// The location, such as `.items[0].price`. Segments are prepended as the error propagates.
     path: String,
     problem: String,
 }
@@ -44,7 +44,7 @@ impl Misfit {
         self
     }
 
-    /// How far inside the value it is. Of the branches of a union, the one that got furthest was meant.
+    /// Returns the depth of the location. In a union, the branch with the deepest error is probably the intended one.
     pub fn reach(&self) -> usize {
         self.path.matches(['.', '[']).count()
     }
@@ -65,7 +65,7 @@ impl From<Misfit> for Error {
     }
 }
 
-/// The first names, for a message.
+/// Lists the first 20 names for an error message.
 pub fn list<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let first: Vec<_> = names.by_ref().take(20).map(|name| shorten(name, 100)).collect();
     match (first.join(", "), names.next()) {

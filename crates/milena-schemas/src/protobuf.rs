@@ -1,4 +1,4 @@
-//! Protocol Buffers. A schema arrives as a `.proto` file or as a descriptor, and is stored as a file.
+//! Protocol Buffers. A schema arrives as a `.proto` file or as a descriptor, and is stored as a `.proto` file.
 
 mod codec;
 mod compare;
@@ -22,21 +22,21 @@ use crate::Error;
 use codec::Codec;
 use options::Options;
 
-/// The highest number of a field.
+/// The highest valid field number.
 const MAX_NUMBER: i32 = (1 << 29) - 1;
 
-/// A file with all types that it can name.
+/// A `.proto` file with all the types that it can refer to.
 #[derive(Debug, Default)]
 pub struct Schema {
     file: File,
-    /// Of every file. Those of others come first, then this file's, then well-known ones.
+    /// The messages of all files. Well-known messages are appended when they are first used.
     messages: Vec<Message>,
     enums: Vec<Enum>,
-    /// Messages and enums by their full names.
+    /// Messages and enums by full name.
     types: HashMap<String, Kind>,
     /// The full names of extensions, and whether each is repeated.
     extensions: HashMap<String, bool>,
-    /// The files of references by their paths. `file` may pass one on with `import public`.
+    /// Referenced files by import path. `file` may re-export one with `import public`.
     others: Vec<(String, File)>,
     /// One codec per entry of `messages`, built for the first record.
     codecs: OnceLock<Result<Vec<Codec>, Error>>,
@@ -44,37 +44,37 @@ pub struct Schema {
 
 #[derive(Debug, Default)]
 struct File {
-    /// `None` for a file that does not say, which is proto2.
+    /// `None` if the file has no `syntax` statement, which means proto2.
     syntax: Option<String>,
     package: String,
-    /// Each with whether it is public.
+    /// Import paths, each with whether the import is public.
     imports: Vec<(String, bool)>,
     options: Options,
     scope: Scope,
     services: Vec<Service>,
 }
 
-/// What a file or a message declares.
+/// The declarations in a file or a message.
 #[derive(Debug, Default)]
 struct Scope {
     messages: Vec<usize>,
     enums: Vec<usize>,
-    /// Each with the name of the message that it extends.
+    /// Extension fields, each with the name of the message that it extends.
     extensions: Vec<(String, Field)>,
 }
 
 #[derive(Debug, Default)]
 struct Message {
-    /// With its package and the messages around it.
+    /// The full name, including the package and enclosing messages.
     name: String,
     package: String,
     is_proto3: bool,
     is_map_entry: bool,
-    /// A map's entry or a group, which the text has no `message` for.
+    /// Whether this is a map entry or a group, which has no `message` declaration in the text.
     is_implied: bool,
     fields: Vec<Field>,
     oneofs: Vec<(String, Options)>,
-    /// One list for each statement.
+    /// One list per `reserved` statement.
     reserved: Vec<Vec<Reserved>>,
     extension_ranges: Vec<Vec<Reserved>>,
     options: Options,
@@ -85,10 +85,10 @@ struct Message {
 struct Field {
     name: String,
     number: i32,
-    /// As it is written: `None` in a oneof, and for most fields of proto3.
+    /// The label as written. `None` in a oneof and for most proto3 fields.
     label: Option<Label>,
     kind: Kind,
-    /// As it is written.
+    /// The type name as written.
     type_name: String,
     is_group: bool,
     oneof: Option<usize>,
@@ -97,7 +97,7 @@ struct Field {
     options: Options,
 }
 
-/// With the numbers that descriptors use.
+/// A field label. The discriminants are the numbers used in descriptors.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Label {
     Optional = 1,
@@ -110,11 +110,11 @@ enum Kind {
     Scalar(Scalar),
     Message(usize),
     Enum(usize),
-    /// Until the files are linked, and afterwards only in references.
+    /// A type that is not resolved. After linking, it occurs only in referenced files.
     Unknown,
 }
 
-/// With the numbers that descriptors use.
+/// A scalar type. The discriminants are the numbers used in descriptors.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Scalar {
     Double = 1,
@@ -154,7 +154,7 @@ const SCALARS: [(Scalar, &str); 15] = [
 
 #[derive(Clone, Debug)]
 enum Reserved {
-    /// The first and the last.
+    /// An inclusive range.
     Numbers(i32, i32),
     Name(String),
 }
@@ -177,7 +177,7 @@ struct Service {
 #[derive(Debug)]
 struct Method {
     name: String,
-    /// The request and the response, each with whether it is a stream.
+    /// The request and response types, each with whether it is streamed.
     messages: [(String, bool); 2],
     options: Options,
 }
@@ -187,7 +187,7 @@ impl Schema {
         self.declared(self.record_scope()).next().map(|message| message.name.as_str())
     }
 
-    /// What message indexes count from: the file, or what it passes on if it has no message of its own.
+    /// Returns the scope that message indexes start from: this file, or its first public import if it has no messages.
     fn record_scope(&self) -> &Scope {
         let passed_on = || {
             let (path, _) = self.file.imports.iter().find(|(_, is_public)| *is_public)?;
@@ -200,7 +200,7 @@ impl Schema {
         scope.messages.iter().filter_map(|id| self.messages.get(*id))
     }
 
-    /// The messages that the text declares, which are those that message indexes count.
+    /// Returns the messages that the text declares. Message indexes count only these.
     fn declared<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Message> {
         self.messages_of(scope).filter(|message| !message.is_implied)
     }
@@ -226,12 +226,12 @@ impl Schema {
         if let Kind::Enum(id) = kind { self.enums.get(id) } else { None }
     }
 
-    /// The key and the value, if `field` is a map.
+    /// Returns the key and value fields if `field` is a map.
     fn map_of(&self, field: &Field) -> Option<&[Field; 2]> {
         self.message(field.kind).filter(|entry| entry.is_map_entry)?.fields.as_slice().try_into().ok()
     }
 
-    /// The name of a type with a leading dot, or of a scalar.
+    /// Returns the name of a scalar, or the full name of a type with a leading dot.
     fn full_type_name(&self, field: &Field) -> String {
         let name = self.message(field.kind).map(|message| &message.name);
         name.or(self.enumeration(field.kind).map(|enumeration| &enumeration.name))

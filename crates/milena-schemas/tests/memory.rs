@@ -1,4 +1,4 @@
-//! The estimate of a schema's memory matches what parsing and printing allocate.
+//! Compares the memory estimates with what parsing and printing allocate.
 #![allow(clippy::unwrap_used)]
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -18,7 +18,7 @@ fn record(fields: &str) -> String {
     format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
 }
 
-/// Returns the most bytes that `work` held at a time.
+/// Returns the peak memory of `work` in bytes.
 fn peak(work: impl FnOnce()) -> usize {
     usize::try_from(allocation_counter::measure(work).bytes_max).unwrap()
 }

@@ -1,4 +1,4 @@
-//! Routes that delete. A soft deletion hides a version and keeps its id readable; a hard one has to follow a soft one.
+//! Delete routes. A soft delete hides a version and keeps its ID readable. A hard delete requires a soft delete first.
 
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ impl Call<'_> {
         Ok(Outcome { reply: Reply { status: 204, body: String::new() }, records })
     }
 
-    /// Config and mode go with a subject's last version.
+    /// Returns the records of a hard delete. The subject's config and mode are deleted with its last version.
     fn hard_delete(&self, subject: &str, versions: &[&Arc<Version>]) -> Vec<Record> {
         let mut records = self.registry.hard_delete(versions);
         if let Some(left) = self.registry.subject(subject).filter(|it| it.versions.len() == versions.len()) {
@@ -91,7 +91,7 @@ impl Call<'_> {
         records
     }
 
-    /// Refuses while a version that `counts` refers to this one.
+    /// Fails if a version for which `counts` returns true refers to `version`.
     pub(super) fn require_unreferenced(
         &self,
         version: &Version,
@@ -101,7 +101,7 @@ impl Call<'_> {
             return Ok(());
         };
         let message = format!(
-            "One or more references exist to the schema {{subject={},version={}}}: the schema with id {} has one.",
+            "One or more references exist to the schema {{subject={},version={}}}: the schema with id {} refers to it.",
             version.subject, version.number, other.id
         );
         Err(Error::new(Error::REFERENCED, message))

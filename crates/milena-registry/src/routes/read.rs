@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl<'a> Call<'a> {
-    /// The version with that id: of the request's `subject` if that has it, else any in its context.
+    /// Finds a version by ID. Prefers the request's `subject`, and falls back to any subject in the same context.
     pub(super) fn find_id(&self, id: &str) -> Result<&'a Arc<Version>> {
         let number: i32 = id.parse().map_err(|_| Error::no_route())?;
         let named = self.request.qualify(self.request.parameter("subject").unwrap_or_default());
@@ -30,7 +30,7 @@ impl<'a> Call<'a> {
         self.first_readable(&mut self.registry.with_id(context_of(&named), number), id)
     }
 
-    /// A schema is shown to a client that may read any subject that has it.
+    /// Returns the first version that the client may read. Access to any subject that contains a schema is enough.
     fn first_readable(
         &self,
         versions: &mut dyn Iterator<Item = &'a Arc<Version>>,
@@ -136,7 +136,7 @@ impl<'a> Call<'a> {
         self.describe(found.ok_or_else(|| self.no_match(subject))?).map(Outcome::json)
     }
 
-    /// The refusal of a search within a subject that has found nothing.
+    /// Returns the error for a search within a subject that found nothing.
     pub(super) fn no_match(&self, subject: &str) -> Error {
         match self.registry.has_subject(subject, self.request.flag("deleted")) {
             true => Error::new(Error::SCHEMA_NOT_FOUND, "Schema not found"),
@@ -178,7 +178,8 @@ impl<'a> Call<'a> {
                 false => versions.extend(listed.filter(has_rule)),
             }
         }
-        // One at a time: as values, all schemas together would take many times the memory of the answer.
+        // Serialize one version at a time, because a JSON tree of all versions would use many times the memory of the
+        // response.
         let (mut body, limit) = (String::from("["), milena_schemas::memory_limit() / 4);
         for version in self.request.window(versions.len()).filter_map(|place| versions.get(place)) {
             body.push_str(if body.len() > 1 { "," } else { "" });
@@ -199,11 +200,11 @@ impl<'a> Call<'a> {
         self.list(&mut self.registry.contexts().filter(|name| name.starts_with(prefix)).map(Value::from))
     }
 
-    /// The subjects with versions that match `subjectPrefix`, as far as the client may read them.
+    /// Returns the subjects that have versions, match `subjectPrefix`, and are readable by the client.
     fn matching_subjects(&self, usual_prefix: &str) -> Vec<(&'a str, &'a Subject)> {
         let usual_prefix = if self.request.context.is_some() { "" } else { usual_prefix };
         let given = self.request.parameter("subjectPrefix").unwrap_or(usual_prefix);
-        // The beginning of a context's name is a prefix, too.
+        // A prefix may also end inside a context name.
         let is_partial = given.starts_with(":.") && given.matches(':').count() == 1;
         let prefix = if is_partial { given.to_owned() } else { self.request.qualify(given) };
         let matches = |name: &str| match prefix.strip_prefix(ANY_CONTEXT) {
@@ -215,7 +216,7 @@ impl<'a> Call<'a> {
             .collect()
     }
 
-    /// Whether the request asks for what is soft-deleted, or for what is not.
+    /// Returns whether the request lists entries with this soft-delete state.
     pub(super) fn is_listed(&self, is_deleted: bool) -> bool {
         let only_deleted = self.request.flag("deletedOnly");
         if is_deleted { only_deleted || self.request.flag("deleted") } else { !only_deleted }

@@ -1,4 +1,4 @@
-//! Routes that bring a schema: to register it, to look it up, or to check it against earlier versions.
+//! Routes that receive a schema: registration, lookup, and compatibility checks.
 
 use std::sync::{Arc, OnceLock};
 
@@ -29,7 +29,7 @@ impl<'a> Call<'a> {
         let given = self.given_definition(subject)?;
         given.rules.as_ref().map_or(Ok(()), check_rules)?;
         let config = self.registry.config_for(subject);
-        // Before the mode counts: serialisers register at each start, also where a subject is read-only.
+        // This precedes the mode check, because serializers register on every start, even if the subject is read-only.
         if let Ok(Some(known)) = self.find_registered(subject, &given, &config, wanted_number)
             && wanted_id.map_or(wanted_number <= 0, |id| id == known.id)
             && (wanted_number <= 0 || wanted_number == known.number)
@@ -53,7 +53,7 @@ impl<'a> Call<'a> {
             true => self.prepare_import(subject, given)?,
             false => self.prepare_version(subject, given, &config, number, wanted_number != 0)?,
         };
-        // Metadata or rules that came without a schema, a second time.
+        // Detect a repeated request that has only metadata or rules.
         let is_same = |it: &&Arc<Version>| {
             !it.is_deleted && it.definition == definition && wanted_id.is_none_or(|id| id == it.id)
         };
@@ -63,7 +63,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The version that makes a new one needless. For the number -1 only the latest does.
+    /// Finds an existing version that makes the registration unnecessary. If the requested number is -1, only the
+    /// latest version qualifies.
     fn find_registered(
         &self,
         subject: &str,
@@ -72,7 +73,7 @@ impl<'a> Call<'a> {
         wanted_number: i32,
     ) -> Result<Option<&'a Arc<Version>>> {
         let latest = self.registry.version(subject, LATEST, false);
-        // A version from before the config got its defaults does not have them.
+        // A version that is older than the config's defaults lacks them, so it must not match.
         let inherits = config.has_defaults_or_overrides() && self.registry.mode_for(subject) != Mode::Import;
         let inherited = inherits.then(|| inherit(given.clone(), latest, config));
         let wanted = inherited.as_ref().unwrap_or(given);
@@ -92,13 +93,14 @@ impl<'a> Call<'a> {
         Ok(None)
     }
 
-    /// What is imported was accepted elsewhere: it is neither normalised nor compared.
+    /// Prepares an imported schema. Another registry accepted it, so it is neither normalized nor checked for
+    /// compatibility.
     fn prepare_import(&self, subject: &str, given: Definition) -> Result<Definition> {
         let text = given.parse(self.registry, subject, true)?.text().to_owned();
         Ok(Definition { text, ..given })
     }
 
-    /// The definition of a new version, if it may follow the earlier ones.
+    /// Returns the definition of a new version, if it is compatible with the earlier versions.
     fn prepare_version(
         &self,
         subject: &str,
@@ -109,7 +111,7 @@ impl<'a> Call<'a> {
     ) -> Result<Definition> {
         let latest = self.registry.version(subject, LATEST, false);
         if let Some(latest) = latest.filter(|_| given.text.trim().is_empty()) {
-            // A new version of the metadata or the rules alone.
+            // The new version changes only the metadata or the rules.
             given = Definition { metadata: given.metadata, rules: given.rules, ..latest.definition.clone() };
         }
         let mut definition = inherit(given, latest, config);
@@ -147,7 +149,7 @@ impl<'a> Call<'a> {
             None => self.registry.highest_id(context).checked_add(1).ok_or_else(|| {
                 Error::new(
                     Error::NOT_PERMITTED,
-                    format!("Context {context} has no id left: use another context"),
+                    format!("Context {context} has run out of schema IDs: use another context"),
                 )
             })?,
         };
@@ -160,7 +162,7 @@ impl<'a> Call<'a> {
             Some(other) => {
                 return Err(not_permitted(
                     subject,
-                    &format!("has a version {number} already, with id {}", other.id),
+                    &format!("already has version {number}, with id {}", other.id),
                 ));
             }
             None => {}
@@ -169,7 +171,7 @@ impl<'a> Call<'a> {
         if context != DEFAULT_CONTEXT && !self.registry.contexts().any(|known| known == context) {
             records.push(Key::Context(context).with(json!({"tenant": "default", "context": context})));
         }
-        // The new version takes the place of soft-deleted ones with its id.
+        // The new version replaces soft-deleted versions that have the same ID.
         for old in self.registry.versions(subject) {
             if old.is_deleted
                 && old.id == id
@@ -238,7 +240,7 @@ impl<'a> Call<'a> {
         }))
     }
 
-    /// The definition in the body, with numbers in the place of references to the latest version.
+    /// Reads the definition in the request body, and resolves references to `latest` to version numbers.
     fn given_definition(&self, subject: &str) -> Result<Definition> {
         // Ignoring a tag would disable the rules that match it, such as the encryption of personal data.
         for name in ["schemaTagsToAdd", "schemaTagsToRemove"] {
@@ -252,7 +254,8 @@ impl<'a> Call<'a> {
         let mut allowed = Ok(());
         for reference in &mut given.references {
             let name = qualify(context_of(subject), &reference.subject);
-            // Each one is asked about, so that the caller can learn all rights at once.
+            // Check every reference even after a failure, so that the caller learns all required permissions in one
+            // pass.
             allowed = allowed.and(self.require(Access::Read, &name));
             if reference.version == LATEST && allowed.is_ok() {
                 let latest = self.registry.version(&name, LATEST, false);
@@ -288,7 +291,7 @@ impl<'a> Call<'a> {
         self.canonicalize(subject, definition, self.normalizes(config), is_strict)
     }
 
-    /// Parses a definition, and spells it as it is stored.
+    /// Parses a definition and converts its text to the stored form.
     fn canonicalize(
         &self,
         subject: &str,
@@ -313,7 +316,8 @@ impl<'a> Call<'a> {
         Ok(schema)
     }
 
-    /// The newest version of a subject that is this definition, as it was given or with what it would inherit.
+    /// Finds the newest version of a subject that equals the definition, either as given or with inherited metadata and
+    /// rules.
     fn find_definition(
         &self,
         subject: &str,
@@ -324,7 +328,7 @@ impl<'a> Call<'a> {
         let registry = self.registry;
         let versions =
             || registry.versions(subject).iter().rev().filter(|it| takes_deleted || !it.is_deleted);
-        // Most clients send the text that is stored, which needs no parser.
+        // Most clients send the stored text, which can be matched without parsing.
         let exact = versions()
             .find(|version| version.definition == *given)
             .filter(|_| !self.request.flag("normalize"));
@@ -349,13 +353,15 @@ impl<'a> Call<'a> {
         Ok(None)
     }
 
-    /// Whether a version has the text of a definition, in any spelling: another registry may have stored it.
+    /// Returns whether a version has the same schema text, ignoring formatting, because another registry may have
+    /// stored it.
     fn has_text(&self, version: &Version, wanted: &Definition, text_hash: u128) -> bool {
         version.definition.text == wanted.text
             || version.summary(self.registry).is_some_and(|summary| summary.text_hash == text_hash)
     }
 
-    /// The original's messages on why a schema may not follow these versions; none if it may.
+    /// Returns the reasons, in Confluent's format, why a schema is incompatible with `earlier`. Empty if it is
+    /// compatible.
     fn incompatibilities(
         &self,
         definition: &Definition,
@@ -375,7 +381,7 @@ impl<'a> Call<'a> {
         };
         let is_lenient = config.text("compatibilityPolicy") == Some("LENIENT");
         let compare = if is_lenient { find_lenient_incompatibilities } else { find_incompatibilities };
-        // One at a time, the newest first: a subject may have thousands.
+        // Parse one version at a time, newest first, because a subject may have thousands.
         for version in earlier.into_iter().rev().take(count) {
             let mut reasons = match version.parse(self.registry) {
                 Ok(old) => compare(level, schema, &[(version.number, &old)]),
@@ -392,8 +398,8 @@ impl<'a> Call<'a> {
     }
 }
 
-/// A definition with the metadata and rules of the latest version where it has none, between the config's defaults and
-/// overrides.
+/// Fills in missing metadata and rules from the latest version. The config's defaults have lower priority, and its
+/// overrides have higher priority.
 fn inherit(given: Definition, latest: Option<&Arc<Version>>, config: &Config) -> Definition {
     let latest = latest.map(|version| &version.definition);
     let metadata = given.metadata.as_ref().or(latest.and_then(|latest| latest.metadata.as_ref()));
@@ -410,8 +416,8 @@ fn inherit(given: Definition, latest: Option<&Arc<Version>>, config: &Config) ->
     }
 }
 
-/// Whether a version is what a client asks for, the text aside. A client may leave out the references, and the version in
-/// the metadata.
+/// Returns whether a version matches `wanted` in everything except the text. A client may omit the references and the
+/// version property in the metadata.
 fn has_same_parts(wanted: &Definition, version: &Version) -> bool {
     let own = &version.definition;
     let (wanted_metadata, own_metadata) = (wanted.metadata.as_ref(), own.metadata.as_ref());

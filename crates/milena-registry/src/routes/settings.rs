@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Call<'_> {
-    /// The scope's own config, with the level that is in force. The registry as a whole always has one.
+    /// Returns the scope's own config with the effective compatibility level. The global scope always has a config.
     fn own_config(&self, scope: &str) -> Option<Config> {
         let own = self.registry.subject(scope).and_then(|subject| subject.config.clone());
         let mut config = own.or_else(|| is_top(scope).then(Config::default))?;
@@ -39,7 +39,10 @@ impl Call<'_> {
         let old = self.registry.subject(scope).and_then(|subject| subject.config.as_ref());
         let config = old.cloned().unwrap_or_default().updated(body)?;
         if body.is_null() {
-            return Err(Error::new(Error::INVALID_LEVEL, r#"Set the level as in {"compatibility": "FULL"}"#));
+            return Err(Error::new(
+                Error::INVALID_LEVEL,
+                r#"Specify the compatibility level, as in {"compatibility": "FULL"}"#,
+            ));
         }
         self.require_writable(scope)?;
         let mut stored = config.0.clone();
@@ -88,12 +91,12 @@ impl Call<'_> {
         let mode = text(body, "mode")?.and_then(Mode::from_name).ok_or_else(invalid)?;
         let mut records = Vec::new();
         if mode == Mode::Import {
-            // An import chooses ids, which all subjects share.
+            // An import chooses IDs, which all subjects share.
             self.require(Access::Configure, "")?;
             if self.registry.mode_for(scope) != Mode::Import && !self.request.flag("force") {
                 let versions: Vec<_> = self.registry.versions_in(scope).collect();
                 if versions.iter().any(|version| !version.is_deleted) {
-                    let message = "Cannot import since found existing subjects; ?force=true keeps them";
+                    let message = "Cannot import since found existing subjects; use ?force=true to import alongside them";
                     return Err(Error::new(Error::NOT_PERMITTED, message));
                 }
                 for version in &versions {

@@ -1,4 +1,4 @@
-//! Schema resolution: whether a reader's schema reads all that a writer's can write.
+//! Avro schema resolution: checks that a reader schema can read all data written with a writer schema.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,16 +10,16 @@ use crate::misfit::list;
 
 const TYPE_MISMATCH: Rule = Rule {
     name: "TYPE_MISMATCH",
-    sentence: "The type at path '{path}' in the {reader} schema cannot read that of the {writer} schema: {detail}",
+    sentence: "The type at path '{path}' in the {reader} schema cannot read the type in the {writer} schema: {detail}",
 };
 const NAME_MISMATCH: Rule = Rule {
     name: "NAME_MISMATCH",
-    sentence: "The name at path '{path}' in the {reader} schema differs from that in the {writer} schema, and \
-               no alias has that one: {detail}",
+    sentence: "The name at path '{path}' in the {reader} schema differs from the name in the {writer} schema, and \
+               no alias matches it: {detail}",
 };
 const FIXED_SIZE_MISMATCH: Rule = Rule {
     name: "FIXED_SIZE_MISMATCH",
-    sentence: "The size at path '{path}' in the {reader} schema differs from that in the {writer} schema: {detail}",
+    sentence: "The size at path '{path}' in the {reader} schema differs from the size in the {writer} schema: {detail}",
 };
 const MISSING_ENUM_SYMBOLS: Rule = Rule {
     name: "MISSING_ENUM_SYMBOLS",
@@ -28,7 +28,7 @@ const MISSING_ENUM_SYMBOLS: Rule = Rule {
 };
 const MISSING_UNION_BRANCH: Rule = Rule {
     name: "MISSING_UNION_BRANCH",
-    sentence: "No branch of the union at path '{path}' in the {reader} schema reads a type of the {writer} \
+    sentence: "No branch of the union at path '{path}' in the {reader} schema can read a type in the {writer} \
                schema: {detail}",
 };
 const MISSING_DEFAULT: Rule = Rule {
@@ -48,7 +48,7 @@ pub fn compare(reader: &Schema, writer: &Schema) -> Result<Findings, Error> {
 struct Comparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
-    /// Pairs of records. One that is still being compared counts as compatible, which ends recursion.
+    /// Results for pairs of records. A pair that is still being compared counts as compatible, which ends recursion.
     records: HashMap<(Id, Id), Findings>,
     budget: Budget,
 }
@@ -145,7 +145,8 @@ impl Comparison<'_> {
         }
         let detail = format!("reader union lacking writer type: {}", writer.kind.name().to_uppercase());
         let mut found = Findings::of(MISSING_UNION_BRANCH, "", &detail);
-        // Java stops here, and leaves people to search an optional record for the cause.
+        // Unlike Java, also report the cause inside the branch, so that users do not have to search an optional record
+        // for it.
         found.add_below("", inside);
         Ok(found)
     }

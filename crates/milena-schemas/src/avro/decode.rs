@@ -1,4 +1,4 @@
-//! From Avro's binary encoding to JSON.
+//! Decodes Avro's binary encoding to JSON.
 
 use super::{Id, Kind, Schema, Type};
 use crate::Error;
@@ -17,7 +17,7 @@ impl Schema {
             out: String::new(),
         };
         let root = self.get(self.root);
-        // Serialisers write the schema "bytes" without a length.
+        // Serializers write a top-level `bytes` value without a length.
         if matches!(root.kind, Kind::Bytes) {
             decoder.put_bytes(root, payload);
             return Ok(decoder.out);
@@ -25,7 +25,9 @@ impl Schema {
         decoder.decode(self.root, 0)?;
         match decoder.input.0.len() {
             0 => Ok(decoder.out),
-            left => Err(Error(format!("{left} bytes are left after the value: another schema wrote it"))),
+            left => Err(Error(format!(
+                "{left} bytes are left after the value; the record was written with another schema"
+            ))),
         }
     }
 }
@@ -42,7 +44,7 @@ struct Decoder<'a> {
 impl<'a> Decoder<'a> {
     fn decode(&mut self, id: Id, depth: usize) -> Result<(), Misfit> {
         check_depth(depth)?;
-        // Nulls take no bytes, and an array may claim any number of them. Every value adds to the output.
+        // A null uses no input bytes, so an array can claim any number of them. The output size is the only limit.
         check_growth(self.size, self.out.len())?;
         let this = self.schema.get(id);
         match &this.kind {
@@ -147,7 +149,7 @@ impl<'a> Decoder<'a> {
                 return Ok(());
             }
             if count < 0 {
-                // The block's size in bytes, for readers that skip it.
+                // Skip the block's size in bytes.
                 self.input.zigzag()?;
             }
             for _ in 0..count.unsigned_abs() {
@@ -166,7 +168,12 @@ impl<'a> Decoder<'a> {
     fn choose<'b, T>(&mut self, choices: &'b [T]) -> Result<&'b T, Error> {
         let index = self.input.zigzag()?;
         let chosen = usize::try_from(index).ok().and_then(|index| choices.get(index));
-        chosen.ok_or_else(|| Error(format!("the index {index} is outside the {} choices", choices.len())))
+        chosen.ok_or_else(|| {
+            Error(format!(
+                "index {index} is out of range for {} union branches or enum symbols",
+                choices.len()
+            ))
+        })
     }
 
     fn read_bytes(&mut self) -> Result<&'a [u8], Error> {
@@ -174,7 +181,7 @@ impl<'a> Decoder<'a> {
         self.input.take(length.cast_unsigned())
     }
 
-    /// One character for each byte, as in Avro's own JSON.
+    /// Writes bytes as one character each, as Avro's JSON encoding does.
     fn put_bytes(&mut self, this: &Type, bytes: &[u8]) {
         let text = this.logical.and_then(|logical| logical.format_bytes(bytes));
         put_string(&mut self.out, &text.unwrap_or_else(|| bytes.iter().copied().map(char::from).collect()));

@@ -1,4 +1,4 @@
-//! From JSON to Avro's binary encoding.
+//! Encodes JSON in Avro's binary encoding.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ impl Schema {
         let size = value.to_line().len();
         let mut encoder = Encoder { schema: self, out, size, budget: &mut Budget::new(), in_default: false };
         let root = self.get(self.root);
-        // Serialisers write the schema "bytes" without a length.
+        // Serializers write a top-level `bytes` value without a length.
         if matches!(root.kind, Kind::Bytes) {
             let bytes = encoder.read_bytes(root, value, None);
             encoder.out.extend(bytes.ok_or_else(|| Misfit::expected(&self.describe(self.root), value))?);
@@ -32,15 +32,15 @@ impl Schema {
         Reader(&out).zigzag().ok()
     }
 
-    /// What a value of this type is, to follow "expected".
+    /// Describes the values of a type, for use after "expected" in an error.
     pub(super) fn describe(&self, id: Id) -> String {
         let this = self.get(id);
         match (&this.kind, this.logical) {
             (_, Some(logical)) => logical.describe(),
             (Kind::Null, _) => "null".to_owned(),
             (Kind::Boolean, _) => "true or false".to_owned(),
-            (Kind::Int, _) => "an int (a whole number of 32 bits)".to_owned(),
-            (Kind::Long, _) => "a long (a whole number of 64 bits)".to_owned(),
+            (Kind::Int, _) => "an int (a 32-bit integer)".to_owned(),
+            (Kind::Long, _) => "a long (a 64-bit integer)".to_owned(),
             (Kind::Float | Kind::Double, _) => "a number".to_owned(),
             (Kind::String, _) => "a string".to_owned(),
             (Kind::Bytes, _) => "bytes (a string of characters up to \\u00ff)".to_owned(),
@@ -61,7 +61,7 @@ struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     size: usize,
     budget: &'a mut Budget,
-    /// The default of a decimal is its bytes, also where they look like digits.
+    /// Whether a default value is being encoded. The default of a decimal is raw bytes, even if they look like digits.
     in_default: bool,
 }
 
@@ -136,7 +136,8 @@ impl Encoder<'_> {
     fn read_bytes(&self, this: &Type, value: &Json, size: Option<usize>) -> Option<Vec<u8>> {
         if let Some(logical) = this.logical.filter(|_| !self.in_default) {
             let text = value.as_digits()?;
-            // Avro's own JSON has the bytes here. Text that could be a slip of the hand is not taken for them.
+            // Avro's JSON encoding has raw bytes here. Printable text is never read as raw bytes, because it could be a
+            // mistyped number.
             if text.chars().all(|character| matches!(character, ' '..='~')) {
                 return logical.parse_bytes(text, size);
             }
@@ -186,7 +187,7 @@ impl Encoder<'_> {
         let mut attempts: Vec<_> =
             branches.iter().enumerate().map(|(index, of)| (index, *of, value)).collect();
         self.budget.spend(branches.len() / 16)?;
-        // A float would round what a later branch can hold, and bytes would take text for Latin-1.
+        // Try lossy branches last: a float would round a number, and bytes would read text as Latin-1.
         attempts.sort_by_key(|(_, of, _)| match (&schema.get(*of).kind, schema.get(*of).logical) {
             (Kind::Double, _) => 1,
             (Kind::Float | Kind::Bytes | Kind::Fixed(_), None) => 2,

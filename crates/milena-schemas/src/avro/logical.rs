@@ -1,4 +1,4 @@
-//! Logical types: dates, times, decimals and UUIDs as people write them.
+//! Converts logical types (dates, times, decimals and UUIDs) to and from readable text.
 
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;
@@ -11,7 +11,7 @@ use crate::json::Json;
 const SECOND: i128 = 1_000_000_000;
 const DAY: i128 = 86_400 * SECOND;
 
-/// Times have the nanoseconds in their unit.
+/// A logical type. Time variants hold the length of their unit in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 pub enum Logical {
     Date,
@@ -23,7 +23,8 @@ pub enum Logical {
 }
 
 impl Logical {
-    /// `None` also for one that does not fit `kind`: Avro says to ignore those.
+    /// Returns the logical type in `json`. A logical type that is invalid for `kind` is ignored, as the specification
+    /// requires.
     pub fn find(kind: &Kind, json: &Json) -> Option<Self> {
         Some(match (json.get_str("logicalType")?, kind) {
             ("date", Kind::Int) => Self::Date,
@@ -61,7 +62,7 @@ impl Logical {
         }
     }
 
-    /// `None` for a number outside the calendar, which then stays a number.
+    /// Formats a date or time. Returns `None` if it is out of range, and the caller then writes the number.
     pub fn format_integer(self, value: i64) -> Option<String> {
         let after_epoch = |unit: i128| {
             let nanoseconds = i128::from(value) * unit;
@@ -82,9 +83,9 @@ impl Logical {
         })
     }
 
-    /// Digits below the unit are dropped, as serialisers drop them.
+    /// Parses a date or time. Precision below the unit is truncated, as serializers do.
     pub fn parse_integer(self, text: &str) -> Option<i64> {
-        // Digits alone would pass for ISO 8601's basic format.
+        // Plain digits would otherwise parse as ISO 8601's basic format.
         if !text.contains(['-', ':']) {
             return None;
         }
@@ -110,7 +111,7 @@ impl Logical {
         }
     }
 
-    /// `size` is that of a fixed.
+    /// Parses a decimal or a UUID. `size` is the size of a fixed type.
     pub fn parse_bytes(self, text: &str, size: Option<usize>) -> Option<Vec<u8>> {
         match self {
             Self::Decimal { precision, scale } => {

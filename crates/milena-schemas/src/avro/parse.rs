@@ -1,4 +1,4 @@
-//! From JSON to types.
+//! Parses an Avro schema from JSON.
 
 use std::collections::{HashMap, HashSet};
 
@@ -79,7 +79,7 @@ impl Schema {
         Ok(())
     }
 
-    /// As lenient as Java, which takes any string for an enum and any branch of a union.
+    /// Checks a default as leniently as Java, which accepts any string for an enum and any branch of a union.
     fn is_valid_default(
         &self,
         id: Id,
@@ -150,9 +150,9 @@ impl ForwardReference<'_> {
 
 struct Parser<'a> {
     schema: &'a mut Schema,
-    /// The named types of all documents so far.
+    /// The named types of all documents parsed so far.
     names: &'a mut HashMap<String, Id>,
-    /// Those of this document, as they were written.
+    /// The JSON of each named type that this document defines.
     defined: HashMap<String, &'a Json>,
     /// Names that this document uses before it defines them.
     forward: HashMap<String, ForwardReference<'a>>,
@@ -229,10 +229,11 @@ impl<'a> Parser<'a> {
         let name = qualify(written, json.get_str("namespace").unwrap_or(outer));
         check_name_length(&name)?;
         let (namespace, short) = split_name(&name);
-        // Namespaces are not checked: registries hold many with a hyphen, made from names of topics.
+        // Namespaces are not checked, because many stored schemas have a namespace derived from a topic name with a
+        // hyphen.
         check_name(short)?;
         if Kind::primitive(&name).is_some() {
-            return Err(Error(format!("{name} is a primitive type and cannot name another")));
+            return Err(Error(format!("{name} is a primitive type and cannot be used as a name")));
         }
         match self.defined.insert(name.clone(), json) {
             Some(earlier) if earlier == json => return self.find_named(written, namespace),
@@ -240,7 +241,7 @@ impl<'a> Parser<'a> {
             None => {}
         }
         let aliases = parse_aliases(json)?;
-        // Each alias gets a copy of the namespace, which the estimate of memory does not cover.
+        // Each alias gets a copy of the namespace, which the memory estimate does not cover.
         self.budget.spend(aliases.len() * namespace.len() / 2)?;
         let new = Type {
             name: name.clone(),
@@ -320,7 +321,7 @@ fn parse_enum(json: &Json, name: &str) -> Result<Kind, Error> {
     }
     let default = json.get_str("default");
     if default.is_some_and(|default| !seen.contains(default)) {
-        return Err(Error(format!("the default of the enum {name} is none of its symbols")));
+        return Err(Error(format!("the default of the enum {name} is not one of its symbols")));
     }
     Ok(Kind::Enum { symbols, default: default.map(str::to_owned) })
 }
@@ -355,7 +356,9 @@ fn check_name(name: &str) -> Result<(), Error> {
     {
         return Ok(());
     }
-    Err(Error(format!("Illegal name {name:?}: use letters, digits and _, and no digit first")))
+    Err(Error(format!(
+        "Illegal name {name:?}: use only letters, digits and _, and do not start with a digit"
+    )))
 }
 
 fn qualify(name: &str, namespace: &str) -> String {
@@ -366,7 +369,7 @@ fn qualify(name: &str, namespace: &str) -> String {
     }
 }
 
-/// A number with a fraction or an exponent, as Java's `Double.toString` writes it.
+/// Formats a number that has a fraction or an exponent like Java's `Double.toString`.
 fn respell_as_java(digits: &str) -> Option<String> {
     let value =
         digits.parse::<f64>().ok().filter(|value| value.is_finite() && digits.contains(['.', 'e', 'E']))?;

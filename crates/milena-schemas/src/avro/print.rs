@@ -1,4 +1,4 @@
-//! From types to the text that a registry stores. Members come in the order that Java gives them.
+//! Prints the schema text that a registry stores. Members are in the same order as in Java.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ impl Schema {
         Printer { schema: self, normalize, first_inline: self.first_own, printed: HashSet::new() }.print()
     }
 
-    /// With the types of references in the place of their names.
+    /// Prints the schema with referenced types inlined.
     pub fn print_resolved(&self) -> String {
         Printer { schema: self, normalize: false, first_inline: 0, printed: HashSet::new() }.print()
     }
@@ -20,7 +20,7 @@ impl Schema {
 struct Printer<'a> {
     schema: &'a Schema,
     normalize: bool,
-    /// Named types before this one are only named.
+    /// Named types with a lower ID are printed by name only.
     first_inline: Id,
     printed: HashSet<&'a str>,
 }
@@ -29,7 +29,7 @@ fn add(members: &mut Members, name: &str, value: Option<Json>) {
     members.extend(value.map(|value| (name.to_owned(), value)));
 }
 
-/// The shortest name that means `full` inside `namespace`.
+/// Returns the shortest name that resolves to `full` inside `namespace`.
 fn abbreviate<'a>(full: &'a str, namespace: &str) -> &'a str {
     let (own, short) = split_name(full);
     if own == namespace && Kind::primitive(short).is_none() { short } else { full }
@@ -43,7 +43,7 @@ impl Printer<'_> {
     fn print_type(&mut self, id: Id, outer: &str, depth: usize) -> Json {
         let this = self.schema.get(id);
         let is_named = !this.name.is_empty();
-        // Only a chain of references can be deeper than the text that was parsed.
+        // References to other types can make the output deeper than the parsed text.
         if is_named && (id < self.first_inline || depth > MAX_DEPTH || !self.printed.insert(&this.name)) {
             return Json::text(abbreviate(&this.name, outer));
         }
@@ -129,7 +129,7 @@ impl Printer<'_> {
     }
 }
 
-/// Those of the logical type first, then the others by name.
+/// Sorts properties by name, with the properties of the logical type first.
 fn normalize_properties(this: &Type) -> Members {
     let first: &[&str] = match this.logical {
         Some(Logical::Decimal { scale: 0, .. }) => &["logicalType", "precision"],

@@ -1,5 +1,5 @@
-//! Whether a reader's schema takes all that a writer's allows, by the original's rules. They compare keyword with
-//! keyword, and so refuse some changes that would be safe.
+//! Checks that a reader schema accepts every value that a writer schema allows, using Confluent's rules. The rules
+//! compare individual keywords, so they reject some changes that would be safe.
 
 use std::collections::HashMap;
 use std::mem::discriminant;
@@ -16,7 +16,8 @@ pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findin
     let mut comparison =
         Comparison { lenient, known: HashMap::new(), has_assumed: false, budget: Budget::new() };
     let (reader, writer) = (At { schema: reader, id: reader.root }, At { schema: writer, id: writer.root });
-    // A cycle is assumed to be compatible. If it then is not, what rested on that is compared again.
+    // A cycle is first assumed to be compatible. If that turns out to be wrong, the results that relied on it are
+    // recomputed.
     loop {
         let refuted = comparison.known.len();
         comparison.has_assumed = false;
@@ -28,7 +29,7 @@ pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findin
     }
 }
 
-/// A node and its schema: under `not`, the two schemas change sides.
+/// A node together with its schema, because reader and writer swap roles under `not`.
 #[derive(Clone, Copy)]
 struct At<'a> {
     schema: &'a Schema,
@@ -53,7 +54,7 @@ impl<'a> At<'a> {
     }
 }
 
-/// What a schema allows for a property or an item that it does not name.
+/// The content model: what a schema allows for a property or an item that it does not declare.
 enum Room<'a> {
     Open,
     Partial(At<'a>),
@@ -64,7 +65,7 @@ type Side<'a> = (At<'a>, &'a Typed);
 
 struct Comparison {
     lenient: bool,
-    /// Pairs that a `$ref` led to; `None` while they are being compared.
+    /// Results for pairs reached through `$ref`. `None` marks a pair that is still being compared.
     known: HashMap<(*const Schema, Id, Id), Option<Findings>>,
     has_assumed: bool,
     budget: Budget,
@@ -143,7 +144,7 @@ impl Comparison {
             (Kind::Anything, _) | (_, Kind::Nothing) => true,
             _ if [reader, writer].iter().all(|at| at.schema.get(at.id).is_connect_bytes) => true,
             (Kind::Typed(_), _) => false,
-            // The original does not look into `if`, `then` and `else`.
+            // Confluent's registry does not compare the contents of `if`, `then` and `else`.
             (read, written) => discriminant(read) == discriminant(written),
         };
         Ok(only_if(!is_compatible, rules::TYPE_CHANGED, ""))
@@ -168,7 +169,8 @@ impl Comparison {
         } else if parts.len() < written.len() && written_how != Combination::All {
             found.add(rules::SUM_NARROWED, "", "");
         }
-        // Most parts keep their place, and a long list would be too much to compare each with each.
+        // Compare by position first. Most parts keep their position, and comparing all pairs is too expensive for a
+        // long list.
         let mut in_place = true;
         for (part, written) in parts.iter().zip(written) {
             in_place = in_place && self.reads(reader.to(*part), writer.to(*written), depth)?;
@@ -229,7 +231,7 @@ impl Comparison {
         })
     }
 
-    /// A property or item that only the writer names.
+    /// Checks a property or item that only the writer declares.
     fn check_removed(
         &mut self,
         room: Room<'_>,
@@ -254,7 +256,7 @@ impl Comparison {
         Ok(found)
     }
 
-    /// A property or item that only the reader names, where the writer has a schema for those that it does not.
+    /// Checks a property or item that only the reader declares against the writer's schema for undeclared ones.
     fn check_covered(
         &mut self,
         read: At<'_>,
@@ -455,7 +457,8 @@ fn compare_limits(reader: &Typed, writer: &Typed, found: &mut Findings) {
     }
 }
 
-/// The size of a maximum matching: how many of the writer's parts get a reader's part of their own.
+/// Returns the size of a maximum matching: the number of the writer's parts that can be paired with distinct reader
+/// parts.
 fn count_pairs(readers_of: &[Vec<usize>], readers: usize) -> usize {
     fn assign(
         writer: usize,

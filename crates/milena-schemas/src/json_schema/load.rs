@@ -1,4 +1,4 @@
-//! From JSON to nodes.
+//! Builds the nodes of a JSON Schema from its JSON.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use crate::limits::{Budget, shorten};
 use crate::misfit::Misfit;
 use crate::{Error, Reference};
 
-/// Each type, its keywords that hold a number or a boolean, and its others.
+/// Each type with its numeric or boolean keywords, and its other keywords.
 pub const TYPES: [(&str, &[&str], &[&str]); 6] = [
     (
         "array",
@@ -51,7 +51,7 @@ const MODERN: &[&str] = &[
     "$dynamicRef",
     "$recursiveRef",
 ];
-/// Keywords that later ones ignore.
+/// Keywords that draft 2019-09 and later drafts ignore.
 const CLASSIC: &[&str] = &["dependencies", "format"];
 
 /// The draft that `$schema` names. Draft 7 is the default, and also stands for draft 6.
@@ -173,7 +173,7 @@ impl Schema {
             budget,
         };
         let root = loader.load(&self.json, &"".into())?;
-        // In a loop, since a chain of `$ref` may be longer than the stack is deep.
+        // Use a loop, because recursion over a long `$ref` chain could overflow the stack.
         while let Some((id, (target, base))) = loader.unresolved.pop() {
             let target = loader.load(target, &base)?;
             if let Some(node) = loader.nodes.get_mut(id) {
@@ -191,7 +191,7 @@ struct Loader<'a> {
     index: Index<'a>,
     nodes: Vec<Node>,
     loaded: HashMap<*const Json, Id>,
-    /// Nodes of `$ref` with their targets.
+    /// `$ref` nodes whose targets are not loaded yet.
     unresolved: Vec<(Id, Place<'a>)>,
     budget: Budget,
 }
@@ -270,7 +270,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// The nodes that a value has to satisfy all of.
+    /// Returns the nodes that a value must all satisfy.
     fn load_parts(&mut self, json: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Misfit> {
         let mut parts = Vec::new();
         if let Some(reference) =

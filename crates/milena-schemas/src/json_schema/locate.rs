@@ -1,4 +1,4 @@
-//! What a `$ref` leads to. Nothing is fetched: other documents come from the schema's references alone.
+//! Resolves `$ref`. Nothing is fetched: other documents come only from the schema's references.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -7,7 +7,7 @@ use crate::Error;
 use crate::json::Json;
 use crate::limits::{Budget, check_name_length, shorten};
 
-/// A schema, with the URL that its own `$id` and `$ref` are relative to.
+/// A schema with the base URL that its `$id` and `$ref` are relative to.
 pub type Place<'a> = (&'a Json, Rc<str>);
 
 /// Stands in for the meta-schemas, which are not bundled.
@@ -16,7 +16,7 @@ static EMPTY_SCHEMA: Json = Json::Object(Vec::new());
 pub struct Index<'a> {
     /// `$id`, or `id` in draft 4.
     id_keyword: &'static str,
-    /// Documents by their names and ids, and anchors as `URL#anchor`.
+    /// Documents by name and by `$id`, and anchors by `URL#anchor`.
     places: HashMap<String, Place<'a>>,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Index<'a> {
         inner.try_for_each(|value| self.add_ids(value, &base, budget))
     }
 
-    /// The base URL inside `json`.
+    /// Returns the base URL that applies inside `json`.
     pub fn enter(&self, json: &Json, outer: &Rc<str>) -> Result<Rc<str>, Error> {
         let Some(id) = json.get_str(self.id_keyword) else { return Ok(outer.clone()) };
         let base = join(outer, id);
@@ -68,10 +68,10 @@ impl<'a> Index<'a> {
             }
             let written = shorten(written, 200);
             return Err(Error(format!(
-                "$ref leads to {written}, which no reference names: register it and add one"
+                "$ref points to {written}, which is not in the references: register that schema and add a reference to it"
             )));
         };
-        let missing = || Error(format!("$ref leads to {}, which does not exist", shorten(reference, 200)));
+        let missing = || Error(format!("$ref points to {}, which does not exist", shorten(reference, 200)));
         let fragment = decode_percents(fragment);
         if !fragment.is_empty() && !fragment.starts_with('/') {
             return self
@@ -85,7 +85,7 @@ impl<'a> Index<'a> {
             base = self.enter(json, &base)?;
             let step = step.replace("~1", "/").replace("~0", "~");
             let next = json.get(&step).or_else(|| json.items().get(step.parse::<usize>().ok()?));
-            // The original finds definitions under either keyword.
+            // Confluent's registry also resolves `$defs` to `definitions`.
             json =
                 next.or_else(|| json.get("definitions").filter(|_| step == "$defs")).ok_or_else(missing)?;
         }
@@ -93,7 +93,7 @@ impl<'a> Index<'a> {
     }
 }
 
-/// `relative` seen from `base`, without a fragment.
+/// Resolves `relative` against `base` and removes the fragment.
 fn join(base: &str, relative: &str) -> String {
     let relative = relative.split('#').next().unwrap_or_default();
     if relative.is_empty() {
@@ -103,7 +103,7 @@ fn join(base: &str, relative: &str) -> String {
         return relative.to_owned();
     }
     let mut steps: Vec<_> = base.split('/').collect();
-    // The scheme, an empty step and the host.
+    // Keep the scheme, the empty segment after it, and the host.
     let fixed = if base.contains("://") { 3 } else { 0 };
     steps.truncate(if relative.starts_with('/') { fixed } else { fixed.max(steps.len() - 1) });
     for step in relative.split('/') {

@@ -1,4 +1,4 @@
-//! The changes of a JSON Schema that break readers, under the original's names.
+//! The incompatible changes of a JSON Schema, with Confluent's names.
 
 use crate::compatibility::Rule;
 
@@ -9,23 +9,24 @@ const HIGHER: &str =
 const DIFFERENT: &str =
     "The value at path '{path}' differs between the {reader} schema and the {writer} schema";
 const OTHER_TYPE: &str =
-    "The type at path '{path}' in the {reader} schema does not take all values of the {writer} schema";
-const FEWER: &str = "The {reader} schema allows less at path '{path}' than the {writer} schema";
-const MORE_DEMANDS: &str = "The {reader} schema demands more at path '{path}' than the {writer} schema";
-const NOW_REQUIRED: &str = "The property at path '{path}' is required and has no default in the {reader} schema, but the {writer} schema may leave it out";
+    "The type at path '{path}' in the {reader} schema does not accept all values of the {writer} schema";
+const FEWER: &str = "The {reader} schema allows fewer values at path '{path}' than the {writer} schema";
+const MORE_DEMANDS: &str =
+    "The {reader} schema has more constraints at path '{path}' than the {writer} schema";
+const NOW_REQUIRED: &str = "The property at path '{path}' is required and has no default in the {reader} schema, but the {writer} schema may omit it";
 const ADDED_TO_OPEN: &str = "The {reader} schema restricts the property or item at path '{path}', where the open content \
-    model of the {writer} schema allows any value; it can be added only where additional ones were forbidden";
-const ADDED_UNCOVERED: &str = "The property or item at path '{path}' in the {reader} schema does not take all that the \
+    model of the {writer} schema allows any value; it can be added only if additional properties or items were forbidden";
+const ADDED_UNCOVERED: &str = "The property or item at path '{path}' in the {reader} schema does not accept every value that the \
     partially open content model of the {writer} schema allows there";
 const REMOVED_FROM_CLOSED: &str = "The closed content model of the {reader} schema forbids the property or item at path '{path}' of the {writer} schema";
-const REMOVED_UNCOVERED: &str = "The partially open content model of the {reader} schema does not take the property or item \
+const REMOVED_UNCOVERED: &str = "The partially open content model of the {reader} schema does not accept the property or item \
     at path '{path}' of the {writer} schema";
 
 const fn rule(name: &'static str, sentence: &'static str) -> Rule {
     Rule { name, sentence }
 }
 
-/// A keyword that bounds a number, and the rules against adding and tightening it.
+/// A keyword that sets a numeric limit, with the rules for adding it and for tightening it.
 pub struct Bound {
     pub keyword: &'static str,
     pub is_upper: bool,
@@ -56,7 +57,7 @@ pub const BOUNDS: [Bound; 12] = [
     lower("minContains", "MIN_CONTAINS_ADDED", "MIN_CONTAINS_INCREASED"),
 ];
 
-/// The rules that properties and items have alike.
+/// The rules that exist for both properties and items.
 pub struct Content {
     pub additional: &'static str,
     pub additional_removed: Rule,

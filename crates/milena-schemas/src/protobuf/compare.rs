@@ -1,4 +1,4 @@
-//! The changes of a `.proto` file that the original registry refuses. Fields are matched by their numbers.
+//! Finds the changes to a `.proto` file that Confluent's registry rejects. Fields are matched by number.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -9,19 +9,19 @@ use crate::limits::Budget;
 
 const PACKAGE_CHANGED: Rule = Rule {
     name: "PACKAGE_CHANGED",
-    sentence: "The package of the {reader} schema is not that of the {writer} schema: {detail}",
+    sentence: "The package of the {reader} schema differs from the package of the {writer} schema: {detail}",
 };
 const MESSAGE_REMOVED: Rule = Rule {
     name: "MESSAGE_REMOVED",
     sentence: "The {reader} schema lacks the message at path '{path}' of the {writer} schema",
 };
-const OTHER_TYPE: &str = "The field at path '{path}' has a type in the {reader} schema that cannot read that of the {writer} schema: {detail}";
+const OTHER_TYPE: &str = "The field at path '{path}' has a type in the {reader} schema that cannot read the type in the {writer} schema: {detail}";
 const KIND_CHANGED: Rule = Rule { name: "FIELD_KIND_CHANGED", sentence: OTHER_TYPE };
 const SCALAR_CHANGED: Rule = Rule { name: "FIELD_SCALAR_KIND_CHANGED", sentence: OTHER_TYPE };
 const NAMED_TYPE_CHANGED: Rule = Rule { name: "FIELD_NAMED_TYPE_CHANGED", sentence: OTHER_TYPE };
 const LABEL_CHANGED: Rule = Rule {
     name: "FIELD_NUMERIC_LABEL_CHANGED",
-    sentence: "The numeric field '{detail}' at path '{path}' has another label in the {reader} schema than in the {writer} schema",
+    sentence: "The numeric field '{detail}' at path '{path}' has a different label in the {reader} schema than in the {writer} schema",
 };
 const REQUIRED_ADDED: Rule = Rule {
     name: "REQUIRED_FIELD_ADDED",
@@ -53,12 +53,12 @@ pub fn compare(reader: &Schema, writer: &Schema) -> Result<Findings, Error> {
 struct Comparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
-    /// Pairs of messages from references. One that is still being compared counts as compatible.
+    /// Results for pairs of referenced messages. A pair that is still being compared counts as compatible.
     imported: HashMap<(&'a str, &'a str), Findings>,
     budget: Budget,
 }
 
-/// Types that are written alike on the wire have the same family.
+/// Returns a representative type that is the same for all types with a compatible wire encoding.
 fn find_family(kind: Kind) -> Option<Scalar> {
     Some(match kind {
         Kind::Enum(_) | Kind::Scalar(Scalar::Int32 | Scalar::Uint32 | Scalar::Uint64 | Scalar::Bool) => {
@@ -123,7 +123,7 @@ impl<'a> Comparison<'a> {
             .map(|message| BTreeMap::from_iter(message.fields.iter().map(|field| (field.number, field))));
         let mut found = Findings::default();
         check_oneofs(reader, &written, &mut found);
-        // A oneof may go as a whole: its name and all its fields.
+        // A oneof may be removed entirely, with its name and all its fields.
         let names: HashSet<_> = reader.oneofs.iter().map(|(name, _)| name).collect();
         let kept = writer
             .fields
@@ -201,7 +201,8 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// Messages of the two files themselves are compared where they are declared.
+    /// Compares the message types of a field. Messages of the two main files are compared at their declarations
+    /// instead.
     fn compare_named(
         &mut self,
         reader: &'a Message,
@@ -221,9 +222,10 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// The fields of a oneof that the writer has must exclude each other there, too.
+/// Checks that the fields of each oneof in the reader are also mutually exclusive in the writer.
 fn check_oneofs(reader: &Message, written: &BTreeMap<i32, &Field>, found: &mut Findings) {
-    // For each oneof: how many of its fields were in none, and the oneofs that the others were in.
+    // For each oneof: the number of its fields that the writer has outside any oneof, and the writer's oneofs of the
+    // rest.
     let mut origins = vec![(0, HashSet::new()); reader.oneofs.len()];
     for field in &reader.fields {
         if let Some((loose, oneofs)) = field.oneof.and_then(|index| origins.get_mut(index))

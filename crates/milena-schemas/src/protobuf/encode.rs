@@ -30,8 +30,8 @@ impl Schema {
         let Some((_, id, indexes)) = exact.or_else(by_suffix) else {
             let known = list(all.iter().map(|(name, ..)| *name));
             return Err(Error(format!(
-                "the schema has no message {}; it has {known}",
-                wanted.unwrap_or("at all")
+                "the schema has no message {}; its messages are: {known}",
+                wanted.unwrap_or("to encode")
             )));
         };
         // The first message is written as an empty list.

@@ -1,4 +1,4 @@
-//! Gives each field the type that its name means.
+//! Resolves the type names of fields.
 
 use std::collections::HashMap;
 
@@ -28,7 +28,7 @@ impl Schema {
         {
             schema.require_type(&file.package, name)?;
         }
-        // Well-known files are added while this runs.
+        // Well-known files are appended during this loop.
         let mut id = 0;
         while let Some(message) = schema.messages.get_mut(id) {
             let name = message.name.clone();
@@ -38,7 +38,7 @@ impl Schema {
             if let Some(message) = schema.messages.get_mut(id) {
                 (message.fields, message.scope.extensions) = (fields, extensions);
             }
-            // A reference was checked when it was registered.
+            // Errors in a reference are ignored, because it was checked when it was registered.
             if id >= first_own {
                 linked?;
             }
@@ -55,7 +55,8 @@ impl Schema {
             schema.extensions.extend(names.map(|name| (format!("confluent.{name}_meta"), false)));
         }
         schema.file = file;
-        // A descriptor can hold what no file can, and then every later reader of the registry would fail.
+        // A descriptor can contain names that a `.proto` file cannot. The stored text would then be unreadable for
+        // every client.
         if !text.contains(['{', ';']) {
             let printed = schema.print(false);
             check_memory(estimate_memory(Format::Protobuf, &printed))?;
@@ -64,7 +65,7 @@ impl Schema {
         Ok(schema)
     }
 
-    /// Links all that it can, also after one that it cannot.
+    /// Resolves as many fields as possible, and returns the first error.
     fn link_fields(
         &mut self,
         scope: &str,
@@ -82,7 +83,8 @@ impl Schema {
             if let Kind::Message(id) = field.kind
                 && let Some(group) = self.messages.get_mut(id).filter(|_| field.is_group)
             {
-                // Printed inside its field, so it has to be the one that `group` declares there.
+                // A group is printed inside its field, so the type must be the message that `group` declares in this
+                // scope.
                 field.is_group =
                     !group.is_implied && group.name == qualify(scope, super::short_name(&field.type_name));
                 group.is_implied |= field.is_group;
@@ -106,7 +108,7 @@ impl Schema {
     }
 }
 
-/// The full names that `name` can mean inside `scope`, the innermost first.
+/// Returns the full names that `name` can refer to inside `scope`, starting with the innermost.
 fn candidates<'a>(scope: &'a str, name: &'a str) -> impl Iterator<Item = String> {
     let (scope, name) = name.strip_prefix('.').map_or((scope, name), |name| ("", name));
     let outer =

@@ -1,5 +1,5 @@
-//! Options. A file has them by name. A descriptor has them by number, so that only Google's and Confluent's get
-//! from one to the other, as in the original registry.
+//! Protobuf options. A `.proto` file identifies options by name, and a descriptor identifies them by number. As in
+//! Confluent's registry, only Google's and Confluent's options survive a conversion between the two.
 
 use super::raw::{Raw, put_bytes, put_integer};
 use super::source::unescape_name;
@@ -10,7 +10,7 @@ pub type Options = Vec<(String, Constant)>;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Constant {
     Text(String),
-    /// A number, `true`, `false` or an enum's value.
+    /// A number, `true`, `false` or an enum value.
     Word(String),
     List(Vec<Constant>),
     Map(Options),
@@ -19,13 +19,13 @@ pub enum Constant {
 pub enum Shape {
     Text,
     Texts,
-    /// The values from 0 on, a boolean's, too.
+    /// Enum or boolean values, numbered from 0.
     Words(&'static [&'static str]),
     Map(Known),
     Maps(Known),
 }
 
-/// Numbers, names and shapes, in the order in which the original prints them.
+/// The numbers, names and shapes of options, in the order in which Confluent's registry prints them.
 pub type Known = &'static [(i32, &'static str, Shape)];
 
 const FLAG: Shape = Shape::Words(&["false", "true"]);
@@ -92,11 +92,11 @@ pub const METHOD: Known = &[
     (34, "idempotency_level", Shape::Words(&["IDEMPOTENCY_UNKNOWN", "NO_SIDE_EFFECTS", "IDEMPOTENT"])),
 ];
 
-/// The only member of a map that stands for a list, which the parser would not take as an option's value.
+/// Name of the only member of a map that wraps a list, because the parser does not accept a list as an option value.
 pub const LIST: &str = "_list_";
-/// Where the parser leaves the options of a file.
+/// Field number of `uninterpreted_option`, where the parser stores the options that it reads.
 const UNINTERPRETED: i32 = 999;
-/// Levels of braces and brackets in a value, and parts of a name.
+/// Maximum nesting of braces and brackets in a value, and maximum number of parts in a name.
 const MAX_NESTING: usize = 32;
 
 pub fn find_flag(options: &Options, name: &str) -> Option<bool> {
@@ -142,7 +142,7 @@ fn read_known(raw: &Raw<'_>, known: Known) -> Result<Options, Error> {
                 let mut maps = Vec::new();
                 for map in raw.messages(*number)? {
                     let mut map = read_known(&map, inner)?;
-                    // The original has these two the other way round.
+                    // Confluent's registry prints the value before the key for these two parameters.
                     if matches!(map.first(), Some((name, Constant::Text(key))) if name == "key" && (key == "precision" || key == "scale"))
                     {
                         map.reverse();
@@ -176,7 +176,7 @@ fn read_uninterpreted(option: &Raw<'_>) -> Option<Constant> {
     })
 }
 
-/// What is between the braces of a value, as the parser leaves it: tokens with one space between them.
+/// The contents of an aggregate value as the parser returns them: tokens separated by single spaces.
 struct Tokens<'a>(&'a str);
 
 impl<'a> Tokens<'a> {
@@ -242,7 +242,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// Undoes Rust's `escape_default`.
+/// Reverses Rust's `escape_default`.
 fn unquote(quoted: &str) -> Option<Vec<u8>> {
     let (mut input, mut bytes) = (quoted.strip_prefix('"')?.strip_suffix('"')?.bytes(), Vec::new());
     while let Some(byte) = input.next() {
@@ -270,7 +270,7 @@ pub fn nest(name: &str, value: &Constant) -> (String, Constant) {
     (format!("{extension})"), value)
 }
 
-/// The options that `known` has numbers for, as a descriptor holds them.
+/// Encodes the options that have a number in `known` for a descriptor.
 pub fn write(options: &Options, known: Known) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in options {

@@ -1,4 +1,5 @@
-//! The `.proto` file that a registry stores, with the original's order, blank lines and indentation.
+//! Prints the `.proto` file that a registry stores, with the same order, blank lines and indentation as Confluent's
+//! registry.
 
 use super::link::resolve;
 use super::options::{Constant, Options, nest};
@@ -7,7 +8,7 @@ use super::{
 };
 
 impl Schema {
-    /// To normalise is to sort what has no order, and to write names of types in full.
+    /// Prints the file. Normalizing sorts unordered declarations and writes type names in full.
     pub fn print(&self, normalize: bool) -> String {
         Printer { schema: self, normalize, with_extensions: true }.print_file()
     }
@@ -27,7 +28,7 @@ fn indent(text: &str) -> String {
     text.lines().flat_map(|line| ["  ", line, "\n"]).collect()
 }
 
-/// Each section that has anything begins with a line break.
+/// Joins the non-empty sections, each preceded by a line break.
 fn join_sections(sections: &[String], indented: bool) -> String {
     let sections = sections.iter().filter(|section| !section.is_empty());
     sections
@@ -87,7 +88,8 @@ impl Printer<'_> {
         out + &join_sections(&sections, false)
     }
 
-    /// Messages keep their order also when normalised: records name them by their index.
+    /// Prints messages and enums. Messages keep their order even when normalized, because records identify them by
+    /// index.
     fn print_types(&self, scope: &Scope) -> String {
         let messages =
             self.schema.declared(scope).filter(|message| !(self.normalize && message.is_map_entry));
@@ -162,7 +164,7 @@ impl Printer<'_> {
         options.extend(field.default.clone().map(|default| {
             let value = match field.kind {
                 Kind::Scalar(Scalar::String) => Constant::Text(default),
-                // A descriptor has these escaped already.
+                // A descriptor stores a bytes default in escaped form.
                 Kind::Scalar(Scalar::Bytes) => Constant::Word(format!("\"{default}\"")),
                 _ => Constant::Word(default),
             };
@@ -285,7 +287,8 @@ impl Printer<'_> {
         options.iter().map(print).collect()
     }
 
-    /// Sorts them, names extensions in full, and makes one value of the assignments to an extension's fields.
+    /// Sorts options, writes extension names in full, and merges assignments to the fields of an extension into one
+    /// value.
     fn normalize_options(&self, options: &Options, scope: &str) -> Options {
         let mut resolved = Vec::new();
         for (name, value) in options {
@@ -331,7 +334,7 @@ impl Printer<'_> {
         }
     }
 
-    /// The values of a member that is written several times become one list.
+    /// Merges the values of a repeated member into one list.
     fn gather_members(&self, members: &Options) -> Options {
         let mut members = members.clone();
         if self.normalize {

@@ -1,4 +1,4 @@
-//! The wire format without a schema: numbered values. Records and descriptors are both made of it.
+//! The Protobuf wire format without a schema: a sequence of numbered values. Records and descriptors both use it.
 
 use prost::encoding::encode_varint;
 
@@ -11,7 +11,7 @@ pub enum Value<'a> {
     Varint(u64),
     Fixed64(u64),
     Fixed32(u32),
-    /// Also what is between the ends of a group.
+    /// A length-delimited value, or the contents of a group.
     Bytes(&'a [u8]),
 }
 
@@ -22,7 +22,7 @@ const GROUP_START: u64 = 3;
 const GROUP_END: u64 = 4;
 const FIXED32: u64 = 5;
 
-/// The values of one message, in their order.
+/// The values of one message in wire order.
 #[derive(Default)]
 pub struct Raw<'a>(pub Vec<(i32, Value<'a>)>);
 
@@ -65,7 +65,7 @@ impl<'a> Raw<'a> {
         self.all(number).map(|value| Self::parse(value.bytes())).collect()
     }
 
-    /// An empty one if it is absent.
+    /// Parses a message field. Returns an empty message if the field is absent.
     pub fn message(&self, number: i32) -> Result<Self, Error> {
         Self::parse(self.bytes(number).unwrap_or_default())
     }

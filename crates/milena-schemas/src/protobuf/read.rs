@@ -1,4 +1,4 @@
-//! From a descriptor to messages and enums. The numbers are those of `google/protobuf/descriptor.proto`.
+//! Reads messages and enums from a descriptor. The field numbers are those of `google/protobuf/descriptor.proto`.
 
 use std::collections::HashSet;
 
@@ -12,19 +12,19 @@ use super::{
 use crate::Error;
 use crate::limits::{check_name_length, shorten};
 
-/// As in `protoc`. The text that is stored has to parse again.
+/// Maximum nesting of messages, as in `protoc`. The stored text must be parseable again.
 const MAX_NESTING: usize = 31;
-/// Each holds its full name.
+/// Maximum number of types and extensions. Each holds a copy of its full name.
 const MAX_TYPES: usize = 20_000;
 
 impl Schema {
-    /// Adds the types of a file. They take the place of any with their names.
+    /// Adds the types of a file. They replace existing types with the same names.
     pub(super) fn add_file(&mut self, text: &str) -> Result<File, Error> {
         let source = Source::parse(text)?;
         let raw = Raw::parse(&source.descriptor)?;
         let syntax = raw.text(12).filter(|syntax| !syntax.is_empty());
         if syntax.as_deref().is_some_and(|syntax| !matches!(syntax, "proto2" | "proto3")) {
-            return Err(Error("only the syntaxes proto2 and proto3 are supported, no edition".to_owned()));
+            return Err(Error("only proto2 and proto3 are supported, not editions".to_owned()));
         }
         let package = unescape_name(raw.text(2).unwrap_or_default());
         check_levels(&package)?;
@@ -61,12 +61,12 @@ fn read_name(raw: &Raw<'_>) -> Result<String, Error> {
     let name = raw.text(1).unwrap_or_default();
     check_name_length(&name)?;
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-        return Err(Error(format!("{:?} is not a name", shorten(&name, 60))));
+        return Err(Error(format!("{:?} is not a valid name", shorten(&name, 60))));
     }
     Ok(name)
 }
 
-/// A name is looked up in each level around it.
+/// Limits the length and the number of parts of a name, because resolution searches every enclosing scope.
 fn check_levels(name: &str) -> Result<(), Error> {
     check_name_length(name)?;
     if name.matches('.').count() > 2 * MAX_NESTING {
@@ -84,7 +84,7 @@ impl FileReader<'_> {
         let name = qualify(outer, &read_name(raw)?);
         check_levels(&name)?;
         if self.schema.types.len() + self.schema.extensions.len() > MAX_TYPES {
-            return Err(Error(format!("it has more than {MAX_TYPES} types and extensions")));
+            return Err(Error(format!("the schema has more than {MAX_TYPES} types and extensions")));
         }
         if !self.names.insert(name.clone()) {
             return Err(Error(format!("{name} is defined twice")));
@@ -92,7 +92,8 @@ impl FileReader<'_> {
         Ok(name)
     }
 
-    /// `lists` are the numbers of the messages, enums and extensions in `raw`.
+    /// Reads the declarations of a file or message. `lists` has the field numbers of its messages, enums and
+    /// extensions.
     fn read_scope(
         &mut self,
         raw: &Raw<'_>,
@@ -143,7 +144,7 @@ impl FileReader<'_> {
             }
             fields.push(field);
         }
-        // Those that are left were made up for `optional` fields of proto3, and come last.
+        // Drop the synthetic oneofs of proto3 `optional` fields, which come last.
         oneofs.truncate(fields.iter().filter_map(|field| field.oneof).max().map_or(0, |last| last + 1));
         let raw_options = raw.message(7)?;
         let options = options::read(&raw_options, options::MESSAGE)?;
@@ -159,7 +160,7 @@ impl FileReader<'_> {
             scope: self.read_scope(raw, [3, 4, 6], &name, path)?,
             package: self.package.to_owned(),
             is_proto3: self.is_proto3,
-            // The parser sets the option for `map<,>`, and leaves one that is written uninterpreted.
+            // The parser sets `map_entry` for `map<,>`, but leaves an explicit `map_entry` option uninterpreted.
             is_implied: self.source.is_text && raw_options.flag(7),
             extension_ranges: self.read_ranges(raw, 5, 1, path)?,
             name,
@@ -175,7 +176,7 @@ impl FileReader<'_> {
         let name = read_name(raw)?;
         let number = raw.int32(3).filter(|number| (1..=MAX_NUMBER).contains(number));
         let number =
-            number.ok_or_else(|| Error(format!("the field {name} has no number from 1 to {MAX_NUMBER}")))?;
+            number.ok_or_else(|| Error(format!("the field {name} needs a number from 1 to {MAX_NUMBER}")))?;
         let is_optional = raw.flag(17);
         let oneof = raw
             .integer(9)
@@ -227,7 +228,7 @@ impl FileReader<'_> {
         })
     }
 
-    /// The ranges of messages end `beyond` their last number by 1, those of enums by 0.
+    /// Reads reserved or extension ranges. `beyond` is 1 for messages, whose ranges exclude the end, and 0 for enums.
     fn read_ranges(
         &self,
         raw: &Raw<'_>,
@@ -241,7 +242,7 @@ impl FileReader<'_> {
         Ok(self.group(raw.messages(list)?.iter().map(read).collect(), list, path))
     }
 
-    /// Puts the items of one statement together again.
+    /// Groups the items by the statement that declared them.
     fn group(&self, items: Vec<Reserved>, list: i32, path: &[i32]) -> Vec<Vec<Reserved>> {
         let mut statements: Vec<Vec<Reserved>> = Vec::new();
         for (item, index) in items.into_iter().zip(0..) {

@@ -1,4 +1,4 @@
-//! The file as a `FileDescriptorProto`, which serialisers without a parser of their own ask for.
+//! Serializes the file as a `FileDescriptorProto`, for serializers that have no `.proto` parser.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -21,7 +21,7 @@ fn put_options(out: &mut Vec<u8>, number: i32, options: &Options, known: Known) 
     }
 }
 
-/// `numbers` are those of the ranges and of the names.
+/// Writes reserved ranges and names. `numbers` has the field numbers of the two lists.
 fn put_reserved(out: &mut Vec<u8>, numbers: [i32; 2], statements: &[Vec<Reserved>], beyond: i64) {
     let [ranges, names] = numbers;
     for item in statements.iter().flatten() {
@@ -68,7 +68,7 @@ impl Schema {
 
     fn put_scope(&self, out: &mut Vec<u8>, lists: [i32; 3], scope: &Scope, name: &str) {
         let [messages, enums, extensions] = lists;
-        // Implied messages last, so that message indexes mean the same as in the text.
+        // Write implied messages last, so that message indexes are the same as in the text.
         for message in
             self.declared(scope).chain(self.messages_of(scope).filter(|message| message.is_implied))
         {

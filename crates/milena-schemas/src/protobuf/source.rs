@@ -1,4 +1,4 @@
-//! From a schema's text to a descriptor.
+//! Converts a schema text to a descriptor.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -12,7 +12,7 @@ use crate::Error;
 use crate::json::blank_comments;
 use crate::limits::shorten;
 
-/// The parser takes up to some KiB of memory for each.
+/// Maximum number of declarations and list items. The parser uses up to a few KiB for each.
 const MAX_ELEMENTS: usize = 50_000;
 
 /// Replaces a hyphen in a name while the text is parsed.
@@ -20,20 +20,20 @@ const HYPHEN_MARK: &str = "__x2d__";
 /// Precedes a name part that starts with a digit while the text is parsed.
 const DIGIT_MARK: &str = "__x30__";
 
-/// A `FileDescriptorProto`, and what only the text can tell.
+/// A `FileDescriptorProto`, and the details of the text that it does not preserve.
 #[derive(Default)]
 pub struct Source {
     pub descriptor: Vec<u8>,
     pub is_text: bool,
-    /// A descriptor is silent about proto2, whether the text is or not.
+    /// Whether the text has a `syntax` statement. A descriptor omits the syntax for proto2 in either case.
     pub names_syntax: bool,
-    /// The paths of reserved numbers, names and extension ranges that share a statement with the one before.
+    /// Paths of the reserved numbers, names and extension ranges that are in the same statement as the previous item.
     pub continuations: HashSet<Vec<i32>>,
 }
 
 impl Source {
     pub fn parse(text: &str) -> Result<Self, Error> {
-        // No `.proto` file is Base64: it has a brace or a semicolon.
+        // A `.proto` file is never valid Base64, because it contains a brace or a semicolon.
         if let Ok(descriptor) = STANDARD_NO_PAD.decode(text.trim().trim_end_matches('='))
             && Raw::parse(&descriptor).is_ok()
         {
@@ -41,7 +41,9 @@ impl Source {
         }
         let text = adapt_dialect(&blank_comments(text));
         if text.matches([';', ',', '{']).count() > MAX_ELEMENTS {
-            return Err(Error(format!("it has more than {MAX_ELEMENTS} declarations and list items")));
+            return Err(Error(format!(
+                "the schema has more than {MAX_ELEMENTS} declarations and list items"
+            )));
         }
         let mut file = protox_parse::parse("", &text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start));
@@ -52,7 +54,7 @@ impl Source {
         let starts: BTreeSet<_> = locations.iter().map(|at| (at.path.as_slice(), at.span.get(..2))).collect();
         let mut continuations = HashSet::new();
         let mut earlier_items = Vec::new();
-        // In the order of their paths, so an item of a list comes after the one before it and all inside that.
+        // Locations are sorted by path, so a list item follows the previous item and everything inside it.
         for (path, start) in &starts {
             let Some((index, list)) = path.split_last() else { continue };
             earlier_items.resize(path.len(), None);
@@ -76,7 +78,7 @@ impl Source {
 /// - Package and type names are escaped with [`escape_name`].
 fn adapt_dialect(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    // For each open bracket: whether it was put into braces.
+    // For each open bracket, whether it was wrapped in braces.
     let mut brackets = Vec::new();
     let (mut statement, mut last, mut quote, mut is_escaped, mut is_dropping) = (0, ' ', None, false, false);
     let (mut word_start, mut follows_package) = (0, false);

@@ -1,5 +1,5 @@
-//! The types of Google and Confluent that a schema may use without a reference. Each is parsed only for a schema
-//! that names it.
+//! Google's and Confluent's well-known types, which a schema may use without a reference. Each is parsed only for
+//! schemas that use it.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -30,7 +30,7 @@ pub const SPECIAL_JSON: &[&str] = &[
     "BytesValue",
 ];
 
-/// Messages by their fields, which are numbered from 1 unless they say otherwise.
+/// Messages with their fields. Fields are numbered from 1 unless a number is given.
 const MESSAGES: &[(&str, &str)] = &[
     ("google.type.Color", "float red, float green, float blue, google.protobuf.FloatValue alpha"),
     ("google.type.Date", "int32 year, int32 month, int32 day"),
@@ -64,7 +64,7 @@ const MESSAGES: &[(&str, &str)] = &[
     ("confluent.Meta", "string doc, map<string,string> params, repeated string tags"),
 ];
 
-/// Enums by their values, which are numbered from 0.
+/// Enums with their values, which are numbered from 0.
 const ENUMS: &[(&str, &str)] = &[
     ("google.type.CalendarPeriod", "CALENDAR_PERIOD_UNSPECIFIED DAY WEEK FORTNIGHT MONTH QUARTER HALF YEAR"),
     (

@@ -70,7 +70,7 @@ fn what_is_no_schema_is_refused_with_its_cause() {
         ("{'type':'array'}", "no 'items'"),
         ("{'type':'record','name':'R'}", "no array of 'fields'"),
         ("{'type':'enum','name':'E','symbols':['A','A']}", "symbol A twice"),
-        ("{'type':'enum','name':'E','symbols':['A'],'default':'B'}", "none of its symbols"),
+        ("{'type':'enum','name':'E','symbols':['A'],'default':'B'}", "not one of its symbols"),
         ("{'type':'fixed','name':'F','size':-1}", "'size'"),
         (&record("R", "{'name':'a','type':'strng'}"), "field a: Undefined name 'strng'"),
         (&record("R", "{'name':'a','type':'array','items':'int'}"), "write it as an object"),
@@ -186,7 +186,7 @@ fn values_have_the_bytes_of_the_specification() {
     for (schema, json, payload) in rows {
         assert_codes(&parse(Avro, schema), json, payload);
     }
-    // A block may give its size.
+    // A block may include its size in bytes.
     assert_eq!(parse(Avro, "{'type':'array','items':'int'}").decode(&[1, 2, 6, 2, 8, 0]).unwrap(), "[3,4]");
 }
 

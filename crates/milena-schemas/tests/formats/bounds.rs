@@ -1,4 +1,4 @@
-//! No input ends the program or runs without end. Tests have the stack of a broker's threads, 2 MiB.
+//! No input crashes the process or runs forever. Test threads have a 2 MiB stack, like the broker's threads.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -62,7 +62,7 @@ fn endless_values_are_refused() {
     );
 }
 
-/// Each type uses the one before twice, so that a walk without memory would take 2 to the 40 steps.
+/// Each type uses the previous type twice, so a traversal without memoization would take 2^40 steps.
 #[test]
 fn shared_types_are_compared_once() {
     let avro = |of: &str| {

@@ -43,7 +43,7 @@ fn what_is_no_schema_is_refused_with_its_cause() {
         ("{'type':'object','required':true}", "required: expected an array of names"),
         ("{'maxLength':'3'}", "maxLength: expected a number"),
         ("{'$ref':'#/definitions/a'}", "does not exist"),
-        ("{'$ref':'other.json'}", "no reference names"),
+        ("{'$ref':'other.json'}", "not in the references"),
     ] {
         assert_refused(Json, text, cause);
     }
@@ -198,7 +198,7 @@ fn properties_come_and_go_by_the_content_model() {
     }
 }
 
-/// `b` looks compatible while `a` is still being compared, and the `anyOf` hides that `a` then is not.
+/// `b` appears compatible while `a` is still being compared, and the `anyOf` hides that `a` is incompatible.
 #[test]
 fn an_assumption_about_a_cycle_hides_nothing() {
     let schema = |x: &str, of: &str| {

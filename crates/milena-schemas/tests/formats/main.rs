@@ -1,4 +1,4 @@
-//! The three formats through the crate's public interface.
+//! Tests the three formats through the crate's public API.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod avro;
@@ -10,7 +10,7 @@ use milena_schemas::{
     Format, Level, Reference, Schema, describe_incompatibility, find_incompatibilities, wire,
 };
 
-/// Tables write JSON with single quotes.
+/// Converts the single quotes that test tables use in JSON to double quotes.
 fn quoted(text: &str) -> String {
     text.replace('\'', "\"")
 }
@@ -23,7 +23,7 @@ fn reference(name: &str, text: &str) -> Reference {
 fn parse_with(format: Format, text: &str, references: &[Reference]) -> Schema {
     let schema =
         Schema::parse(format, &quoted(text), references).unwrap_or_else(|error| panic!("{text}: {error}"));
-    // A registry parses what it stored, and finds a schema again by that text.
+    // A registry parses its stored text again and looks schemas up by that text, so printing must be stable.
     assert_eq!(Schema::parse(format, schema.text(), references).unwrap().text(), schema.text());
     let normalized = Schema::parse(format, &schema.normalized_text(), references).unwrap();
     assert_eq!(normalized.normalized_text(), schema.normalized_text());
@@ -41,7 +41,7 @@ fn assert_refused(format: Format, text: &str, cause: &str) {
     assert!(error.contains(&quoted(cause)), "{text}: {error}");
 }
 
-/// The `errorType` of each reason why `reader` cannot read `writer`, with spaces between.
+/// Returns the `errorType` of each reason why `reader` cannot read `writer`, separated by spaces.
 fn name_reasons(reader: &Schema, writer: &Schema) -> String {
     let messages = find_incompatibilities(Level::Backward, reader, &[(1, writer)]);
     let sentences = messages.iter().filter_map(|message| describe_incompatibility(message));
@@ -49,7 +49,7 @@ fn name_reasons(reader: &Schema, writer: &Schema) -> String {
     names.join(" ")
 }
 
-/// Rows of a writer's schema, a reader's, and the reasons.
+/// Checks rows of a writer schema, a reader schema, and the expected reasons.
 #[track_caller]
 fn assert_reasons(format: Format, rows: &[(impl AsRef<str>, impl AsRef<str>, &str)]) {
     for (writer, reader, expected) in rows {

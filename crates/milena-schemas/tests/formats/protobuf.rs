@@ -278,9 +278,13 @@ fn records_name_their_message_and_merge_as_protobuf_does() {
     assert_eq!(order.decode(&[4, 0, 0, 8, 2]).unwrap(), quoted("{'count':1}"));
     assert!(order.decode(&[2, 2]).unwrap_err().0.contains("does not have"));
     assert!(
-        order.encode(1, "{}", Some("Other")).unwrap_err().0.ends_with("it has shop.Order, shop.Order.Item")
+        order
+            .encode(1, "{}", Some("Other"))
+            .unwrap_err()
+            .0
+            .ends_with("its messages are: shop.Order, shop.Order.Item")
     );
-    // Two of a oneof, an unknown field, an unknown state, and a message in two parts.
+    // The record has two fields of a oneof, an unknown field, an unknown enum value, and a message split in two.
     let merged =
         order.decode(&[0, 0x3a, 0, 0x30, 5, 0x78, 1, 0x10, 1, 0x10, 9, 0x2a, 2, 8, 1, 0x2a, 2, 0x10, 1]);
     let expected =

@@ -90,13 +90,19 @@ impl Definition {
         u128::from_be_bytes(digest.finalize().into())
     }
 
-    /// Parses the definition as a schema of `subject`. If `takes_deleted` is set, it may refer to soft-deleted
+    /// Parses the definition as a schema of `subject`. If `include_deleted` is set, it may refer to soft-deleted
     /// versions.
-    pub fn parse(&self, registry: &Registry, subject: &str, takes_deleted: bool) -> Result<Schema> {
+    pub fn parse(&self, registry: &Registry, subject: &str, include_deleted: bool) -> Result<Schema> {
         let unknown = || invalid(format!("Invalid schema type {}: use AVRO, JSON or PROTOBUF", self.kind));
         let format = Format::from_name(&self.kind).ok_or_else(unknown)?;
-        let mut resolver =
-            Resolver { registry, takes_deleted, format, seen: BTreeSet::new(), found: Vec::new(), memory: 0 };
+        let mut resolver = Resolver {
+            registry,
+            include_deleted,
+            format,
+            seen: BTreeSet::new(),
+            found: Vec::new(),
+            memory: 0,
+        };
         resolver.resolve(subject, &self.references, 0)?;
         Schema::parse(format, &self.text, &resolver.found).map_err(|error| self.invalid(&error))
     }
@@ -145,7 +151,7 @@ fn read_reference(given: &Value) -> Result<Reference> {
 /// Collects referenced schemas in dependency order.
 struct Resolver<'a> {
     registry: &'a Registry,
-    takes_deleted: bool,
+    include_deleted: bool,
     seen: BTreeSet<&'a str>,
     found: Vec<milena_schemas::Reference>,
     format: Format,
@@ -162,7 +168,7 @@ impl<'a> Resolver<'a> {
         }
         for reference in references {
             let subject = qualify(context_of(parent), &reference.subject);
-            let found = self.registry.version(&subject, reference.version, self.takes_deleted);
+            let found = self.registry.version(&subject, reference.version, self.include_deleted);
             let found = found.ok_or_else(|| missing_reference(&subject, reference.version))?;
             if self.seen.insert(&reference.name) {
                 self.resolve(&subject, &found.definition.references, depth + 1)?;

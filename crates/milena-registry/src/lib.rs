@@ -7,21 +7,21 @@
 mod config;
 mod contract;
 mod definition;
-mod demand;
 mod error;
 mod record;
 mod request;
 mod routes;
 mod state;
 mod subject;
+mod validation;
 
-pub use demand::{SchemaId, Strategy};
 pub use error::Error;
 pub use record::Record;
 pub use request::{Method, Request};
 pub use routes::{Access, Outcome, Reply, Rights, answer};
 pub use state::Registry;
 pub use subject::topic_of;
+pub use validation::{SchemaId, Strategy};
 
 /// The registry's topic. It is compacted and has one partition.
 pub const TOPIC: &str = "_schemas";

@@ -47,7 +47,7 @@ impl<'a> Key<'a> {
     }
 
     /// Serializes the key for the topic.
-    pub fn spell(self) -> String {
+    pub fn serialize(self) -> String {
         let of_subject = |kind: &str, subject: &str| match subject {
             "" => format!(r#"{{"keytype":"{kind}","magic":0}}"#),
             _ => format!(r#"{{"keytype":"{kind}","subject":{},"magic":0}}"#, json!(subject)),
@@ -72,6 +72,6 @@ impl<'a> Key<'a> {
 
     /// Returns a record with this key and `value`.
     pub fn with(self, value: impl Into<Value>) -> Record {
-        Record { key: self.spell(), value: Some(value.into().to_string()) }
+        Record { key: self.serialize(), value: Some(value.into().to_string()) }
     }
 }

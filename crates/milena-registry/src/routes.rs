@@ -66,18 +66,18 @@ impl Outcome {
 
 /// Handles a request against the given state.
 pub fn answer(registry: &Registry, request: &Request, rights: Rights<'_>) -> Outcome {
-    let call = Call { registry, request, rights };
+    let call = Handler { registry, request, rights };
     call.route().unwrap_or_else(|error| Outcome { reply: error.into(), records: Vec::new() })
 }
 
 /// A request that is being handled.
-struct Call<'a> {
+struct Handler<'a> {
     registry: &'a Registry,
     request: &'a Request,
     rights: Rights<'a>,
 }
 
-impl Call<'_> {
+impl Handler<'_> {
     fn route(&self) -> Result<Outcome> {
         let path: Vec<&str> = self.request.path.iter().map(String::as_str).collect();
         let subject = |name: &str| self.registry.resolve_alias(self.request.qualify(name));
@@ -171,7 +171,7 @@ impl Call<'_> {
 
     /// Returns `name`. If it is in the default context, also returns the subjects of that name in other contexts that
     /// the client may read.
-    fn namesakes(&self, name: &str) -> Vec<String> {
+    fn subjects_across_contexts(&self, name: &str) -> Vec<String> {
         let others =
             self.registry.contexts().skip(1).filter(|_| context_of(name) == subject::DEFAULT_CONTEXT);
         let others = others.map(|context| subject::join(context, name)).filter(|other| self.may_read(other));

@@ -33,7 +33,7 @@ pub struct Registry {
     highest_ids: Arc<BTreeMap<String, i32>>,
     /// Pairs of our serialization of a key and a different one written by another registry. Each serialization needs
     /// its own tombstone, or deleted entries would reappear after compaction.
-    spellings: Arc<BTreeSet<(String, String)>>,
+    key_variants: Arc<BTreeSet<(String, String)>>,
     /// Estimated memory of all versions, in bytes.
     version_bytes: usize,
 }
@@ -52,9 +52,9 @@ pub(crate) struct Subject {
 struct Index(OrdMap<(u128, Arc<str>, i32), Arc<Version>>);
 
 impl Index {
-    fn set(&mut self, key: u128, version: &Arc<Version>, is_there: bool) {
+    fn set(&mut self, key: u128, version: &Arc<Version>, is_present: bool) {
         let key = (key, version.subject.clone(), version.number);
-        match is_there {
+        match is_present {
             true => self.0.insert(key, version.clone()),
             false => self.0.remove(&key),
         };
@@ -87,14 +87,14 @@ impl Registry {
         let key_json = json(key)?;
         let Some(known) = Key::read(&key_json) else { return Ok(()) };
         let value = value.map(json).transpose()?.filter(|value| !value.is_null());
-        let spelled = known.spell();
-        if spelled.as_bytes() != key {
-            let both = (spelled, String::from_utf8_lossy(key).into_owned());
-            let spellings = Arc::make_mut(&mut self.spellings);
+        let serialized = known.serialize();
+        if serialized.as_bytes() != key {
+            let both = (serialized, String::from_utf8_lossy(key).into_owned());
+            let key_variants = Arc::make_mut(&mut self.key_variants);
             if value.is_some() {
-                spellings.insert(both)
+                key_variants.insert(both)
             } else {
-                spellings.remove(&both)
+                key_variants.remove(&both)
             };
         }
         self.change(known, value.as_ref(), timestamp).map_err(|error| error.message)
@@ -132,7 +132,7 @@ impl Registry {
             (Key::Noop, Some(value)) => {
                 let ids = value.get("highestIds").unwrap_or(&Value::Null);
                 for context in ids.as_object().into_iter().flat_map(serde_json::Map::keys) {
-                    self.note_id(context, number(ids, context)?.unwrap_or(0));
+                    self.record_id(context, number(ids, context)?.unwrap_or(0));
                 }
             }
             (Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Noop, None) => {}
@@ -150,7 +150,7 @@ impl Registry {
         let id = number(value, "id")?.ok_or_else(|| crate::Error::wrong_type("id", "an integer"))?;
         let context = context_of(subject);
         // Record the ID first, because it is taken even if the rest of the value is malformed.
-        self.note_id(context, id);
+        self.record_id(context, id);
         let definition = Definition::read(value)?;
         // Confluent's registry stores the hash if it has encrypted the metadata.
         let kept = text(value, "md5")?.and_then(|text| STANDARD.decode(text).ok()?.try_into().ok());
@@ -170,7 +170,7 @@ impl Registry {
         }
     }
 
-    fn note_id(&mut self, context: &str, id: i32) {
+    fn record_id(&mut self, context: &str, id: i32) {
         if id > self.highest_id(context) {
             Arc::make_mut(&mut self.highest_ids).insert(context.to_owned(), id);
         }
@@ -180,19 +180,22 @@ impl Registry {
         let (new, mut old) = (new.map(Arc::new), None);
         self.edit(subject, &mut |it| {
             let place = it.versions.partition_point(|version| version.number < number);
-            let is_there = it.versions.get(place).is_some_and(|version| version.number == number);
-            old = it.versions.splice(place..place + usize::from(is_there), new.clone()).next();
+            let is_present = it.versions.get(place).is_some_and(|version| version.number == number);
+            old = it.versions.splice(place..place + usize::from(is_present), new.clone()).next();
         });
-        for (version, is_there) in [(old, false), (new, true)] {
+        for (version, is_present) in [(old, false), (new, true)] {
             let Some(version) = version else { continue };
             let (context, bytes) = (context_of(subject), version.estimate_memory());
-            self.version_bytes =
-                if is_there { self.version_bytes + bytes } else { self.version_bytes.saturating_sub(bytes) };
-            self.by_id.set(id_key(context, version.id), &version, is_there);
-            self.by_guid.set(version.guid, &version, is_there);
+            self.version_bytes = if is_present {
+                self.version_bytes + bytes
+            } else {
+                self.version_bytes.saturating_sub(bytes)
+            };
+            self.by_id.set(id_key(context, version.id), &version, is_present);
+            self.by_guid.set(version.guid, &version, is_present);
             for reference in &version.definition.references {
                 let key = reference_key(&qualify(context, &reference.subject), reference.version);
-                self.by_reference.set(key, &version, is_there);
+                self.by_reference.set(key, &version, is_present);
             }
         }
     }
@@ -250,18 +253,18 @@ impl Registry {
         subjects.filter(move |(name, _)| covers(scope, name)).flat_map(|(_, subject)| &subject.versions)
     }
 
-    pub(crate) fn has_subject(&self, subject: &str, takes_deleted: bool) -> bool {
-        self.versions(subject).iter().any(|version| takes_deleted || !version.is_deleted)
+    pub(crate) fn has_subject(&self, subject: &str, include_deleted: bool) -> bool {
+        self.versions(subject).iter().any(|version| include_deleted || !version.is_deleted)
     }
 
     /// Returns a version by number. [`LATEST`] never selects a soft-deleted version.
-    pub(crate) fn version(&self, subject: &str, number: i32, takes_deleted: bool) -> Option<&Arc<Version>> {
+    pub(crate) fn version(&self, subject: &str, number: i32, include_deleted: bool) -> Option<&Arc<Version>> {
         let versions = self.versions(subject);
         if number == LATEST {
             return versions.iter().rfind(|version| !version.is_deleted);
         }
         let place = versions.binary_search_by_key(&number, |version| version.number).ok()?;
-        versions.get(place).filter(|version| takes_deleted || !version.is_deleted)
+        versions.get(place).filter(|version| include_deleted || !version.is_deleted)
     }
 
     pub(crate) fn with_id(&self, context: &str, id: i32) -> impl Iterator<Item = &Arc<Version>> + use<'_> {
@@ -317,9 +320,9 @@ impl Registry {
 
     /// Returns a tombstone for each serialization of `key`.
     pub(crate) fn tombstones(&self, key: Key<'_>) -> Vec<Record> {
-        let ours = key.spell();
+        let ours = key.serialize();
         let others =
-            self.spellings.range((ours.clone(), String::new())..).take_while(|(key, _)| *key == ours);
+            self.key_variants.range((ours.clone(), String::new())..).take_while(|(key, _)| *key == ours);
         let all = others.map(|(_, other)| other).chain([&ours]);
         all.map(|key| Record { key: key.clone(), value: None }).collect()
     }

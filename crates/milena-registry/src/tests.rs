@@ -37,7 +37,7 @@ impl Server {
         server
     }
 
-    fn ask_with(&mut self, line: &str, body: &Value, rights: Rights<'_>) -> Value {
+    fn send_with(&mut self, line: &str, body: &Value, rights: Rights<'_>) -> Value {
         let (method, target) = line.split_once(' ').unwrap();
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let Outcome { reply, records } = match Request::parse(method, target, body.as_bytes()) {
@@ -50,15 +50,15 @@ impl Server {
         if reply.status < 300 { body } else { json!({"error": body["error_code"]}) }
     }
 
-    fn ask(&mut self, line: &str, body: &Value) -> Value {
-        self.ask_with(line, body, &|_, _| true)
+    fn send(&mut self, line: &str, body: &Value) -> Value {
+        self.send_with(line, body, &|_, _| true)
     }
 
     /// Sends each request and checks its response. For an object, only the expected fields are compared.
     #[track_caller]
     fn play(&mut self, script: &[(&str, Value, Value)]) {
         for (line, body, expected) in script {
-            let got = self.ask(line, body);
+            let got = self.send(line, body);
             match expected.as_object() {
                 Some(fields) => {
                     fields.iter().for_each(|(name, value)| assert_eq!(&got[name], value, "{line}: {got}"))
@@ -135,7 +135,7 @@ fn schemas_get_ids_and_versions() {
 }
 
 #[test]
-fn the_level_in_force_decides() {
+fn effective_compatibility_level_is_enforced() {
     let level = |name: &str| json!({"compatibility": name});
     let stored = |name: &str| json!({"compatibilityLevel": name});
     let fits = |fits: bool| json!({"is_compatible": fits});
@@ -168,7 +168,7 @@ fn the_level_in_force_decides() {
 }
 
 #[test]
-fn a_hard_deletion_follows_a_soft_one_and_frees_no_id() {
+fn hard_delete_requires_soft_delete_and_does_not_reuse_ids() {
     let mut server = Server::default();
     server.play(&[
         ("POST /subjects/a/versions", avro("a"), id(1)),
@@ -196,7 +196,7 @@ fn a_hard_deletion_follows_a_soft_one_and_frees_no_id() {
 }
 
 #[test]
-fn what_is_referred_to_stays() {
+fn referenced_versions_cannot_be_deleted() {
     let schema =
         json!({"type": "record", "name": "Outer", "fields": [{"name": "r", "type": "R"}]}).to_string();
     let outer = |version: i32| json!({"schema": schema, "references": [{"name": "R", "subject": "r", "version": version}]});
@@ -225,7 +225,7 @@ fn what_is_referred_to_stays() {
 }
 
 #[test]
-fn modes_say_what_may_change() {
+fn modes_restrict_changes() {
     let mode = |name: &str| json!({"mode": name});
     let import =
         |fields: &str, id: i32, version: i32| with(avro(fields), json!({"id": id, "version": version}));
@@ -258,7 +258,7 @@ fn modes_say_what_may_change() {
 }
 
 #[test]
-fn contexts_count_their_own_ids_and_aliases_lead_elsewhere() {
+fn contexts_have_their_own_ids_and_aliases_resolve() {
     Server::default().play(&[
         ("POST /subjects/a/versions", avro("a"), id(1)),
         ("POST /subjects/:.team:b/versions", avro("b"), id(1)),
@@ -330,7 +330,7 @@ fn a_registration_that_is_repeated_adds_no_version() {
 }
 
 #[test]
-fn the_order_of_avros_properties_makes_no_new_version() {
+fn reordered_avro_properties_create_no_version() {
     let fixed = |more: &str| json!({"schema": format!(r#"{{"type":"fixed","name":"F","size":1,{more}}}"#)});
     Server::default().play(&[
         ("POST /subjects/a/versions", fixed(r#""x":1,"y":2"#), id(1)),
@@ -343,7 +343,7 @@ fn the_order_of_avros_properties_makes_no_new_version() {
 }
 
 #[test]
-fn normalised_schemas_are_the_same_in_any_order() {
+fn normalization_ignores_member_order() {
     let schema = |text: &str| json!({"schemaType": "JSON", "schema": text});
     let (one, other) =
         (schema(r#"{"type":"string","title":"t"}"#), schema(r#"{"title":"t","type":"string"}"#));
@@ -357,7 +357,7 @@ fn normalised_schemas_are_the_same_in_any_order() {
 }
 
 #[test]
-fn keys_and_guids_are_the_originals() {
+fn keys_and_guids_match_confluent() {
     let mut server = Server::default();
     // The MD5 of the eight bytes "string", quotes included.
     let guid = "095d71cf-1255-6b9d-5e33-0ad575b3df5d";
@@ -382,7 +382,7 @@ fn keys_and_guids_are_the_originals() {
 }
 
 #[test]
-fn the_topic_of_another_registry_is_read_in_its_spelling() {
+fn topic_of_another_registry_is_read_with_its_key_format() {
     let stored = |subject: &str, id: i32, more: Value| {
         Some(with(json!({"subject": subject, "version": 1, "id": id, "deleted": false}), more))
     };
@@ -416,7 +416,7 @@ fn the_topic_of_another_registry_is_read_in_its_spelling() {
 }
 
 #[test]
-fn rights_are_asked_for_the_subject_that_is_meant() {
+fn authorization_uses_the_resolved_subject() {
     let mut server = Server::default();
     server.play(&[
         ("POST /subjects/mine-value/versions", avro("a"), id(1)),
@@ -438,15 +438,15 @@ fn rights_are_asked_for_the_subject_that_is_meant() {
         ("PUT /config", json!({"compatibility": "NONE"})),
         ("PUT /mode/mine-value?force=true", json!({"mode": "IMPORT"})),
     ] {
-        assert_eq!(server.ask_with(line, &body, &mine), error(40301), "{line}");
+        assert_eq!(server.send_with(line, &body, &mine), error(40301), "{line}");
     }
-    assert_eq!(server.ask_with("GET /subjects", &NONE, &mine), json!(["mine-value"]));
-    assert_eq!(server.ask_with("GET /schemas", &NONE, &mine).as_array().unwrap().len(), 1);
-    assert_eq!(server.ask_with("POST /subjects/mine-value/versions", &avro("c"), &mine)["id"], 3);
+    assert_eq!(server.send_with("GET /subjects", &NONE, &mine), json!(["mine-value"]));
+    assert_eq!(server.send_with("GET /schemas", &NONE, &mine).as_array().unwrap().len(), 1);
+    assert_eq!(server.send_with("POST /subjects/mine-value/versions", &avro("c"), &mine)["id"], 3);
 }
 
 #[test]
-fn a_topic_takes_the_live_schemas_of_its_subject() {
+fn validation_accepts_live_versions_of_the_subject() {
     let mut server = Server::default();
     let file = json!({"schemaType": "PROTOBUF", "schema": "syntax = \"proto3\"; package p; message A {} message B {}"});
     server.play(&[
@@ -466,7 +466,7 @@ fn a_topic_takes_the_live_schemas_of_its_subject() {
 }
 
 #[test]
-fn compaction_changes_no_answer_and_no_id_is_given_twice() {
+fn compaction_changes_no_response_and_ids_are_not_reused() {
     for seed in 1..=20_u64 {
         let mut random = seed;
         let mut pick = |count: u64| {
@@ -477,21 +477,21 @@ fn compaction_changes_no_answer_and_no_id_is_given_twice() {
         for _ in 0..150 {
             let (subject, hard) = (format!("s{}", pick(3)), pick(2) == 0);
             match pick(8) {
-                0 | 1 => drop(server.ask(&format!("DELETE /subjects/{subject}?permanent={hard}"), &NONE)),
+                0 | 1 => drop(server.send(&format!("DELETE /subjects/{subject}?permanent={hard}"), &NONE)),
                 2 | 3 => {
-                    server.ask(
+                    server.send(
                         &format!("DELETE /subjects/{subject}/versions/{}?permanent={hard}", pick(4) + 1),
                         &NONE,
                     );
                 }
                 4 => {
-                    let before = server.ask("GET /schemas?deleted=true", &NONE);
+                    let before = server.send("GET /schemas?deleted=true", &NONE);
                     server = server.compacted();
-                    assert_eq!(server.ask("GET /schemas?deleted=true", &NONE), before, "seed {seed}");
+                    assert_eq!(server.send("GET /schemas?deleted=true", &NONE), before, "seed {seed}");
                 }
                 _ => {
                     let schema = avro(["a", "b", "c", "d", "e", "f"][usize::try_from(pick(6)).unwrap()]);
-                    let id = server.ask(&format!("POST /subjects/{subject}/versions"), &schema)["id"]
+                    let id = server.send(&format!("POST /subjects/{subject}/versions"), &schema)["id"]
                         .as_i64()
                         .unwrap();
                     assert_eq!(*given.entry(id).or_insert_with(|| schema.clone()), schema, "seed {seed}");
@@ -555,7 +555,7 @@ fn schemas_are_listed_for_one_context() {
         ("GET /schemas?subjectPrefix=:.team:", &[":.team:b"]),
         ("GET /schemas?subjectPrefix=:*:", &[":.team:b", "a"]),
     ] {
-        let listed = server.ask(line, &NONE);
+        let listed = server.send(line, &NONE);
         assert_eq!(
             Vec::from_iter(listed.as_array().unwrap().iter().map(|it| it["subject"].as_str().unwrap())),
             expected

@@ -7,27 +7,27 @@ use crate::Error;
 /// The unread part of the input.
 pub struct Reader<'a>(pub &'a [u8]);
 
-fn cut_short() -> Error {
+fn truncated() -> Error {
     Error("the data ends before the value does".to_owned())
 }
 
 impl<'a> Reader<'a> {
     pub fn take(&mut self, length: u64) -> Result<&'a [u8], Error> {
         let split = usize::try_from(length).ok().and_then(|length| self.0.split_at_checked(length));
-        let (taken, rest) = split.ok_or_else(cut_short)?;
+        let (taken, rest) = split.ok_or_else(truncated)?;
         self.0 = rest;
         Ok(taken)
     }
 
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or_else(cut_short)?;
+        let (taken, rest) = self.0.split_first_chunk().ok_or_else(truncated)?;
         self.0 = rest;
         Ok(*taken)
     }
 
     pub fn varint(&mut self) -> Result<u64, Error> {
         match self.0 {
-            [] => Err(cut_short()),
+            [] => Err(truncated()),
             _ => {
                 decode_varint(&mut self.0).map_err(|_| Error("a varint is truncated or too long".to_owned()))
             }

@@ -141,13 +141,14 @@ impl Json {
 
     /// Returns a text that is identical for equal values, regardless of member order and number format.
     pub fn to_identity(&self) -> String {
-        self.sorted().respell_numbers(&respell_plainly).to_line()
+        self.sorted().reformat_numbers(&format_canonically).to_line()
     }
 
-    pub fn respell_numbers(mut self, respell: &dyn Fn(&str) -> Option<String>) -> Self {
-        let visit = |value: &mut Self| *value = std::mem::replace(value, Self::Null).respell_numbers(respell);
+    pub fn reformat_numbers(mut self, reformat: &dyn Fn(&str) -> Option<String>) -> Self {
+        let visit =
+            |value: &mut Self| *value = std::mem::replace(value, Self::Null).reformat_numbers(reformat);
         match &mut self {
-            Self::Number(digits) => *digits = respell(digits).unwrap_or_else(|| std::mem::take(digits)),
+            Self::Number(digits) => *digits = reformat(digits).unwrap_or_else(|| std::mem::take(digits)),
             Self::Array(items) => items.iter_mut().for_each(visit),
             Self::Object(members) => members.iter_mut().map(|(_, value)| value).for_each(visit),
             _ => {}
@@ -221,7 +222,7 @@ impl Json {
     }
 }
 
-fn respell_plainly(digits: &str) -> Option<String> {
+fn format_canonically(digits: &str) -> Option<String> {
     parse_integer(digits)
         .map(|whole| whole.to_string())
         .or_else(|| Some(format!("{:e}", digits.parse::<f64>().ok()?)))

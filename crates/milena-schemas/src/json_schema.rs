@@ -8,7 +8,7 @@ mod bundle;
 mod compare;
 mod java_pattern;
 mod load;
-mod locate;
+mod resolve;
 mod rules;
 mod validate;
 
@@ -106,7 +106,7 @@ enum Additional {
     #[default]
     Allowed,
     Forbidden,
-    Fitting(Id),
+    Schema(Id),
 }
 
 /// A regular expression. It is compiled on first use, because most patterns are only compared as text.

@@ -13,7 +13,7 @@ mod json;
 mod json_schema;
 mod limits;
 mod memory;
-mod misfit;
+mod mismatch;
 mod protobuf;
 pub mod wire;
 

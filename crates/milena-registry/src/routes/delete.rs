@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::{Access, Call, Outcome, Reply, version_number};
+use super::{Access, Handler, Outcome, Reply, version_number};
 use crate::{
     Record,
     definition::{LATEST, Version},
@@ -13,7 +13,7 @@ use crate::{
     subject::context_of,
 };
 
-impl Call<'_> {
+impl Handler<'_> {
     pub(super) fn delete_version(&self, subject: &str, number: &str) -> Result<Outcome> {
         self.require(Access::Delete, subject)?;
         let (number, is_hard) = (version_number(number)?, self.request.flag("permanent"));
@@ -75,8 +75,8 @@ impl Call<'_> {
                 format!("The specified context '{context}' is not empty."),
             ));
         }
-        let is_there = self.registry.contexts().skip(1).any(|known| known == context);
-        let records = if is_there { self.registry.tombstones(Key::Context(context)) } else { Vec::new() };
+        let is_present = self.registry.contexts().skip(1).any(|known| known == context);
+        let records = if is_present { self.registry.tombstones(Key::Context(context)) } else { Vec::new() };
         Ok(Outcome { reply: Reply { status: 204, body: String::new() }, records })
     }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Access, Call, Outcome, version_number};
+use super::{Access, Handler, Outcome, version_number};
 use crate::{
     contract::{has_rule_type, property},
     definition::Version,
@@ -14,14 +14,14 @@ use crate::{
     subject::{self, ANY_CONTEXT, context_of, is_context},
 };
 
-impl<'a> Call<'a> {
+impl<'a> Handler<'a> {
     /// Finds a version by ID. Prefers the request's `subject`, and falls back to any subject in the same context.
     pub(super) fn find_id(&self, id: &str) -> Result<&'a Arc<Version>> {
         let number: i32 = id.parse().map_err(|_| Error::no_route())?;
         let named = self.request.qualify(self.request.parameter("subject").unwrap_or_default());
         let named = self.registry.resolve_alias(named);
         if !is_context(&named) && self.may_read(&named) {
-            for subject in self.namesakes(&named) {
+            for subject in self.subjects_across_contexts(&named) {
                 if let Some(found) = self.registry.versions(&subject).iter().rfind(|it| it.id == number) {
                     return Ok(found);
                 }
@@ -36,14 +36,14 @@ impl<'a> Call<'a> {
         versions: &mut dyn Iterator<Item = &'a Arc<Version>>,
         id: &str,
     ) -> Result<&'a Arc<Version>> {
-        let mut is_there = false;
+        let mut is_present = false;
         for version in versions {
             if self.may_read(&version.subject) {
                 return Ok(version);
             }
-            is_there = true;
+            is_present = true;
         }
-        Err(match is_there {
+        Err(match is_present {
             true => Error::new(
                 Error::FORBIDDEN,
                 format!(
@@ -106,13 +106,15 @@ impl<'a> Call<'a> {
         &self,
         subject: &str,
         number: &str,
-        takes_deleted: bool,
+        include_deleted: bool,
     ) -> Result<&'a Arc<Version>> {
         self.require(Access::Read, subject)?;
         let (number, registry) = (version_number(number)?, self.registry);
-        let found =
-            self.namesakes(subject).iter().find_map(|name| registry.version(name, number, takes_deleted));
-        found.ok_or_else(|| match registry.has_subject(subject, takes_deleted) {
+        let found = self
+            .subjects_across_contexts(subject)
+            .iter()
+            .find_map(|name| registry.version(name, number, include_deleted));
+        found.ok_or_else(|| match registry.has_subject(subject, include_deleted) {
             true => Error::no_version(number),
             false => Error::no_subject(subject),
         })

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use milena_schemas::{Level, Schema, find_incompatibilities, find_lenient_incompatibilities};
 use serde_json::json;
 
-use super::{Access, Call, Outcome, not_permitted, version_number};
+use super::{Access, Handler, Outcome, not_permitted, version_number};
 use crate::{
     config::{Config, Mode},
     contract::{VERSION_PROPERTY, check_rules, merge, property, read_metadata, read_rules, without_version},
@@ -16,7 +16,7 @@ use crate::{
     subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, is_context, qualify},
 };
 
-impl<'a> Call<'a> {
+impl<'a> Handler<'a> {
     pub(super) fn register(&self, subject: &str) -> Result<Outcome> {
         subject::check_name(subject)?;
         if is_context(subject) || subject.starts_with(ALL_CONTEXTS) {
@@ -197,15 +197,17 @@ impl<'a> Call<'a> {
 
     pub(super) fn look_up(&self, subject: &str) -> Result<Outcome> {
         self.require(Access::Read, subject)?;
-        let takes_deleted = self.request.flag("deleted");
+        let include_deleted = self.request.flag("deleted");
         let mut failure = None;
-        for name in
-            self.namesakes(subject).iter().filter(|name| self.registry.has_subject(name, takes_deleted))
+        for name in self
+            .subjects_across_contexts(subject)
+            .iter()
+            .filter(|name| self.registry.has_subject(name, include_deleted))
         {
             let config = self.registry.config_for(name);
             match self
                 .given_definition(name)
-                .and_then(|it| self.find_definition(name, &it, &config, takes_deleted))
+                .and_then(|it| self.find_definition(name, &it, &config, include_deleted))
             {
                 Ok(Some(found)) => return self.describe(found).map(Outcome::json),
                 Err(error) if name == subject => failure = Some(error),
@@ -323,11 +325,11 @@ impl<'a> Call<'a> {
         subject: &str,
         given: &Definition,
         config: &Config,
-        takes_deleted: bool,
+        include_deleted: bool,
     ) -> Result<Option<&'a Arc<Version>>> {
         let registry = self.registry;
         let versions =
-            || registry.versions(subject).iter().rev().filter(|it| takes_deleted || !it.is_deleted);
+            || registry.versions(subject).iter().rev().filter(|it| include_deleted || !it.is_deleted);
         // Most clients send the stored text, which can be matched without parsing.
         let exact = versions()
             .find(|version| version.definition == *given)

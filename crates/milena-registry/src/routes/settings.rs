@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Access, Call, Outcome};
+use super::{Access, Handler, Outcome};
 use crate::{
     config::{Config, LEVEL, LEVEL_IN_UPDATES, Mode},
     contract::without_empty,
@@ -12,7 +12,7 @@ use crate::{
     subject::{ALL_CONTEXTS, check_name, covers, is_context},
 };
 
-impl Call<'_> {
+impl Handler<'_> {
     /// Returns the scope's own config with the effective compatibility level. The global scope always has a config.
     fn own_config(&self, scope: &str) -> Option<Config> {
         let own = self.registry.subject(scope).and_then(|subject| subject.config.clone());

@@ -6,7 +6,7 @@ use super::{Field, Id, Kind, Schema, Type, split_name};
 use crate::Error;
 use crate::compatibility::{Findings, Rule};
 use crate::limits::Budget;
-use crate::misfit::list;
+use crate::mismatch::list;
 
 const TYPE_MISMATCH: Rule = Rule {
     name: "TYPE_MISMATCH",

@@ -5,7 +5,7 @@ use crate::Error;
 use crate::binary::Reader;
 use crate::json::{Json, put, put_comma, put_float, put_name, put_string};
 use crate::limits::{Budget, check_depth, check_growth};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 impl Schema {
     pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
@@ -42,7 +42,7 @@ struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    fn decode(&mut self, id: Id, depth: usize) -> Result<(), Misfit> {
+    fn decode(&mut self, id: Id, depth: usize) -> Result<(), Mismatch> {
         check_depth(depth)?;
         // A null uses no input bytes, so an array can claim any number of them. The output size is the only limit.
         check_growth(self.size, self.out.len())?;
@@ -72,7 +72,7 @@ impl<'a> Decoder<'a> {
                 self.out.push('{');
                 for field in fields {
                     put_name(&mut self.out, &field.name);
-                    self.decode(field.of, depth + 1).map_err(|misfit| misfit.in_field(&field.name))?;
+                    self.decode(field.of, depth + 1).map_err(|mismatch| mismatch.in_field(&field.name))?;
                 }
                 self.out.push('}');
             }
@@ -141,7 +141,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    fn decode_blocks(&mut self, of: Id, has_keys: bool, depth: usize) -> Result<(), Misfit> {
+    fn decode_blocks(&mut self, of: Id, has_keys: bool, depth: usize) -> Result<(), Mismatch> {
         let mut index = 0;
         loop {
             let count = self.input.zigzag()?;
@@ -159,7 +159,7 @@ impl<'a> Decoder<'a> {
                 } else {
                     put_comma(&mut self.out);
                 }
-                self.decode(of, depth + 1).map_err(|misfit| misfit.in_item(index))?;
+                self.decode(of, depth + 1).map_err(|mismatch| mismatch.in_item(index))?;
                 index += 1;
             }
         }

@@ -7,7 +7,7 @@ use crate::Error;
 use crate::binary::{Reader, put_count, put_zigzag};
 use crate::json::Json;
 use crate::limits::{Budget, check_growth};
-use crate::misfit::{Misfit, list};
+use crate::mismatch::{Mismatch, list};
 
 impl Schema {
     pub fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -17,7 +17,7 @@ impl Schema {
         // Serializers write a top-level `bytes` value without a length.
         if matches!(root.kind, Kind::Bytes) {
             let bytes = encoder.read_bytes(root, value, None);
-            encoder.out.extend(bytes.ok_or_else(|| Misfit::expected(&self.describe(self.root), value))?);
+            encoder.out.extend(bytes.ok_or_else(|| Mismatch::expected(&self.describe(self.root), value))?);
             return Ok(());
         }
         Ok(encoder.encode(self.root, value, 0)?)
@@ -66,7 +66,7 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    fn encode(&mut self, id: Id, value: &Json, depth: usize) -> Result<(), Misfit> {
+    fn encode(&mut self, id: Id, value: &Json, depth: usize) -> Result<(), Mismatch> {
         self.budget.descend(depth)?;
         check_growth(self.size, self.out.len())?;
         let this = self.schema.get(id);
@@ -78,7 +78,7 @@ impl Encoder<'_> {
             (Kind::Array(of), Json::Array(items)) => {
                 put_count(self.out, items.len());
                 for (index, item) in items.iter().enumerate() {
-                    self.encode(*of, item, depth + 1).map_err(|misfit| misfit.in_item(index))?;
+                    self.encode(*of, item, depth + 1).map_err(|mismatch| mismatch.in_item(index))?;
                 }
                 self.out.extend(items.first().map(|_| 0));
             }
@@ -86,13 +86,13 @@ impl Encoder<'_> {
                 put_count(self.out, members.len());
                 for (key, item) in members {
                     self.put_bytes(key.as_bytes());
-                    self.encode(*of, item, depth + 1).map_err(|misfit| misfit.in_field(key))?;
+                    self.encode(*of, item, depth + 1).map_err(|mismatch| mismatch.in_field(key))?;
                 }
                 self.out.extend(members.first().map(|_| 0));
             }
             _ => self
                 .encode_simple(this, value)
-                .ok_or_else(|| Misfit::expected(&self.schema.describe(id), value))?,
+                .ok_or_else(|| Mismatch::expected(&self.schema.describe(id), value))?,
         }
         Ok(())
     }
@@ -157,12 +157,12 @@ impl Encoder<'_> {
         fields: &[Field],
         members: &[(String, Json)],
         depth: usize,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         self.budget.spend(members.len() + fields.len() / 16)?;
         let mut given: HashMap<_, _> = members.iter().map(|(name, value)| (name, value)).collect();
         let values: Vec<_> = fields.iter().map(|field| given.remove(&field.name)).collect();
         if let Some((name, _)) = members.iter().find(|(name, _)| given.contains_key(name)) {
-            return Err(Misfit::unknown_field(name, fields.iter().map(|field| field.name.as_str())));
+            return Err(Mismatch::unknown_field(name, fields.iter().map(|field| field.name.as_str())));
         }
         for (field, value) in fields.iter().zip(values) {
             let outer = self.in_default;
@@ -172,9 +172,9 @@ impl Encoder<'_> {
             self.in_default = outer;
             match result {
                 Err(_) if value.is_none() && field.default.is_none() => {
-                    return Err(Misfit::missing_field(&field.name));
+                    return Err(Mismatch::missing_field(&field.name));
                 }
-                result => result.map_err(|misfit| misfit.in_field(&field.name))?,
+                result => result.map_err(|mismatch| mismatch.in_field(&field.name))?,
             }
         }
         Ok(())
@@ -182,7 +182,7 @@ impl Encoder<'_> {
 
     /// Encodes `{"string": "a"}` with the branch that it names, and any other value with the first branch that it matches.
     /// An object that matches several branches is rejected, because the choice would decide which kind of event it is.
-    fn encode_union(&mut self, id: Id, branches: &[Id], value: &Json, depth: usize) -> Result<(), Misfit> {
+    fn encode_union(&mut self, id: Id, branches: &[Id], value: &Json, depth: usize) -> Result<(), Mismatch> {
         let schema = self.schema;
         let mut attempts: Vec<_> =
             branches.iter().enumerate().map(|(index, of)| (index, *of, value)).collect();
@@ -206,7 +206,7 @@ impl Encoder<'_> {
                 is_named = true;
             }
         }
-        let (mut matched, mut closest) = (None, None::<Misfit>);
+        let (mut matched, mut closest) = (None, None::<Mismatch>);
         for (attempt, (index, of, value)) in attempts.into_iter().enumerate() {
             let (branch, start) = (schema.get(of), self.out.len());
             if matched.is_some() && !branch.is_object() {
@@ -220,21 +220,21 @@ impl Encoder<'_> {
                 (Ok(()), None) => matched = Some(branch.label()),
                 (Ok(()), Some(first)) => {
                     let second = branch.label();
-                    return Err(Misfit::new(format!(
+                    return Err(Mismatch::new(format!(
                         "the value matches both {first} and {second}; name the type, as in {{\"{second}\": {{...}}}}"
                     )));
                 }
-                (Err(misfit), _) if self.budget.is_spent() => return Err(misfit),
-                (Err(misfit), _) => {
+                (Err(mismatch), _) if self.budget.is_spent() => return Err(mismatch),
+                (Err(mismatch), _) => {
                     self.out.truncate(start);
-                    if misfit.reach() > closest.as_ref().map_or(0, Misfit::reach) {
-                        closest = Some(misfit);
+                    if mismatch.depth() > closest.as_ref().map_or(0, Mismatch::depth) {
+                        closest = Some(mismatch);
                     }
                 }
             }
         }
         matched
             .map(drop)
-            .ok_or_else(|| closest.unwrap_or_else(|| Misfit::expected(&schema.describe(id), value)))
+            .ok_or_else(|| closest.unwrap_or_else(|| Mismatch::expected(&schema.describe(id), value)))
     }
 }

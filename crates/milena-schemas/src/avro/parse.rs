@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::{Field, Id, Kind, Logical, Schema, Type, split_name};
 use crate::json::{Json, Members, blank_comments};
 use crate::limits::{Budget, check_name_length, shorten};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 use crate::{Error, Reference};
 
 const TYPE_KEYWORDS: &[&str] =
@@ -32,7 +32,7 @@ impl Schema {
         budget: &mut Budget,
     ) -> Result<(), Error> {
         let json = Json::parse(&blank_comments(text)).map_err(|error| Error(format!("not JSON: {error}")))?;
-        let json = json.respell_numbers(&respell_as_java);
+        let json = json.reformat_numbers(&format_like_java);
         self.first_own = self.types.len();
         let mut parser = Parser {
             schema: self,
@@ -174,7 +174,9 @@ impl<'a> Parser<'a> {
             Json::Array(branches) => return self.parse_union(branches, namespace),
             Json::Object(_) => require_text(json, "type", "a type")?,
             _ => {
-                return Err(Misfit::expected("a type, such as \"string\" or \"null\" in quotes", json).into());
+                return Err(
+                    Mismatch::expected("a type, such as \"string\" or \"null\" in quotes", json).into()
+                );
             }
         };
         let is_object = matches!(json, Json::Object(_));
@@ -370,7 +372,7 @@ fn qualify(name: &str, namespace: &str) -> String {
 }
 
 /// Formats a number that has a fraction or an exponent like Java's `Double.toString`.
-fn respell_as_java(digits: &str) -> Option<String> {
+fn format_like_java(digits: &str) -> Option<String> {
     let value =
         digits.parse::<f64>().ok().filter(|value| value.is_finite() && digits.contains(['.', 'e', 'E']))?;
     if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {

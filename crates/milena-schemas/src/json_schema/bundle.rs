@@ -11,7 +11,7 @@ use jsonschema::{Draft, PatternOptions, ValidationOptions};
 use serde_json::{Map, Value, json};
 
 use super::load::{Dialect, TYPES};
-use super::locate::{Index, Place};
+use super::resolve::{Index, ScopedSchema};
 use super::{MAX_BACKTRACKS, Schema, compile_pattern};
 use crate::json::Json;
 use crate::limits::{Budget, check_depth};
@@ -82,7 +82,7 @@ struct Bundler<'a> {
     dialect: Dialect,
     budget: Budget,
     /// All subschemas found so far, in the order of their IDs.
-    subschemas: Vec<Place<'a>>,
+    subschemas: Vec<ScopedSchema<'a>>,
     ids: HashMap<*const Json, usize>,
     /// For each converted subschema, the IDs that it reaches through [`IN_PLACE`] keywords.
     in_place: Vec<Vec<usize>>,
@@ -92,7 +92,7 @@ struct Bundler<'a> {
 
 impl<'a> Bundler<'a> {
     /// Queues a subschema of `keyword` for conversion and returns its URI.
-    fn enqueue(&mut self, keyword: &str, (json, outer): Place<'a>) -> Value {
+    fn enqueue(&mut self, keyword: &str, (json, outer): ScopedSchema<'a>) -> Value {
         let id = *self.ids.entry(json).or_insert(self.subschemas.len());
         if id == self.subschemas.len() {
             self.subschemas.push((json, outer));

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::mem::discriminant;
 
-use super::rules::{self, Content};
+use super::rules::{self, ContentRules};
 use super::{Additional, Combination, Id, Kind, Schema, Typed};
 use crate::Error;
 use crate::compatibility::Findings;
@@ -15,7 +15,8 @@ use crate::limits::Budget;
 pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findings, Error> {
     let mut comparison =
         Comparison { lenient, known: HashMap::new(), has_assumed: false, budget: Budget::new() };
-    let (reader, writer) = (At { schema: reader, id: reader.root }, At { schema: writer, id: writer.root });
+    let (reader, writer) =
+        (NodeRef { schema: reader, id: reader.root }, NodeRef { schema: writer, id: writer.root });
     // A cycle is first assumed to be compatible. If that turns out to be wrong, the results that relied on it are
     // recomputed.
     loop {
@@ -31,12 +32,12 @@ pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findin
 
 /// A node together with its schema, because reader and writer swap roles under `not`.
 #[derive(Clone, Copy)]
-struct At<'a> {
+struct NodeRef<'a> {
     schema: &'a Schema,
     id: Id,
 }
 
-impl<'a> At<'a> {
+impl<'a> NodeRef<'a> {
     fn kind(self) -> &'a Kind {
         &self.schema.get(self.id).kind
     }
@@ -55,13 +56,13 @@ impl<'a> At<'a> {
 }
 
 /// The content model: what a schema allows for a property or an item that it does not declare.
-enum Room<'a> {
+enum ContentModel<'a> {
     Open,
-    Partial(At<'a>),
+    Partial(NodeRef<'a>),
     Closed,
 }
 
-type Side<'a> = (At<'a>, &'a Typed);
+type TypedRef<'a> = (NodeRef<'a>, &'a Typed);
 
 struct Comparison {
     lenient: bool,
@@ -72,7 +73,7 @@ struct Comparison {
 }
 
 impl Comparison {
-    fn compare(&mut self, reader: At<'_>, writer: At<'_>, depth: usize) -> Result<Findings, Error> {
+    fn compare(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, depth: usize) -> Result<Findings, Error> {
         self.budget.descend(depth)?;
         let found = match (reader.follow(), writer.follow()) {
             (None, None) => self.compare_kinds(reader, writer, depth + 1)?,
@@ -95,11 +96,16 @@ impl Comparison {
         Ok(found)
     }
 
-    fn reads(&mut self, reader: At<'_>, writer: At<'_>, depth: usize) -> Result<bool, Error> {
+    fn reads(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, depth: usize) -> Result<bool, Error> {
         Ok(self.compare(reader, writer, depth)?.is_empty())
     }
 
-    fn compare_kinds(&mut self, reader: At<'_>, writer: At<'_>, depth: usize) -> Result<Findings, Error> {
+    fn compare_kinds(
+        &mut self,
+        reader: NodeRef<'_>,
+        writer: NodeRef<'_>,
+        depth: usize,
+    ) -> Result<Findings, Error> {
         let only_if = |broken: bool, rule, path| {
             if broken { Findings::of(rule, path, "") } else { Findings::default() }
         };
@@ -152,8 +158,8 @@ impl Comparison {
 
     fn compare_combinations(
         &mut self,
-        (reader, how, parts): (At<'_>, Combination, &[Id]),
-        (writer, written_how, written): (At<'_>, Combination, &[Id]),
+        (reader, how, parts): (NodeRef<'_>, Combination, &[Id]),
+        (writer, written_how, written): (NodeRef<'_>, Combination, &[Id]),
         depth: usize,
     ) -> Result<Findings, Error> {
         let is_as_wide = how == written_how
@@ -194,7 +200,12 @@ impl Comparison {
         Ok(found)
     }
 
-    fn compare_typed(&mut self, reader: Side<'_>, writer: Side<'_>, depth: usize) -> Result<Findings, Error> {
+    fn compare_typed(
+        &mut self,
+        reader: TypedRef<'_>,
+        writer: TypedRef<'_>,
+        depth: usize,
+    ) -> Result<Findings, Error> {
         let mut found = Findings::default();
         match reader.1.name {
             "object" => {
@@ -215,37 +226,43 @@ impl Comparison {
         Ok(found)
     }
 
-    fn find_room<'a>(&mut self, (at, typed): Side<'a>, property: &str) -> Result<Room<'a>, Error> {
+    fn find_content_model<'a>(
+        &mut self,
+        (at, typed): TypedRef<'a>,
+        property: &str,
+    ) -> Result<ContentModel<'a>, Error> {
         for (pattern, id) in &typed.pattern_properties {
             if pattern.is_found_in(property, &mut self.budget)? == Some(true) {
-                return Ok(Room::Partial(at.to(*id)));
+                return Ok(ContentModel::Partial(at.to(*id)));
             }
         }
         let unevaluated = typed.unevaluated.map(|id| at.to(id));
         Ok(match (typed.additional, unevaluated.map(|at| (at, at.kind()))) {
-            (Additional::Fitting(id), _) => Room::Partial(at.to(id)),
-            (Additional::Forbidden, _) | (_, Some((_, Kind::Nothing))) => Room::Closed,
-            (_, None | Some((_, Kind::Anything))) if typed.pattern_properties.is_empty() => Room::Open,
-            (_, None | Some((_, Kind::Anything))) => Room::Closed,
-            (_, Some((at, _))) => Room::Partial(at),
+            (Additional::Schema(id), _) => ContentModel::Partial(at.to(id)),
+            (Additional::Forbidden, _) | (_, Some((_, Kind::Nothing))) => ContentModel::Closed,
+            (_, None | Some((_, Kind::Anything))) if typed.pattern_properties.is_empty() => {
+                ContentModel::Open
+            }
+            (_, None | Some((_, Kind::Anything))) => ContentModel::Closed,
+            (_, Some((at, _))) => ContentModel::Partial(at),
         })
     }
 
     /// Checks a property or item that only the writer declares.
     fn check_removed(
         &mut self,
-        room: Room<'_>,
-        written: At<'_>,
-        rules: &Content,
+        model: ContentModel<'_>,
+        written: NodeRef<'_>,
+        rules: &ContentRules,
         lenient: bool,
         depth: usize,
     ) -> Result<Findings, Error> {
-        let (mut found, rule) = match room {
-            Room::Partial(room) => match self.compare(room, written, depth)? {
+        let (mut found, rule) = match model {
+            ContentModel::Partial(model) => match self.compare(model, written, depth)? {
                 found if found.is_empty() => return Ok(found),
                 found => (found, rules.removed_uncovered),
             },
-            Room::Closed if !matches!(written.kind(), Kind::Nothing) => {
+            ContentModel::Closed if !matches!(written.kind(), Kind::Nothing) => {
                 (Findings::default(), rules.removed_from_closed)
             }
             _ => return Ok(Findings::default()),
@@ -259,12 +276,12 @@ impl Comparison {
     /// Checks a property or item that only the reader declares against the writer's schema for undeclared ones.
     fn check_covered(
         &mut self,
-        read: At<'_>,
-        room: At<'_>,
-        rules: &Content,
+        read: NodeRef<'_>,
+        model: NodeRef<'_>,
+        rules: &ContentRules,
         depth: usize,
     ) -> Result<Findings, Error> {
-        let mut found = self.compare(read, room, depth)?;
+        let mut found = self.compare(read, model, depth)?;
         if !found.is_empty() {
             found.add(rules.added_uncovered, "", "");
         }
@@ -273,8 +290,8 @@ impl Comparison {
 
     fn compare_properties(
         &mut self,
-        reader: Side<'_>,
-        writer: Side<'_>,
+        reader: TypedRef<'_>,
+        writer: TypedRef<'_>,
         depth: usize,
     ) -> Result<Findings, Error> {
         self.budget.spend(reader.1.properties.len() + writer.1.properties.len())?;
@@ -290,15 +307,15 @@ impl Comparison {
                 found.add_below(&path, self.compare(read, writer.0.to(*written), depth)?);
                 continue;
             }
-            match self.find_room(writer, name)? {
-                Room::Open if matches!(read.kind(), Kind::Anything) => {}
-                Room::Open if is_needed => found.add(rules::REQUIRED_ADDED_TO_OPEN, &path, ""),
-                Room::Open if self.lenient => {}
-                Room::Open if is_required => found.add(rules::DEFAULTED_ADDED_TO_OPEN, &path, ""),
-                Room::Open => found.add(rules::OPTIONAL_ADDED_TO_OPEN, &path, ""),
-                room => {
-                    if let Room::Partial(room) = room {
-                        found.add_below(&path, self.check_covered(read, room, &rules::PROPERTIES, depth)?);
+            match self.find_content_model(writer, name)? {
+                ContentModel::Open if matches!(read.kind(), Kind::Anything) => {}
+                ContentModel::Open if is_needed => found.add(rules::REQUIRED_ADDED_TO_OPEN, &path, ""),
+                ContentModel::Open if self.lenient => {}
+                ContentModel::Open if is_required => found.add(rules::DEFAULTED_ADDED_TO_OPEN, &path, ""),
+                ContentModel::Open => found.add(rules::OPTIONAL_ADDED_TO_OPEN, &path, ""),
+                model => {
+                    if let ContentModel::Partial(model) = model {
+                        found.add_below(&path, self.check_covered(read, model, &rules::PROPERTIES, depth)?);
                     }
                     if is_needed {
                         found.add(rules::REQUIRED_ADDED_TO_UNOPEN, &path, "");
@@ -309,9 +326,9 @@ impl Comparison {
         for (name, id) in
             writer.1.properties.iter().filter(|(name, _)| !reader.1.properties.contains_key(*name))
         {
-            let room = self.find_room(reader, name)?;
+            let model = self.find_content_model(reader, name)?;
             let inner =
-                self.check_removed(room, writer.0.to(*id), &rules::PROPERTIES, self.lenient, depth)?;
+                self.check_removed(model, writer.0.to(*id), &rules::PROPERTIES, self.lenient, depth)?;
             found.add_below(&format!("properties/{name}"), inner);
         }
         Ok(found)
@@ -319,8 +336,8 @@ impl Comparison {
 
     fn compare_dependencies(
         &mut self,
-        reader: Side<'_>,
-        writer: Side<'_>,
+        reader: TypedRef<'_>,
+        writer: TypedRef<'_>,
         depth: usize,
     ) -> Result<Findings, Error> {
         let mut found = Findings::default();
@@ -345,7 +362,12 @@ impl Comparison {
         Ok(found)
     }
 
-    fn compare_items(&mut self, reader: Side<'_>, writer: Side<'_>, depth: usize) -> Result<Findings, Error> {
+    fn compare_items(
+        &mut self,
+        reader: TypedRef<'_>,
+        writer: TypedRef<'_>,
+        depth: usize,
+    ) -> Result<Findings, Error> {
         let mut found = Findings::default();
         match (reader.1.every_item, writer.1.every_item) {
             (Some(read), Some(written)) => {
@@ -362,14 +384,14 @@ impl Comparison {
             let inner = match (read, written) {
                 (Some(read), Some(written)) => self.compare(read, written, depth)?,
                 (None, Some(written)) => {
-                    let room = self.find_room(reader, "")?;
-                    self.check_removed(room, written, &rules::ITEMS, false, depth)?
+                    let model = self.find_content_model(reader, "")?;
+                    self.check_removed(model, written, &rules::ITEMS, false, depth)?
                 }
-                (Some(read), None) => match self.find_room(writer, "")? {
-                    Room::Open if !matches!(read.kind(), Kind::Anything) => {
+                (Some(read), None) => match self.find_content_model(writer, "")? {
+                    ContentModel::Open if !matches!(read.kind(), Kind::Anything) => {
                         Findings::of(rules::ITEM_ADDED_TO_OPEN, "", "")
                     }
-                    Room::Partial(room) => self.check_covered(read, room, &rules::ITEMS, depth)?,
+                    ContentModel::Partial(model) => self.check_covered(read, model, &rules::ITEMS, depth)?,
                     _ => continue,
                 },
                 (None, None) => continue,
@@ -381,15 +403,15 @@ impl Comparison {
 
     fn compare_additional(
         &mut self,
-        reader: Side<'_>,
-        writer: Side<'_>,
-        rules: &Content,
+        reader: TypedRef<'_>,
+        writer: TypedRef<'_>,
+        rules: &ContentRules,
         lenient: bool,
         depth: usize,
     ) -> Result<Findings, Error> {
         let mut found = Findings::default();
         match (reader.1.additional, writer.1.additional) {
-            (Additional::Fitting(read), Additional::Fitting(written)) => {
+            (Additional::Schema(read), Additional::Schema(written)) => {
                 found.add_below(
                     rules.additional,
                     self.compare(reader.0.to(read), writer.0.to(written), depth)?,
@@ -398,7 +420,7 @@ impl Comparison {
             (Additional::Allowed, _) | (_, Additional::Forbidden) => {}
             _ if lenient => {}
             (Additional::Forbidden, _) => found.add(rules.additional_removed, rules.additional, ""),
-            (Additional::Fitting(_), _) => found.add(rules.additional_narrowed, rules.additional, ""),
+            (Additional::Schema(_), _) => found.add(rules.additional_narrowed, rules.additional, ""),
         }
         let [read, written] = [reader, writer].map(|(at, typed)| typed.unevaluated.map(|id| at.to(id)));
         let Some(read) = read else { return Ok(found) };

@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::OnceLock;
 
-use super::locate::{Index, Place};
+use super::resolve::{Index, ScopedSchema};
 use super::{Additional, Combination, Id, Kind, Node, Pattern, Schema, Typed, java_pattern};
 use crate::json::Json;
 use crate::limits::{Budget, shorten};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 use crate::{Error, Reference};
 
 /// Each type with its numeric or boolean keywords, and its other keywords.
@@ -89,10 +89,10 @@ impl Dialect {
 
     /// Rejects keyword values that Java deserializers cannot load. This is less strict than the meta-schema, because
     /// Confluent's registry accepts other violations, such as `examples` that is not an array.
-    fn check_keywords(self, json: &Json) -> Result<(), Misfit> {
+    fn check_keywords(self, json: &Json) -> Result<(), Mismatch> {
         let is_draft4 = self == Self::Draft4;
         if is_draft4 && matches!(json, Json::Bool(_)) {
-            return Err(Misfit::expected("an object, because draft 4 has no boolean schemas", json));
+            return Err(Mismatch::expected("an object, because draft 4 has no boolean schemas", json));
         }
         if !self.is_modern() && json.get("$ref").is_some() {
             return Ok(());
@@ -124,7 +124,7 @@ impl Dialect {
         let names = names.iter().map(|(name, _)| ("patternProperties", name.as_str()));
         for (keyword, pattern) in names.chain(json.get_str("pattern").map(|pattern| ("pattern", pattern))) {
             java_pattern::check(pattern).map_err(|problem| {
-                Misfit::new(format!("invalid regular expression {}: {problem}", shorten(pattern, 100)))
+                Mismatch::new(format!("invalid regular expression {}: {problem}", shorten(pattern, 100)))
                     .in_field(keyword)
             })?;
         }
@@ -192,15 +192,15 @@ struct Loader<'a> {
     nodes: Vec<Node>,
     loaded: HashMap<*const Json, Id>,
     /// `$ref` nodes whose targets are not loaded yet.
-    unresolved: Vec<(Id, Place<'a>)>,
+    unresolved: Vec<(Id, ScopedSchema<'a>)>,
     budget: Budget,
 }
 
-fn malformed(keyword: &str, expected: &str, found: &Json) -> Misfit {
-    Misfit::expected(expected, found).in_field(keyword)
+fn malformed(keyword: &str, expected: &str, found: &Json) -> Mismatch {
+    Mismatch::expected(expected, found).in_field(keyword)
 }
 
-fn collect_names(keyword: &str, json: &Json) -> Result<BTreeSet<String>, Misfit> {
+fn collect_names(keyword: &str, json: &Json) -> Result<BTreeSet<String>, Mismatch> {
     let names = json.items().iter().map(|item| item.as_str().map(str::to_owned)).collect::<Option<_>>();
     names
         .filter(|_| matches!(json, Json::Array(_)))
@@ -213,7 +213,7 @@ impl<'a> Loader<'a> {
         self.nodes.len() - 1
     }
 
-    fn load(&mut self, json: &'a Json, outer: &Rc<str>) -> Result<Id, Misfit> {
+    fn load(&mut self, json: &'a Json, outer: &Rc<str>) -> Result<Id, Mismatch> {
         if let Some(id) = self.loaded.get(&std::ptr::from_ref(json)) {
             return Ok(*id);
         }
@@ -231,7 +231,7 @@ impl<'a> Loader<'a> {
                     self.add(Kind::Combined { how: Combination::All, parts: parts.to_vec(), implied: true })
                 }
             },
-            _ => return Err(Misfit::expected("a schema, which is an object, true or false", json)),
+            _ => return Err(Mismatch::expected("a schema, which is an object, true or false", json)),
         };
         if let Some(node) = self.nodes.get_mut(id) {
             node.has_default = json.get("default").is_some();
@@ -248,21 +248,26 @@ impl<'a> Loader<'a> {
         self.budget.spend(identity.len() / 8).map(|()| identity)
     }
 
-    fn load_keyword(&mut self, json: &'a Json, keyword: &str, base: &Rc<str>) -> Result<Option<Id>, Misfit> {
+    fn load_keyword(
+        &mut self,
+        json: &'a Json,
+        keyword: &str,
+        base: &Rc<str>,
+    ) -> Result<Option<Id>, Mismatch> {
         let Some(inner) = self.dialect.get(json, keyword) else { return Ok(None) };
-        self.load(inner, base).map(Some).map_err(|misfit| misfit.in_field(keyword))
+        self.load(inner, base).map(Some).map_err(|mismatch| mismatch.in_field(keyword))
     }
 
-    fn load_list(&mut self, keyword: &str, list: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Misfit> {
+    fn load_list(&mut self, keyword: &str, list: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Mismatch> {
         let Json::Array(items) = list else { return Err(malformed(keyword, "an array of schemas", list)) };
         let mut ids = Vec::new();
         for (index, item) in items.iter().enumerate() {
-            ids.push(self.load(item, base).map_err(|misfit| misfit.in_item(index).in_field(keyword))?);
+            ids.push(self.load(item, base).map_err(|mismatch| mismatch.in_item(index).in_field(keyword))?);
         }
         Ok(ids)
     }
 
-    fn get_members(&self, json: &'a Json, keyword: &str) -> Result<&'a [(String, Json)], Misfit> {
+    fn get_members(&self, json: &'a Json, keyword: &str) -> Result<&'a [(String, Json)], Mismatch> {
         match self.dialect.get(json, keyword) {
             None => Ok(&[]),
             Some(Json::Object(members)) => Ok(members),
@@ -271,7 +276,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Returns the nodes that a value must all satisfy.
-    fn load_parts(&mut self, json: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Misfit> {
+    fn load_parts(&mut self, json: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Mismatch> {
         let mut parts = Vec::new();
         if let Some(reference) =
             self.dialect.get(json, "$ref").or_else(|| self.dialect.get(json, "$dynamicRef"))
@@ -315,7 +320,7 @@ impl<'a> Loader<'a> {
         Ok(parts)
     }
 
-    fn load_combination(&mut self, how: Combination, list: &'a Json, base: &Rc<str>) -> Result<Id, Misfit> {
+    fn load_combination(&mut self, how: Combination, list: &'a Json, base: &Rc<str>) -> Result<Id, Mismatch> {
         let ids = self.load_list(how.keyword(), list, base)?;
         let (mut parts, mut seen) = (Vec::new(), HashSet::new());
         for (id, _) in
@@ -333,7 +338,7 @@ impl<'a> Loader<'a> {
         Ok(self.add(Kind::Combined { how, parts, implied: false }))
     }
 
-    fn load_types(&mut self, json: &'a Json, base: &Rc<str>, parts: &mut Vec<Id>) -> Result<(), Misfit> {
+    fn load_types(&mut self, json: &'a Json, base: &Rc<str>, parts: &mut Vec<Id>) -> Result<(), Mismatch> {
         let named = match json.get("type") {
             Some(Json::String(name)) => BTreeSet::from([name.clone()]),
             Some(names) => collect_names("type", names)?,
@@ -359,7 +364,7 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    fn load_type(&mut self, json: &'a Json, name: &str, base: &Rc<str>) -> Result<Id, Misfit> {
+    fn load_type(&mut self, json: &'a Json, name: &str, base: &Rc<str>) -> Result<Id, Mismatch> {
         let is_integer = name == "integer";
         let Some((name, limits, _)) =
             TYPES.into_iter().find(|row| row.0 == if is_integer { "number" } else { name })
@@ -396,15 +401,15 @@ impl<'a> Loader<'a> {
         json: &'a Json,
         keyword: &str,
         base: &Rc<str>,
-    ) -> Result<Additional, Misfit> {
+    ) -> Result<Additional, Mismatch> {
         Ok(match json.get(keyword) {
             Some(Json::Bool(true)) => Additional::Allowed,
             Some(Json::Bool(false)) => Additional::Forbidden,
-            _ => self.load_keyword(json, keyword, base)?.map_or(Additional::Allowed, Additional::Fitting),
+            _ => self.load_keyword(json, keyword, base)?.map_or(Additional::Allowed, Additional::Schema),
         })
     }
 
-    fn load_object(&mut self, json: &'a Json, typed: &mut Typed, base: &Rc<str>) -> Result<(), Misfit> {
+    fn load_object(&mut self, json: &'a Json, typed: &mut Typed, base: &Rc<str>) -> Result<(), Mismatch> {
         for keyword in
             ["properties", "patternProperties", "dependencies", "dependentRequired", "dependentSchemas"]
         {
@@ -415,7 +420,8 @@ impl<'a> Loader<'a> {
                     typed.dependent_required.insert(name.clone(), collect_names(keyword, inner)?);
                     continue;
                 }
-                let id = self.load(inner, base).map_err(|misfit| misfit.in_field(name).in_field(keyword))?;
+                let id =
+                    self.load(inner, base).map_err(|mismatch| mismatch.in_field(name).in_field(keyword))?;
                 match keyword {
                     "properties" => typed.properties.extend([(name.clone(), id)]),
                     "patternProperties" => typed.pattern_properties.push((Pattern::new(name), id)),
@@ -433,7 +439,7 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    fn load_array(&mut self, json: &'a Json, typed: &mut Typed, base: &Rc<str>) -> Result<(), Misfit> {
+    fn load_array(&mut self, json: &'a Json, typed: &mut Typed, base: &Rc<str>) -> Result<(), Mismatch> {
         match (self.dialect.get(json, "prefixItems"), json.get("items")) {
             (Some(first), _) => {
                 typed.first_items = self.load_list("prefixItems", first, base)?;

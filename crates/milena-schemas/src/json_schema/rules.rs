@@ -58,7 +58,7 @@ pub const BOUNDS: [Bound; 12] = [
 ];
 
 /// The rules that exist for both properties and items.
-pub struct Content {
+pub struct ContentRules {
     pub additional: &'static str,
     pub additional_removed: Rule,
     pub additional_narrowed: Rule,
@@ -70,7 +70,7 @@ pub struct Content {
     pub added_uncovered: Rule,
 }
 
-pub const PROPERTIES: Content = Content {
+pub const PROPERTIES: ContentRules = ContentRules {
     additional: "additionalProperties",
     additional_removed: rule("ADDITIONAL_PROPERTIES_REMOVED", FEWER),
     additional_narrowed: rule("ADDITIONAL_PROPERTIES_NARROWED", FEWER),
@@ -85,7 +85,7 @@ pub const PROPERTIES: Content = Content {
     added_uncovered: rule("PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", ADDED_UNCOVERED),
 };
 
-pub const ITEMS: Content = Content {
+pub const ITEMS: ContentRules = ContentRules {
     additional: "additionalItems",
     additional_removed: rule("ADDITIONAL_ITEMS_REMOVED", FEWER),
     additional_narrowed: rule("ADDITIONAL_ITEMS_NARROWED", FEWER),

@@ -14,7 +14,7 @@ use super::bundle::{self, BUNDLE_URI, GUARD_KEYWORD};
 use super::{MAX_PATTERN_BYTES, Schema};
 use crate::json::Json;
 use crate::limits::{Budget, shorten};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 use crate::{Error, check_memory};
 
 /// Maximum stack use of one validation, in bytes. Threads have 2 MiB.
@@ -161,17 +161,17 @@ fn find_cause<'e, 'a>(error: &'e ValidationError<'a>) -> &'e ValidationError<'a>
     causes.max_by_key(closeness).unwrap_or(error)
 }
 
-fn describe_error(error: &ValidationError<'_>) -> Misfit {
+fn describe_error(error: &ValidationError<'_>) -> Mismatch {
     let error = find_cause(error);
     let problem = match error.kind() {
-        ErrorKind::Required { property } => Misfit::missing_field(property.as_str().unwrap_or_default()),
+        ErrorKind::Required { property } => Mismatch::missing_field(property.as_str().unwrap_or_default()),
         ErrorKind::AdditionalProperties { unexpected } | ErrorKind::UnevaluatedProperties { unexpected } => {
             let name = unexpected.first().map_or("", String::as_str);
-            Misfit::new("the schema does not allow this field".to_owned()).in_field(name)
+            Mismatch::new("the schema does not allow this field".to_owned()).in_field(name)
         }
         _ => {
             let value = shorten(&error.instance().to_string(), 60);
-            Misfit::new(shorten(&error.masked_with(value).to_string(), 300))
+            Mismatch::new(shorten(&error.masked_with(value).to_string(), 300))
         }
     };
     error.instance_path().iter().rev().fold(problem, |problem, segment| match segment {

@@ -13,7 +13,7 @@ use super::{Field, Kind, Scalar, Schema};
 use crate::binary::Reader;
 use crate::json::{put, put_comma, put_float, put_name, put_string};
 use crate::limits::{Budget, check_growth};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 use crate::{Error, check_memory, decimal};
 
 /// Estimated memory of a decoded message that has at least one field, in bytes.
@@ -62,14 +62,14 @@ struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    fn parse(&mut self, id: usize, bytes: &[u8], depth: usize) -> Result<DynamicMessage, Misfit> {
+    fn parse(&mut self, id: usize, bytes: &[u8], depth: usize) -> Result<DynamicMessage, Mismatch> {
         self.check_limits(id, bytes, depth)?;
         DynamicMessage::decode(self.schema.codec(id)?.1.descriptor.clone(), bytes)
-            .map_err(|error| Misfit::new(error.to_string()))
+            .map_err(|error| Mismatch::new(error.to_string()))
     }
 
     /// Checks depth, work and memory before the library allocates: a decoded message can be 500 times larger than its bytes.
-    fn check_limits(&mut self, id: usize, bytes: &[u8], depth: usize) -> Result<(), Misfit> {
+    fn check_limits(&mut self, id: usize, bytes: &[u8], depth: usize) -> Result<(), Mismatch> {
         self.budget.descend(depth)?;
         let codec = self.schema.codec(id)?.1;
         self.memory += if bytes.is_empty() { 0 } else { BYTES_PER_MESSAGE };
@@ -95,7 +95,7 @@ impl Decoder<'_> {
                     "expected the type {}; the record was written with another schema",
                     field.type_name
                 );
-                return Err(Misfit::new(problem).in_field(&field.name));
+                return Err(Mismatch::new(problem).in_field(&field.name));
             }
             self.memory += BYTES_PER_VALUE + value.bytes().len() * memory_per_byte;
             check_memory(self.memory)?;
@@ -103,7 +103,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    fn write_message(&mut self, id: usize, message: &DynamicMessage, depth: usize) -> Result<(), Misfit> {
+    fn write_message(&mut self, id: usize, message: &DynamicMessage, depth: usize) -> Result<(), Mismatch> {
         self.budget.descend(depth)?;
         let special = match self.schema.codec(id)?.0.name.as_str() {
             ANY if self.write_any(message, depth)? => return Ok(()),
@@ -124,7 +124,7 @@ impl Decoder<'_> {
     }
 
     /// Returns `false` without writing if the schema does not define the packed type.
-    fn write_any(&mut self, any: &DynamicMessage, depth: usize) -> Result<bool, Misfit> {
+    fn write_any(&mut self, any: &DynamicMessage, depth: usize) -> Result<bool, Mismatch> {
         let [url, bytes] = [1, 2].map(|number| any.get_field_by_number(number));
         let (Some(Value::String(url)), Some(Value::Bytes(bytes))) = (url.as_deref(), bytes.as_deref()) else {
             return Ok(false);
@@ -148,7 +148,7 @@ impl Decoder<'_> {
         Ok(true)
     }
 
-    fn write_fields(&mut self, id: usize, message: &DynamicMessage, depth: usize) -> Result<(), Misfit> {
+    fn write_fields(&mut self, id: usize, message: &DynamicMessage, depth: usize) -> Result<(), Mismatch> {
         let fields = &self.schema.codec(id)?.1.fields;
         self.budget.spend(fields.len() / 64)?;
         for field in fields {
@@ -165,7 +165,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    fn write_value(&mut self, field: &Field, value: &Value, depth: usize) -> Result<(), Misfit> {
+    fn write_value(&mut self, field: &Field, value: &Value, depth: usize) -> Result<(), Mismatch> {
         check_growth(self.size, self.out.len())?;
         match (value, field.kind, self.schema.map_of(field)) {
             (Value::List(entries), _, Some(entry_fields)) => self.write_map(entry_fields, entries, depth)?,
@@ -183,7 +183,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    fn write_map(&mut self, [key, of]: &[Field; 2], entries: &[Value], depth: usize) -> Result<(), Misfit> {
+    fn write_map(&mut self, [key, of]: &[Field; 2], entries: &[Value], depth: usize) -> Result<(), Mismatch> {
         self.out.push('{');
         for entry in entries.iter().filter_map(Value::as_message) {
             let Some((name, value)) = entry.get_field_by_number(1).zip(entry.get_field_by_number(2)) else {

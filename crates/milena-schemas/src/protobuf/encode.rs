@@ -17,7 +17,7 @@ use crate::binary::put_count;
 use crate::decimal::Decimal;
 use crate::json::{Json, parse_integer};
 use crate::limits::{Budget, shorten};
-use crate::misfit::{Misfit, list};
+use crate::mismatch::{Mismatch, list};
 
 impl Schema {
     pub fn encode(&self, value: &Json, name: Option<&str>, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -72,14 +72,14 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    fn read_message(&mut self, id: usize, value: &Json, depth: usize) -> Result<DynamicMessage, Misfit> {
+    fn read_message(&mut self, id: usize, value: &Json, depth: usize) -> Result<DynamicMessage, Mismatch> {
         self.budget.descend(depth)?;
         let (message, codec) = self.schema.codec(id)?;
         match (message.name.as_str(), value) {
             (ANY, _) if value.get("@type").is_some() => self.read_any(id, value, depth),
             (DECIMAL, Json::String(text) | Json::Number(text)) => {
                 let fields = parse_decimal(text)
-                    .ok_or_else(|| Misfit::expected("a decimal such as \"12.50\"", value))?;
+                    .ok_or_else(|| Mismatch::expected("a decimal such as \"12.50\"", value))?;
                 self.build(id, fields.into_iter().filter(|(_, value)| *value != Value::I32(0)))
             }
             (name, _) if has_special_json(name) => {
@@ -90,28 +90,28 @@ impl Encoder<'_> {
                         self.read_fields(id, value.members().iter(), depth)
                     }
                     Err(error) => {
-                        Err(Misfit::new(format!("invalid {name}: {}", shorten(&error.to_string(), 200))))
+                        Err(Mismatch::new(format!("invalid {name}: {}", shorten(&error.to_string(), 200))))
                     }
                 }
             }
             (_, Json::Object(members)) => self.read_fields(id, members.iter(), depth),
-            (name, _) => Err(Misfit::expected(&format!("an object ({name})"), value)),
+            (name, _) => Err(Mismatch::expected(&format!("an object ({name})"), value)),
         }
     }
 
-    fn read_any(&mut self, id: usize, value: &Json, depth: usize) -> Result<DynamicMessage, Misfit> {
+    fn read_any(&mut self, id: usize, value: &Json, depth: usize) -> Result<DynamicMessage, Mismatch> {
         let url = value.get_str("@type").unwrap_or_default();
         let packed_id = self.schema.resolve_type_url(url).ok_or_else(|| {
-            Misfit::expected("the type URL of a message in the schema or its references", &Json::text(url))
+            Mismatch::expected("the type URL of a message in the schema or its references", &Json::text(url))
                 .in_field("@type")
         })?;
         let mut members = value.members().iter().filter(|(name, _)| name != "@type");
         let name = &self.schema.codec(packed_id)?.0.name;
         let packed = if name == ANY || has_special_json(name) {
             if let Some((name, _)) = members.find(|(name, _)| name != "value") {
-                return Err(Misfit::unknown_field(name, ["@type", "value"].into_iter()));
+                return Err(Mismatch::unknown_field(name, ["@type", "value"].into_iter()));
             }
-            let inner = value.get("value").ok_or_else(|| Misfit::missing_field("value"))?;
+            let inner = value.get("value").ok_or_else(|| Mismatch::missing_field("value"))?;
             self.read_message(packed_id, inner, depth + 2).map_err(|error| error.in_field("value"))?
         } else {
             self.read_fields(packed_id, members, depth + 2)?
@@ -126,20 +126,20 @@ impl Encoder<'_> {
         id: usize,
         members: impl Iterator<Item = &'j (String, Json)>,
         depth: usize,
-    ) -> Result<DynamicMessage, Misfit> {
+    ) -> Result<DynamicMessage, Mismatch> {
         let codec = self.schema.codec(id)?.1;
         self.budget.spend(codec.fields.len() / 64)?;
         let (mut values, mut numbers, mut oneofs) = (Vec::new(), HashSet::new(), HashMap::new());
         for (name, json) in members {
             let known = codec.fields.iter().map(|field| field.name.as_str());
-            let field = codec.field_by_name(name).ok_or_else(|| Misfit::unknown_field(name, known))?;
+            let field = codec.field_by_name(name).ok_or_else(|| Mismatch::unknown_field(name, known))?;
             if *json == Json::Null && (field.is_repeated() || !self.schema.accepts_null(field)) {
                 continue;
             }
             let rival = field.oneof.and_then(|oneof| oneofs.insert(oneof, &field.name));
             if let Some(other) = rival.or((!numbers.insert(field.number)).then_some(&field.name)) {
                 return Err(
-                    Misfit::new(format!("{other} is set already; set only one of the two")).in_field(name)
+                    Mismatch::new(format!("{other} is set already; set only one of the two")).in_field(name)
                 );
             }
             let value = self.read_field(field, json, depth).map_err(|error| error.in_field(&field.name))?;
@@ -151,18 +151,18 @@ impl Encoder<'_> {
         let is_missing =
             |field: &&Field| field.label == Some(Label::Required) && !numbers.contains(&field.number);
         match codec.fields.iter().find(is_missing) {
-            Some(field) => Err(Misfit::missing_field(&field.name)),
+            Some(field) => Err(Mismatch::missing_field(&field.name)),
             None => self.build(id, values),
         }
     }
 
-    fn read_field(&mut self, field: &Field, json: &Json, depth: usize) -> Result<Value, Misfit> {
+    fn read_field(&mut self, field: &Field, json: &Json, depth: usize) -> Result<Value, Mismatch> {
         let mut values = Vec::new();
         match (field.kind, self.schema.map_of(field), json) {
             _ if !field.is_repeated() => return self.read_value(field, json, depth),
             (Kind::Message(entry), Some([key, of]), Json::Object(members)) => {
                 for (name, json) in members {
-                    let in_entry = |error: Misfit| error.in_field(name);
+                    let in_entry = |error: Mismatch| error.in_field(name);
                     let key = self.read_value(key, &Json::text(name), depth).map_err(in_entry)?;
                     let value = self.read_value(of, json, depth).map_err(in_entry)?;
                     values.push(Value::Message(self.build(entry, [(1, key), (2, value)])?));
@@ -174,13 +174,13 @@ impl Encoder<'_> {
                 }
             }
             (_, map, _) => {
-                return Err(Misfit::expected(if map.is_some() { "an object" } else { "an array" }, json));
+                return Err(Mismatch::expected(if map.is_some() { "an object" } else { "an array" }, json));
             }
         }
         Ok(Value::List(values))
     }
 
-    fn read_value(&mut self, field: &Field, json: &Json, depth: usize) -> Result<Value, Misfit> {
+    fn read_value(&mut self, field: &Field, json: &Json, depth: usize) -> Result<Value, Mismatch> {
         match (field.kind, self.schema.enumeration(field.kind)) {
             (Kind::Message(id), _) => self.read_message(id, json, depth + 2).map(Value::Message),
             (_, Some(enumeration)) if *json == Json::Null && enumeration.name == NULL_VALUE => {
@@ -193,12 +193,12 @@ impl Encoder<'_> {
                     .or_else(|| parse_scalar(Scalar::Int32, json))
                     .ok_or_else(|| {
                         let names = list(enumeration.values.iter().map(|known| known.0.as_str()));
-                        Misfit::expected(&format!("one of {names}"), json)
+                        Mismatch::expected(&format!("one of {names}"), json)
                     })
             }
             (Kind::Scalar(scalar), _) if scalar != Scalar::Bytes => parse_scalar(scalar, json)
-                .ok_or_else(|| Misfit::expected(&format!("the type {}", field.type_name), json)),
-            _ => parse_scalar(Scalar::Bytes, json).ok_or_else(|| Misfit::expected("bytes in Base64", json)),
+                .ok_or_else(|| Mismatch::expected(&format!("the type {}", field.type_name), json)),
+            _ => parse_scalar(Scalar::Bytes, json).ok_or_else(|| Mismatch::expected("bytes in Base64", json)),
         }
     }
 
@@ -206,12 +206,12 @@ impl Encoder<'_> {
         &self,
         id: usize,
         fields: impl IntoIterator<Item = (i32, Value)>,
-    ) -> Result<DynamicMessage, Misfit> {
+    ) -> Result<DynamicMessage, Mismatch> {
         let (declared, codec) = self.schema.codec(id)?;
         let mut message = DynamicMessage::new(codec.descriptor.clone());
         for (number, value) in fields {
             message.try_set_field_by_number(number.cast_unsigned(), value).map_err(|_| {
-                Misfit::new(format!("the schema's {} differs from the well-known type", declared.name))
+                Mismatch::new(format!("the schema's {} differs from the well-known type", declared.name))
             })?;
         }
         Ok(message)

@@ -21,12 +21,12 @@ pub enum Shape {
     Texts,
     /// Enum or boolean values, numbered from 0.
     Words(&'static [&'static str]),
-    Map(Known),
-    Maps(Known),
+    Map(OptionTable),
+    Maps(OptionTable),
 }
 
 /// The numbers, names and shapes of options, in the order in which Confluent's registry prints them.
-pub type Known = &'static [(i32, &'static str, Shape)];
+pub type OptionTable = &'static [(i32, &'static str, Shape)];
 
 const FLAG: Shape = Shape::Words(&["false", "true"]);
 const META: Shape = Shape::Map(&[
@@ -45,7 +45,7 @@ const META: Shape = Shape::Map(&[
     ),
 ]);
 
-pub const FILE: Known = &[
+pub const FILE: OptionTable = &[
     (1, "java_package", Shape::Text),
     (8, "java_outer_classname", Shape::Text),
     (10, "java_multiple_files", FLAG),
@@ -67,13 +67,13 @@ pub const FILE: Known = &[
     (45, "ruby_package", Shape::Text),
     (1088, "(confluent.file_meta)", META),
 ];
-pub const MESSAGE: Known = &[
+pub const MESSAGE: OptionTable = &[
     (2, "no_standard_descriptor_accessor", FLAG),
     (3, "deprecated", FLAG),
     (7, "map_entry", FLAG),
     (1088, "(confluent.message_meta)", META),
 ];
-pub const FIELD: Known = &[
+pub const FIELD: OptionTable = &[
     (1, "ctype", Shape::Words(&["STRING", "CORD", "STRING_PIECE"])),
     (2, "packed", FLAG),
     (6, "jstype", Shape::Words(&["JS_NORMAL", "JS_STRING", "JS_NUMBER"])),
@@ -82,12 +82,12 @@ pub const FIELD: Known = &[
     (17, "retention", Shape::Words(&["RETENTION_UNKNOWN", "RETENTION_RUNTIME", "RETENTION_SOURCE"])),
     (1088, "(confluent.field_meta)", META),
 ];
-pub const ENUM: Known =
+pub const ENUM: OptionTable =
     &[(2, "allow_alias", FLAG), (3, "deprecated", FLAG), (1088, "(confluent.enum_meta)", META)];
-pub const ENUM_VALUE: Known =
+pub const ENUM_VALUE: OptionTable =
     &[(1, "deprecated", FLAG), (3, "debug_redact", FLAG), (1088, "(confluent.enum_value_meta)", META)];
-pub const SERVICE: Known = &[(33, "deprecated", FLAG)];
-pub const METHOD: Known = &[
+pub const SERVICE: OptionTable = &[(33, "deprecated", FLAG)];
+pub const METHOD: OptionTable = &[
     (33, "deprecated", FLAG),
     (34, "idempotency_level", Shape::Words(&["IDEMPOTENCY_UNKNOWN", "NO_SIDE_EFFECTS", "IDEMPOTENT"])),
 ];
@@ -106,7 +106,7 @@ pub fn find_flag(options: &Options, name: &str) -> Option<bool> {
         .map(|option| matches!(&option.1, Constant::Word(word) if word == "true"))
 }
 
-pub fn read(raw: &Raw<'_>, known: Known) -> Result<Options, Error> {
+pub fn read(raw: &Raw<'_>, known: OptionTable) -> Result<Options, Error> {
     let mut options = read_known(raw, known)?;
     for option in raw.messages(UNINTERPRETED)? {
         let name_part = |part: &Raw<'_>| {
@@ -122,7 +122,7 @@ pub fn read(raw: &Raw<'_>, known: Known) -> Result<Options, Error> {
     Ok(options)
 }
 
-fn read_known(raw: &Raw<'_>, known: Known) -> Result<Options, Error> {
+fn read_known(raw: &Raw<'_>, known: OptionTable) -> Result<Options, Error> {
     let mut options = Vec::new();
     for (number, name, shape) in known {
         let Some(last) = raw.all(*number).last() else { continue };
@@ -271,7 +271,7 @@ pub fn nest(name: &str, value: &Constant) -> (String, Constant) {
 }
 
 /// Encodes the options that have a number in `known` for a descriptor.
-pub fn write(options: &Options, known: Known) -> Vec<u8> {
+pub fn write(options: &Options, known: OptionTable) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in options {
         let (name, value) = nest(name, value);

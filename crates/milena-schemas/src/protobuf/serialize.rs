@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::link::resolve;
-use super::options::{self, Known, Options};
+use super::options::{self, OptionTable, Options};
 use super::raw::{put_bytes, put_integer};
 use super::{Enum, Field, Kind, Label, Message, Reserved, Schema, Scope, Service, short_name};
 
@@ -14,7 +14,7 @@ fn begin(name: &str) -> Vec<u8> {
     out
 }
 
-fn put_options(out: &mut Vec<u8>, number: i32, options: &Options, known: Known) {
+fn put_options(out: &mut Vec<u8>, number: i32, options: &Options, known: OptionTable) {
     let bytes = options::write(options, known);
     if !bytes.is_empty() {
         put_bytes(out, number, &bytes);

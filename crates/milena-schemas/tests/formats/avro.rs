@@ -16,7 +16,7 @@ pub const ORDER: &str = "{'type':'record','name':'Order','namespace':'shop','fie
     {'name':'next','type':['null','Order']}]}";
 
 #[test]
-fn the_stored_text_is_that_of_java() {
+fn stored_text_matches_java() {
     for (written, stored) in [
         ("{'type': 'string'}", "'string'"),
         ("// a comment\n[ 'null', /* another */ {'type':'int'} ]", "['null','int']"),
@@ -53,14 +53,14 @@ fn types_of_references_stay_names_unless_resolved() {
     let references = [reference("a.Item", &record("a.Item", "{'name':'n','type':'int'}"))];
     let order = parse_with(Avro, &record("a.Order", "{'name':'item','type':'a.Item'}"), &references);
     assert!(order.text().contains(&quoted("'type':'Item'")));
-    assert_codes(&order, "{'item':{'n':1}}", &[2]);
-    assert_codes(&parse(Avro, &order.formatted_text("resolved").unwrap()), "{'item':{'n':1}}", &[2]);
+    assert_round_trips(&order, "{'item':{'n':1}}", &[2]);
+    assert_round_trips(&parse(Avro, &order.formatted_text("resolved").unwrap()), "{'item':{'n':1}}", &[2]);
     let changed = [reference("a.Item", &record("a.Item", "{'name':'n','type':'string'}"))];
-    assert_eq!(name_reasons(&parse_with(Avro, order.text(), &changed), &order), "TYPE_MISMATCH");
+    assert_eq!(reason_names(&parse_with(Avro, order.text(), &changed), &order), "TYPE_MISMATCH");
 }
 
 #[test]
-fn what_is_no_schema_is_refused_with_its_cause() {
+fn invalid_schemas_are_rejected_with_the_cause() {
     for (text, cause) in [
         (" ", "empty"),
         ("string", "not JSON"),
@@ -78,7 +78,7 @@ fn what_is_no_schema_is_refused_with_its_cause() {
         (&record("R", "{'name':'a','type':'int'},{'name':'a','type':'int'}"), "field a twice"),
         (&record("R", &format!("{{'name':'a','type':{}}}", record("R", ""))), "redefine R"),
     ] {
-        assert_refused(Avro, text, cause);
+        assert_rejected(Avro, text, cause);
     }
     for (of, default, is_valid) in [
         ("'string'", "null", false),
@@ -153,7 +153,7 @@ fn unions_and_named_types_resolve_as_in_avro() {
 }
 
 #[test]
-fn values_have_the_bytes_of_the_specification() {
+fn encoding_matches_the_specification() {
     let logical = |of: &str, name: &str| format!("{{'type':'{of}','logicalType':'{name}'}}");
     let rows: &[(&str, &str, &[u8])] = &[
         ("'long'", "-64", &[0x7f]),
@@ -184,14 +184,14 @@ fn values_have_the_bytes_of_the_specification() {
         ),
     ];
     for (schema, json, payload) in rows {
-        assert_codes(&parse(Avro, schema), json, payload);
+        assert_round_trips(&parse(Avro, schema), json, payload);
     }
     // A block may include its size in bytes.
     assert_eq!(parse(Avro, "{'type':'array','items':'int'}").decode(&[1, 2, 6, 2, 8, 0]).unwrap(), "[3,4]");
 }
 
 #[test]
-fn people_may_leave_out_defaults_and_wrap_unions() {
+fn input_may_omit_defaults_and_wrap_unions() {
     let order = parse(Avro, ORDER);
     let whole = "{'id':1,'note':'a','state':'NEW','items':[{'price':'1.50'}],'tags':{},'next':null}";
     for typed in [whole, "{'items':[{'price':1.5}],'note':{'string':'a'},'id':1.0}"] {
@@ -211,7 +211,7 @@ fn people_may_leave_out_defaults_and_wrap_unions() {
         ("{'id':1,'next':{'id':2,'items':[{'price':1.234}]}}", "next.items[0].price: expected a decimal"),
         ("{'id':1,'items':[{'price':12345}]}", "items[0].price: expected a decimal"),
     ] {
-        assert_misfit(&order, json, cause);
+        assert_mismatch(&order, json, cause);
     }
     assert!(order.decode(&[2, 2, 8, b'a']).unwrap_err().0.starts_with("note: the data ends"));
     assert!(parse(Avro, "'int'").decode(&[2, 2]).unwrap_err().0.contains("left after"));
@@ -228,11 +228,11 @@ fn names_may_be_used_before_their_definition() {
     };
     let forward = order("'Item'", &item);
     assert_eq!(forward.text(), order(&item, "'Item'").text());
-    assert_codes(&forward, "{'x':{'n':1},'y':{'n':2}}", &[2, 4]);
+    assert_round_trips(&forward, "{'x':{'n':1},'y':{'n':2}}", &[2, 4]);
 
     let link = |n: u8| record(&format!("R{n}"), &format!("{{'name':'a','type':'R{}'}}", n + 1));
     let chain = Vec::from_iter((0..200).map(link)).join(",");
-    assert_refused(Avro, &format!("[{chain},{}]", record("R200", "")), "levels deep");
+    assert_rejected(Avro, &format!("[{chain},{}]", record("R200", "")), "levels deep");
 }
 
 #[test]
@@ -251,9 +251,9 @@ fn union_values_keep_their_branch() {
         ("['string',{'type':'enum','name':'E','symbols':['A']}]", "{'E':'A'}", &[2, 0]),
     ];
     for (schema, json, payload) in rows {
-        assert_codes(&parse(Avro, schema), json, payload);
+        assert_round_trips(&parse(Avro, schema), json, payload);
     }
-    assert_misfit(&parse(Avro, &events), "{'id':1}", "the value matches both a.Created and a.Deleted");
+    assert_mismatch(&parse(Avro, &events), "{'id':1}", "the value matches both a.Created and a.Deleted");
     assert_eq!(
         encode(&parse(Avro, &format!("[{},{}]", record("A", id), record("B", ""))), "{'id':1}"),
         [0, 2]

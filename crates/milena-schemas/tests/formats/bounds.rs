@@ -17,17 +17,17 @@ fn deep_schemas_work_up_to_the_limit_and_are_refused_beyond() {
         (Format::Protobuf, "message M {", "", "}", 30),
     ] {
         let schema = parse(format, &nest(open, middle, close, levels));
-        assert_eq!(name_reasons(&schema, &schema), "");
+        assert_eq!(reason_names(&schema, &schema), "");
         assert!(Schema::parse(format, &quoted(&nest(open, middle, close, 400)), &[]).is_err());
     }
-    assert_refused(Format::Protobuf, &format!("option (a) = {};", nest("{a:", "1", "}", 5000)), "malformed");
-    assert_refused(Format::Protobuf, &format!("package {}a;", "a.".repeat(100)), "too many parts");
+    assert_rejected(Format::Protobuf, &format!("option (a) = {};", nest("{a:", "1", "}", 5000)), "malformed");
+    assert_rejected(Format::Protobuf, &format!("package {}a;", "a.".repeat(100)), "too many parts");
     parse(Format::Protobuf, &format!("option a = '{}';", "é".repeat(30_000)));
-    assert_refused(Format::Protobuf, &"\u{1}é;".repeat(10_000), "line 1");
+    assert_rejected(Format::Protobuf, &"\u{1}é;".repeat(10_000), "line 1");
 }
 
 #[test]
-fn endless_values_are_refused() {
+fn unbounded_values_are_rejected() {
     let endless =
         parse(Format::Avro, "{'type':'record','name':'R','fields':[{'name':'r','type':'R','default':{}}]}");
     assert!(endless.decode(&[]).unwrap_err().0.contains("levels deep"));
@@ -42,7 +42,7 @@ fn endless_values_are_refused() {
 
     let cycle = parse(Format::Json, "{'anyOf':[{'$ref':'#'},{'$ref':'#','title':''}]}");
     assert!(cycle.encode(1, "1", None).unwrap_err().0.contains("levels deep"));
-    assert_eq!(name_reasons(&cycle, &cycle), "");
+    assert_eq!(reason_names(&cycle, &cycle), "");
 
     let message = parse(Format::Protobuf, "message M { optional M m = 1; }");
     let mut payload = Vec::new();
@@ -72,7 +72,7 @@ fn shared_types_are_compared_once() {
         });
         parse(Format::Avro, &text)
     };
-    assert!(name_reasons(&avro("1"), &avro("2")).starts_with("FIXED_SIZE_MISMATCH"));
+    assert!(reason_names(&avro("1"), &avro("2")).starts_with("FIXED_SIZE_MISMATCH"));
     let json = |of: &str| {
         let define = |level: u8| {
             format!(
@@ -83,7 +83,7 @@ fn shared_types_are_compared_once() {
         let definitions = Vec::from_iter((0..40).map(define)).join(",");
         parse(Format::Json, &format!("{{'$ref':'#/d/40','d':{{'0':{{'type':'{of}'}},{definitions}}}}}"))
     };
-    assert!(name_reasons(&json("string"), &json("null")).starts_with("TYPE_CHANGED"));
+    assert!(reason_names(&json("string"), &json("null")).starts_with("TYPE_CHANGED"));
 }
 
 fn damage(random: &mut StdRng, bytes: &[u8]) -> Vec<u8> {
@@ -122,8 +122,8 @@ fn damaged_schemas_and_records_are_refused_or_stable() {
             if let Ok(schema) = Schema::parse(format, &damaged, &[]) {
                 let again = Schema::parse(format, schema.text(), &[])
                     .unwrap_or_else(|error| panic!("{}: {error}", schema.text()));
-                assert_eq!(name_reasons(&again, &schema), "", "{damaged}");
-                name_reasons(&whole, &schema);
+                assert_eq!(reason_names(&again, &schema), "", "{damaged}");
+                reason_names(&whole, &schema);
                 drop((
                     schema.decode(&payload),
                     schema.encode(1, &quoted(value), None),
@@ -156,14 +156,14 @@ fn chain(count: usize, define: impl Fn(&str) -> String, last: &str) -> Schema {
 fn json_validation_is_bounded() {
     let arrays = parse(Format::Json, "{'type':'array','items':{'$ref':'#'}}");
     encode(&arrays, &nest("[", "", "]", 150));
-    assert_misfit(&arrays, &nest("[", "1", "]", 50), &"[0]".repeat(50));
+    assert_mismatch(&arrays, &nest("[", "1", "]", 50), &"[0]".repeat(50));
     encode(&parse(Format::Json, &nest("{'items':", "{}", "}", 150)), &nest("[", "", "]", 150));
 
     let long = chain(400, str::to_owned, "{}");
     assert!(long.encode(1, "1", None).unwrap_err().0.contains("levels deep"));
     // Each level of the value passes through the whole chain.
     let repeated = chain(150, str::to_owned, "{'items':{'$ref':'#'}}");
-    assert_misfit(&repeated, &nest("[", "", "]", 150), "the value and its schema are nested too deeply");
+    assert_mismatch(&repeated, &nest("[", "", "]", 150), "the value and its schema are nested too deeply");
     // Reporting the errors of all branches would take 2 to the power of 40 steps.
     let branching = chain(40, |next| format!("{{'anyOf':[{next},{{'allOf':[{next}]}}]}}"), "{'type':'null'}");
     assert!(branching.encode(1, &format!("\"{}\"", "a".repeat(100_000)), None).is_err());

@@ -35,7 +35,7 @@ fn the_stored_text_keeps_order_and_digits() {
 }
 
 #[test]
-fn what_is_no_schema_is_refused_with_its_cause() {
+fn invalid_schemas_are_rejected_with_the_cause() {
     for (text, cause) in [
         ("'string'", "expected a schema"),
         ("{'properties':{'a':{'type':'int'}}}", "properties.a.type: expected object, array"),
@@ -45,7 +45,7 @@ fn what_is_no_schema_is_refused_with_its_cause() {
         ("{'$ref':'#/definitions/a'}", "does not exist"),
         ("{'$ref':'other.json'}", "not in the references"),
     ] {
-        assert_refused(Json, text, cause);
+        assert_rejected(Json, text, cause);
     }
 }
 
@@ -66,8 +66,8 @@ fn a_ref_finds_references_ids_and_anchors() {
         &format!("{{{MODERN},'$ref':'#n','$defs':{{'x':{{'$anchor':'n','type':'integer'}}}}}}"),
     ] {
         let schema = parse_with(Json, text, &references);
-        assert_codes(&schema, "1", b"1");
-        assert_misfit(&schema, "'a'", "'a' is not of type 'integer'");
+        assert_round_trips(&schema, "1", b"1");
+        assert_mismatch(&schema, "'a'", "'a' is not of type 'integer'");
     }
 }
 
@@ -146,7 +146,7 @@ fn types_and_their_combinations_may_widen() {
 }
 
 #[test]
-fn properties_come_and_go_by_the_content_model() {
+fn property_changes_depend_on_the_content_model() {
     let object =
         |properties: &str, rest: &str| format!("{{'type':'object','properties':{{{properties}}}{rest}}}");
     let (a, closed, texts) = (
@@ -185,7 +185,7 @@ fn properties_come_and_go_by_the_content_model() {
     assert_reasons(Json, &rows);
     let coarser = parse(Json, &ORDER.replace("0.01", "0.1"));
     assert_eq!(
-        name_reasons(&coarser, &parse(Json, ORDER)),
+        reason_names(&coarser, &parse(Json, ORDER)),
         "COMBINED_TYPE_SUBSCHEMAS_CHANGED MULTIPLE_OF_EXPANDED"
     );
     for (row, is_taken) in [(0, true), (1, false), (8, true), (12, true), (14, false)] {
@@ -200,7 +200,7 @@ fn properties_come_and_go_by_the_content_model() {
 
 /// `b` appears compatible while `a` is still being compared, and the `anyOf` hides that `a` is incompatible.
 #[test]
-fn an_assumption_about_a_cycle_hides_nothing() {
+fn incompatibility_inside_a_cycle_is_found() {
     let schema = |x: &str, of: &str| {
         let text = format!(
             "{{'properties':{{'x':{x},'y':{{'$ref':'#/definitions/b'}}}},'definitions':{{
@@ -211,14 +211,14 @@ fn an_assumption_about_a_cycle_hides_nothing() {
     };
     let writer = schema("{'anyOf':[{'$ref':'#/definitions/a'}]}", "string");
     let reader = schema("{'anyOf':[{'$ref':'#/definitions/a'},{}]}", "number");
-    assert_eq!(name_reasons(&reader, &writer), "TYPE_CHANGED");
+    assert_eq!(reason_names(&reader, &writer), "TYPE_CHANGED");
 }
 
 #[test]
-fn only_values_that_fit_are_written() {
+fn only_valid_values_are_encoded() {
     let order = parse(Json, ORDER);
     let json = "{'note':null,'id':1,'state':1,'prices':[0.07,1.10],'x-a':true,'next':{'id':2,'note':'abc'}}";
-    assert_codes(&order, json, quoted(json).as_bytes());
+    assert_round_trips(&order, json, quoted(json).as_bytes());
     assert_eq!(order.decode(b"{\n \"id\": 1\n}").unwrap(), quoted("{'id':1}"));
     for (json, cause) in [
         ("{}", "id: this field is required"),
@@ -234,7 +234,7 @@ fn only_values_that_fit_are_written() {
         ("{'id':1,'next':5}", "next: 5 is not of type 'object'"),
         ("{'id':1,'next':{'id':1,'prices':[0.001]}}", "next.prices[0]: 0.001 is not a multiple of 0.01"),
     ] {
-        assert_misfit(&order, json, cause);
+        assert_mismatch(&order, json, cause);
     }
 }
 
@@ -262,7 +262,7 @@ fn records_are_validated_by_the_draft_of_their_schema() {
     for (text, valid, invalid) in rows {
         let schema = parse(Json, text);
         schema.check_new().unwrap();
-        assert_codes(&schema, valid, quoted(valid).as_bytes());
+        assert_round_trips(&schema, valid, quoted(valid).as_bytes());
         assert!(schema.encode(1, &quoted(invalid), None).is_err(), "{text} accepts {invalid}");
     }
 }
@@ -285,7 +285,7 @@ fn schemas_that_java_cannot_load_are_readable_but_rejected_as_new() {
         let schema = parse(Json, text);
         let error = schema.check_new().expect_err(text).0;
         assert!(error.starts_with(cause), "{text}: {error}");
-        assert_codes(&schema, "{}", b"{}");
+        assert_round_trips(&schema, "{}", b"{}");
     }
 }
 

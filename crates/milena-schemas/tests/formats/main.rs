@@ -36,13 +36,13 @@ fn parse(format: Format, text: &str) -> Schema {
 }
 
 #[track_caller]
-fn assert_refused(format: Format, text: &str, cause: &str) {
+fn assert_rejected(format: Format, text: &str, cause: &str) {
     let error = Schema::parse(format, &quoted(text), &[]).expect_err(text).0;
     assert!(error.contains(&quoted(cause)), "{text}: {error}");
 }
 
 /// Returns the `errorType` of each reason why `reader` cannot read `writer`, separated by spaces.
-fn name_reasons(reader: &Schema, writer: &Schema) -> String {
+fn reason_names(reader: &Schema, writer: &Schema) -> String {
     let messages = find_incompatibilities(Level::Backward, reader, &[(1, writer)]);
     let sentences = messages.iter().filter_map(|message| describe_incompatibility(message));
     let names: Vec<_> = sentences.map(|text| text.rsplit('(').next().unwrap().replace(')', "")).collect();
@@ -54,8 +54,8 @@ fn name_reasons(reader: &Schema, writer: &Schema) -> String {
 fn assert_reasons(format: Format, rows: &[(impl AsRef<str>, impl AsRef<str>, &str)]) {
     for (writer, reader, expected) in rows {
         let (writer, reader) = (parse(format, writer.as_ref()), parse(format, reader.as_ref()));
-        assert_eq!(name_reasons(&reader, &writer), *expected, "{} read by {}", writer.text(), reader.text());
-        assert_eq!(name_reasons(&reader, &reader), "", "{}", reader.text());
+        assert_eq!(reason_names(&reader, &writer), *expected, "{} read by {}", writer.text(), reader.text());
+        assert_eq!(reason_names(&reader, &reader), "", "{}", reader.text());
     }
 }
 
@@ -68,13 +68,13 @@ fn encode(schema: &Schema, json: &str) -> Vec<u8> {
 }
 
 #[track_caller]
-fn assert_codes(schema: &Schema, json: &str, payload: &[u8]) {
+fn assert_round_trips(schema: &Schema, json: &str, payload: &[u8]) {
     assert_eq!(encode(schema, json), payload, "{json}");
     assert_eq!(schema.decode(payload).unwrap(), quoted(json));
 }
 
 #[track_caller]
-fn assert_misfit(schema: &Schema, json: &str, cause: &str) {
+fn assert_mismatch(schema: &Schema, json: &str, cause: &str) {
     let error = schema.encode(1, &quoted(json), None).expect_err(json).0;
     assert!(error.starts_with(&quoted(cause)), "{json}: {error}");
 }
@@ -112,7 +112,7 @@ fn each_level_compares_its_versions_in_its_direction() {
 }
 
 #[test]
-fn only_a_zero_and_four_bytes_name_a_schema() {
+fn prefix_needs_magic_byte_and_id() {
     assert_eq!(wire::split(&[0, 0, 0, 1, 2, 9]), Some((258, &[9][..])));
     assert_eq!(wire::split(&[0, 0, 0, 1]), None);
     assert_eq!(wire::split(&[1, 0, 0, 0, 1]), None);

@@ -67,7 +67,7 @@ fn proto3(body: &str) -> String {
 }
 
 #[test]
-fn the_stored_text_is_that_of_the_original() {
+fn stored_text_matches_confluent() {
     let order = parse(Protobuf, ORDER);
     let stored: Vec<_> = order.text().lines().map(str::trim_end).collect();
     assert_eq!(stored, quoted(STORED).lines().collect::<Vec<_>>());
@@ -78,14 +78,14 @@ fn the_stored_text_is_that_of_the_original() {
 }
 
 #[test]
-fn what_only_the_parser_of_the_original_takes_is_taken() {
+fn confluent_only_syntax_is_accepted() {
     let text = "option (a) = ['= [', {b: [1]}]; message M { extensions 5 [declaration = {name: ']'}]; }";
     let stored = "option (a) = [ '= [', { b: [ 1 ] } ]; message M { extensions 5; }";
     assert_eq!(parse(Protobuf, text).text().split_whitespace().collect::<Vec<_>>().join(" "), quoted(stored));
 }
 
 #[test]
-fn a_descriptor_and_its_file_are_the_same_when_normalised() {
+fn descriptor_and_text_normalize_to_the_same_schema() {
     let order = parse(Protobuf, ORDER);
     let described = parse(Protobuf, &order.formatted_text("serialized").unwrap());
     assert!(described.text().contains("repeated .shop.Order.ItemsEntry items = 3;"), "{}", described.text());
@@ -95,11 +95,11 @@ fn a_descriptor_and_its_file_are_the_same_when_normalised() {
             .normalized_text()
             .contains("repeated .shop.State states = 2;\n  map<string, .shop.Order.Item> items = 3;")
     );
-    assert_eq!(name_reasons(&described, &order) + &name_reasons(&order, &described), "");
+    assert_eq!(reason_names(&described, &order) + &reason_names(&order, &described), "");
 }
 
 #[test]
-fn what_is_no_schema_is_refused_with_its_cause() {
+fn invalid_schemas_are_rejected_with_the_cause() {
     for (text, cause) in [
         ("not a schema", "line 1: "),
         ("nonsense", "line 1: "),
@@ -109,12 +109,12 @@ fn what_is_no_schema_is_refused_with_its_cause() {
         (&proto3("string a = 1; string a = 2;"), "field a twice"),
         (&proto3("message A {} enum A { X = 0; }"), "M.A is defined twice"),
     ] {
-        assert_refused(Protobuf, text, cause);
+        assert_rejected(Protobuf, text, cause);
     }
 }
 
 #[test]
-fn fields_may_change_within_their_family() {
+fn wire_compatible_type_changes_are_allowed() {
     let families = [
         "int32 int64 uint32 uint64 bool E",
         "sint32 sint64",
@@ -134,14 +134,14 @@ fn fields_may_change_within_their_family() {
         schemas.iter().flat_map(|a| schemas.iter().map(move |b| (a, b)))
     {
         assert_eq!(
-            name_reasons(reader, writer),
+            reason_names(reader, writer),
             if written == read { "" } else { "FIELD_SCALAR_KIND_CHANGED" }
         );
     }
 }
 
 #[test]
-fn changes_are_judged_by_numbers() {
+fn compatibility_matches_fields_by_number() {
     let rows = [
         ("string a = 1;", "string b = 1; int32 c = 2;", ""),
         ("string a = 1; int32 c = 2;", "", ""),
@@ -200,16 +200,16 @@ fn references_are_decoded_and_compared() {
             &[item],
         )
     };
-    assert_codes(&with("int32"), "{'item':{'n':150}}", &[0, 0x0a, 3, 8, 0x96, 1]);
-    assert_eq!(name_reasons(&with("int64"), &with("int32")), "");
+    assert_round_trips(&with("int32"), "{'item':{'n':150}}", &[0, 0x0a, 3, 8, 0x96, 1]);
+    assert_eq!(reason_names(&with("int64"), &with("int32")), "");
     assert_eq!(
-        name_reasons(&with("string"), &with("int32")),
+        reason_names(&with("string"), &with("int32")),
         "FIELD_SCALAR_KIND_CHANGED FIELD_NAMED_TYPE_CHANGED"
     );
 }
 
 #[test]
-fn values_have_the_bytes_of_the_specification() {
+fn encoding_matches_the_specification() {
     let rows: &[(&str, &str, &[u8])] = &[
         ("int32", "0", &[]),
         ("optional int32", "0", &[8, 0]),
@@ -256,7 +256,7 @@ fn values_have_the_bytes_of_the_specification() {
         ("confluent.type.Decimal", "'-1.2'", &[0x0a, 7, 0x0a, 1, 0xf4, 0x10, 2, 0x18, 1]),
     ];
     for (of, json, bytes) in rows {
-        assert_codes(
+        assert_round_trips(
             &parse(Protobuf, &proto3(&format!("{of} a = 1;"))),
             &format!("{{'a':{json}}}"),
             &[&[0], *bytes].concat(),
@@ -264,8 +264,8 @@ fn values_have_the_bytes_of_the_specification() {
     }
     let old =
         parse(Protobuf, "message M { repeated int32 a = 1; optional group G = 2 { required bool b = 1; } }");
-    assert_codes(&old, "{'a':[1,2],'g':{'b':false}}", &[0, 8, 1, 8, 2, 0x13, 8, 0, 0x14]);
-    assert_misfit(&old, "{'g':{}}", "g.b: this field is required");
+    assert_round_trips(&old, "{'a':[1,2],'g':{'b':false}}", &[0, 8, 1, 8, 2, 0x13, 8, 0, 0x14]);
+    assert_mismatch(&old, "{'g':{}}", "g.b: this field is required");
 }
 
 #[test]
@@ -300,7 +300,7 @@ fn records_name_their_message_and_merge_as_protobuf_does() {
         ("{'next':{'items':{'a':{'count':3000000000}}}}", "next.items.a.count: expected the type sint32"),
         ("{'at':'yesterday'}", "at: invalid google.protobuf.Timestamp"),
     ] {
-        assert_misfit(&order, json, cause);
+        assert_mismatch(&order, json, cause);
     }
 }
 
@@ -312,8 +312,8 @@ fn extensions_have_their_full_name_in_brackets() {
     );
     let text = "package a; import 'b.proto'; message O { optional b.M m = 1; extend b.M { repeated string y = 6; } }";
     let schema = parse_with(Protobuf, text, &[other]);
-    assert_codes(&schema, "{'m':{'[b.x]':1,'[a.O.y]':['z']}}", &[0, 0x0a, 5, 0x28, 1, 0x32, 1, b'z']);
-    assert_codes(&schema, "{'m':{}}", &[0, 0x0a, 0]);
+    assert_round_trips(&schema, "{'m':{'[b.x]':1,'[a.O.y]':['z']}}", &[0, 0x0a, 5, 0x28, 1, 0x32, 1, b'z']);
+    assert_round_trips(&schema, "{'m':{}}", &[0, 0x0a, 0]);
 }
 
 #[test]
@@ -325,7 +325,7 @@ fn schemas_of_protovalidate_parse() {
         proto3("string a = 1 [(buf.validate.field) = {}]; string b = 2 [(buf.validate.field).string = { }];");
     let schema = parse_with(Protobuf, &text, &[reference("validate.proto", parse(Protobuf, rules).text())]);
     assert!(schema.text().contains("(buf.validate.field) = {\n  }"), "{}", schema.text());
-    assert_codes(&schema, "{'a':'x','b':''}", &[0, 0x0a, 1, b'x']);
+    assert_round_trips(&schema, "{'a':'x','b':''}", &[0, 0x0a, 1, b'x']);
 }
 
 #[test]
@@ -338,7 +338,7 @@ fn packages_may_have_hyphens_and_leading_digits() {
         assert_eq!(schema.name(), Some(format!("{package}.M").as_str()));
         let described = parse(Protobuf, &schema.formatted_text("serialized").unwrap());
         assert_eq!(described.normalized_text(), schema.normalized_text());
-        assert_codes(&described, "{'m':{}}", &[0, 0x0a, 0]);
+        assert_round_trips(&described, "{'m':{}}", &[0, 0x0a, 0]);
     }
 }
 
@@ -346,5 +346,5 @@ fn packages_may_have_hyphens_and_leading_digits() {
 fn schemas_that_protoc_rejects_still_encode_records() {
     let text =
         proto3("enum A { X = 1; } enum B { X = 0; } A a = 1; int32 a_b = 2; int32 aB = 3; reserved 3;");
-    assert_codes(&parse(Protobuf, &text), "{'a':'X','a_b':0,'aB':2}", &[0, 8, 1, 0x18, 2]);
+    assert_round_trips(&parse(Protobuf, &text), "{'a':'X','a_b':0,'aB':2}", &[0, 8, 1, 0x18, 2]);
 }

@@ -4,13 +4,13 @@ use crate::Error;
 use crate::json::Json;
 use crate::limits::shorten;
 
-pub struct Misfit {
+pub struct Mismatch {
     /// The location, such as `.items[0].price`. Segments are prepended as the error propagates.
     path: String,
     problem: String,
 }
 
-impl Misfit {
+impl Mismatch {
     pub fn new(problem: String) -> Self {
         Self { path: String::new(), problem }
     }
@@ -45,19 +45,19 @@ impl Misfit {
     }
 
     /// Returns the depth of the location. In a union, the branch with the deepest error is probably the intended one.
-    pub fn reach(&self) -> usize {
+    pub fn depth(&self) -> usize {
         self.path.matches(['.', '[']).count()
     }
 }
 
-impl From<Error> for Misfit {
+impl From<Error> for Mismatch {
     fn from(error: Error) -> Self {
         Self::new(error.0)
     }
 }
 
-impl From<Misfit> for Error {
-    fn from(Misfit { path, problem }: Misfit) -> Self {
+impl From<Mismatch> for Error {
+    fn from(Mismatch { path, problem }: Mismatch) -> Self {
         match path.strip_prefix('.').unwrap_or(&path) {
             "" => Self(problem),
             path => Self(format!("{}: {problem}", shorten(path, 300))),

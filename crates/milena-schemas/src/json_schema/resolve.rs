@@ -8,7 +8,7 @@ use crate::json::Json;
 use crate::limits::{Budget, check_name_length, shorten};
 
 /// A schema with the base URL that its `$id` and `$ref` are relative to.
-pub type Place<'a> = (&'a Json, Rc<str>);
+pub type ScopedSchema<'a> = (&'a Json, Rc<str>);
 
 /// Stands in for the meta-schemas, which are not bundled.
 static EMPTY_SCHEMA: Json = Json::Object(Vec::new());
@@ -17,18 +17,18 @@ pub struct Index<'a> {
     /// `$id`, or `id` in draft 4.
     id_keyword: &'static str,
     /// Documents by name and by `$id`, and anchors by `URL#anchor`.
-    places: HashMap<String, Place<'a>>,
+    targets: HashMap<String, ScopedSchema<'a>>,
 }
 
 impl<'a> Index<'a> {
     pub fn new(id_keyword: &'static str) -> Self {
-        Self { id_keyword, places: HashMap::new() }
+        Self { id_keyword, targets: HashMap::new() }
     }
 
     pub fn add_document(&mut self, url: &str, document: &'a Json, budget: &mut Budget) -> Result<(), Error> {
         check_name_length(url)?;
         let url: Rc<str> = join("", url).into();
-        self.places.insert(url.to_string(), (document, url.clone()));
+        self.targets.insert(url.to_string(), (document, url.clone()));
         self.add_ids(document, &url, budget)
     }
 
@@ -43,7 +43,7 @@ impl<'a> Index<'a> {
         let anchors = anchors.into_iter().flatten().map(|anchor| format!("{base}#{anchor}"));
         for url in anchors.chain(id.map(|_| base.to_string())) {
             budget.spend(url.len() / 8)?;
-            self.places.entry(url).or_insert((json, outer.clone()));
+            self.targets.entry(url).or_insert((json, outer.clone()));
         }
         let mut inner = json.members().iter().map(|(_, value)| value).chain(json.items());
         inner.try_for_each(|value| self.add_ids(value, &base, budget))
@@ -57,11 +57,11 @@ impl<'a> Index<'a> {
         Ok(base.into())
     }
 
-    pub fn find(&self, reference: &str, base: &str, budget: &mut Budget) -> Result<Place<'a>, Error> {
+    pub fn find(&self, reference: &str, base: &str, budget: &mut Budget) -> Result<ScopedSchema<'a>, Error> {
         let (written, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let url = join(base, written);
         let Some((mut json, mut base)) =
-            self.places.get(&url).or_else(|| self.places.get(&join("", written))).cloned()
+            self.targets.get(&url).or_else(|| self.targets.get(&join("", written))).cloned()
         else {
             if url.split_once("://").is_some_and(|(_, rest)| rest.starts_with("json-schema.org/")) {
                 return Ok((&EMPTY_SCHEMA, url.into()));
@@ -75,7 +75,7 @@ impl<'a> Index<'a> {
         let fragment = decode_percents(fragment);
         if !fragment.is_empty() && !fragment.starts_with('/') {
             return self
-                .places
+                .targets
                 .get(&format!("{}#{fragment}", self.enter(json, &base)?))
                 .cloned()
                 .ok_or_else(missing);
